@@ -12,7 +12,7 @@ import (
 
 const describedPartitions = 2
 
-// administration is what kadm does with groups and with the cluster.
+// administration has kadm's steps for groups and for the cluster.
 type administration struct {
 	*world
 	topicName, group string
@@ -45,7 +45,7 @@ func walkAdministration(w *world, report reporter) {
 	})
 }
 
-// member joins and stays, by its heartbeats, while the steps look at it.
+// member joins a group, and sends heartbeats while the steps describe the group.
 func (a *administration) member(ctx context.Context) (*member, error) {
 	topic, err := a.topic(ctx, "described", describedPartitions)
 	if err != nil {

@@ -14,7 +14,7 @@ const (
 	groupCount      = 40
 )
 
-// scene is a topic with records and a group's name.
+// scene holds a topic with records, and a group's name.
 type scene struct {
 	*world
 	topicName, group string
@@ -59,7 +59,7 @@ func share(ctx context.Context, first, second *member) error {
 	})
 }
 
-// arrive checks that records which are written now come once, to whoever is there.
+// arrive writes new records, and checks that the remaining members receive each record once.
 func (s *scene) arrive(ctx context.Context, members ...*member) error {
 	const first = 1000
 	if err := s.fill(ctx, s.topicName, groupPartitions, first, groupCount); err != nil {
@@ -101,7 +101,7 @@ func (s *scene) isClassic(ctx context.Context) error {
 	return firstOf(all[s.group].Err, equal(all[s.group].Protocol, "range", "the protocol"))
 }
 
-// isNextGeneration is asked because the client falls back to the classic protocol without a word.
+// isNextGeneration checks the group's protocol, because the client silently falls back to the classic protocol.
 func (s *scene) isNextGeneration(ctx context.Context) error {
 	all, err := s.admin.DescribeConsumerGroups(ctx, s.group)
 	if err != nil {
@@ -128,7 +128,7 @@ func twoMembers(ctx context.Context, w *world, what string, check func(*scene, c
 	return check(s, ctx)
 }
 
-// goes lets one of two members end, and checks when the other has all partitions.
+// goes stops one of two members, and checks the time until the other member owns all partitions.
 func goes(ctx context.Context, w *world, what string, end func(*member), least, most time.Duration) (string, error) {
 	s, err := newScene(ctx, w, what)
 	if err != nil {

@@ -1,4 +1,4 @@
-// Command franz-go walks all steps of franz-go and kadm; see interop/README.md for what it prints.
+// Command franz-go runs all steps with franz-go and kadm. interop/README.md describes the output.
 package main
 
 import (
@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// world is the cluster under test, and short ways to make clients of it.
+// world holds the cluster under test, and creates its clients.
 type world struct {
 	*target
 	client *kgo.Client
@@ -38,7 +38,7 @@ func errorName(err error) string {
 	if errors.As(err, &code) {
 		return code.Message
 	}
-	// What the library says, with no type of its own, when ApiVersions lacks a request.
+	// The library has no error type for a request that ApiVersions lacks, only this text.
 	if strings.Contains(err.Error(), "broker is too old") {
 		return kerr.UnsupportedVersion.Message
 	}
@@ -60,7 +60,7 @@ func (w *world) connect(more ...kgo.Opt) *kgo.Client {
 	return client
 }
 
-// topic makes one that no other step uses, and waits until the brokers name its leaders.
+// topic creates a topic that no other step uses, and waits until the brokers name its leaders.
 func (w *world) topic(ctx context.Context, what string, partitions int32) (string, error) {
 	name := w.unused(what)
 	if _, err := w.admin.CreateTopic(ctx, partitions, int16(w.replication), nil, name); err != nil {
@@ -72,7 +72,7 @@ func (w *world) topic(ctx context.Context, what string, partitions int32) (strin
 	})
 }
 
-// fill writes values v<first>, … by turns to the topic's partitions.
+// fill writes values v<first>, … round-robin to the topic's partitions.
 func (w *world) fill(ctx context.Context, topic string, partitions, first, count int) error {
 	var records []*kgo.Record
 	for number := first; number < first+count; number++ {
@@ -83,7 +83,7 @@ func (w *world) fill(ctx context.Context, topic string, partitions, first, count
 	return w.client.ProduceSync(ctx, records...).FirstErr()
 }
 
-// read gets all records of these partitions from the beginning, count of them and no more.
+// read reads these partitions from the beginning, and expects exactly count records.
 func (w *world) read(ctx context.Context, topic string, partitions, count int, more ...kgo.Opt) ([]*kgo.Record, error) {
 	from := map[int32]kgo.Offset{}
 	for index := range partitions {
@@ -94,7 +94,7 @@ func (w *world) read(ctx context.Context, topic string, partitions, count int, m
 	return poll(ctx, client, count, 300*time.Millisecond)
 }
 
-// poll gets that many records, and none more within the time after them.
+// poll reads the given number of records, and checks that no further record follows.
 func poll(ctx context.Context, client *kgo.Client, count int, after time.Duration) ([]*kgo.Record, error) {
 	var found []*kgo.Record
 	bounded, cancel := context.WithTimeout(ctx, patience)

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// member is one member of a group, what it was given, and how its partitions changed.
+// member is a group member, with its received records and the changes of its assignment.
 type member struct {
 	network
 	client *kgo.Client
@@ -93,13 +93,13 @@ func (m *member) has(count int) func() (bool, error) {
 	return func() (bool, error) { return len(m.assigned()) == count, nil }
 }
 
-// leave closes the client, which tells the group unless the member is a static one.
+// leave closes the client. The client sends LeaveGroup unless the member is static.
 func (m *member) leave() {
 	m.client.Close()
 	<-m.ended
 }
 
-// vanish lets nothing that the client does arrive any more.
+// vanish cuts the client's network, so the broker receives nothing more.
 func (m *member) vanish() {
 	m.cut()
 	go m.client.Close()

@@ -12,7 +12,7 @@ import (
 
 const week = "604800000"
 
-// topics are what kadm does with topics, their configuration and their offsets.
+// topics has kadm's steps for topics, their configuration and their offsets.
 type topics struct {
 	*world
 	own string

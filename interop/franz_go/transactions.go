@@ -15,7 +15,7 @@ const (
 	copyCount             = 300
 )
 
-// transactions are exactly once, and what admin tools see of it.
+// transactions has the steps that run and describe transactions.
 type transactions struct {
 	*world
 	copier, copied string
@@ -56,7 +56,7 @@ func send(ctx context.Context, client *kgo.Client, topic string, partitions, fir
 	return client.ProduceSync(ctx, records...).FirstErr()
 }
 
-// transact does a whole transaction.
+// transact runs a whole transaction.
 func transact(ctx context.Context, client *kgo.Client, topic string, partitions, first, count int, end kgo.TransactionEndTry) error {
 	if err := client.BeginTransaction(); err != nil {
 		return err

@@ -13,7 +13,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.acl.AclBindingFilter;
 import org.apache.kafka.common.quota.ClientQuotaFilter;
 
-/** What the admin client does with groups and with the cluster. */
+/** The admin client's steps for groups and for the cluster. */
 final class Administration {
     private static final int PARTITIONS = 2;
 
@@ -54,7 +54,7 @@ final class Administration {
         });
     }
 
-    /** A member that has all partitions and stays, by its heartbeats, while the steps look at it. */
+    /** A member that owns all partitions, and sends heartbeats while the steps describe the group. */
     private Member join() {
         try {
             topic = world.topic("described", PARTITIONS);

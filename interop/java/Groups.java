@@ -7,7 +7,7 @@ import java.util.Set;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.common.TopicPartition;
 
-/** Consumer groups of both protocols, their rebalances, and what they commit. */
+/** Steps for consumer groups of both protocols: rebalances and offset commits. */
 final class Groups {
     private static final int PARTITIONS = 4;
     private static final int COUNT = 40;
@@ -49,7 +49,7 @@ final class Groups {
         Steps.equal(all.size(), PARTITIONS, "the number of partitions that somebody has");
     }
 
-    /** Records that are written now arrive once, at whoever is there. */
+    /** Write new records, and check that the remaining members receive each record once. */
     private void arrive(Scene scene, int first, Member... members) throws Exception {
         world.fill(scene.topic, PARTITIONS, first, COUNT);
         Set<String> wanted = new HashSet<>();

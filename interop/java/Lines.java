@@ -17,8 +17,8 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
- * Lines to records and back: `write BOOTSTRAP TOPIC` sends the lines that it is given to partition 0, and ends when all
- * are acknowledged; `read BOOTSTRAP TOPIC COUNT` prints offset and value of so many records.
+ * Produces and consumes lines. `write BOOTSTRAP TOPIC` sends standard input to partition 0, and ends when all lines
+ * are acknowledged. `read BOOTSTRAP TOPIC COUNT` prints the offsets and values of COUNT records.
  */
 public final class Lines {
     private Lines() {}
@@ -48,7 +48,7 @@ public final class Lines {
         }
     }
 
-    /** The next line without its end, null after the last one. */
+    /** The next line without its terminator; null after the last line. */
     private static byte[] line(InputStream lines) throws IOException {
         ByteArrayOutputStream line = new ByteArrayOutputStream();
         for (int next = lines.read(); next != '\n'; next = lines.read()) {

@@ -5,7 +5,7 @@ import java.util.Map;
 import java.util.Properties;
 import java.util.concurrent.ThreadLocalRandom;
 
-/** Walks all steps of Apache Kafka's own Java client; see interop/README.md for what it prints. */
+/** Runs all steps with Apache Kafka's Java client. interop/README.md describes the output. */
 public final class Main {
     private Main() {}
 

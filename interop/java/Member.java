@@ -11,7 +11,7 @@ import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.TopicPartition;
 
-/** One member of a consumer group, what it was given, and how often its partitions changed. */
+/** A group member, with its received records and the number of changes to its assignment. */
 final class Member implements ConsumerRebalanceListener, AutoCloseable {
     final KafkaConsumer<String, String> consumer;
     final List<String> values = new ArrayList<>();
@@ -40,7 +40,7 @@ final class Member implements ConsumerRebalanceListener, AutoCloseable {
         }
     }
 
-    /** Let these members do their work until the condition holds. */
+    /** Poll these members until the condition holds. */
     static void until(String what, Collection<Member> members, Callable<Boolean> condition) throws Exception {
         World.until(what, () -> {
             for (Member each : members) {

@@ -13,7 +13,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.header.internals.RecordHeader;
 import org.apache.kafka.common.record.TimestampType;
 
-/** Records without groups: producing, with codecs and sequences, and reading back. */
+/** Steps without groups: produce with codecs and sequence numbers, and read back. */
 final class Records {
     private static final int PARTITIONS = 3;
     private static final int COUNT = 90;

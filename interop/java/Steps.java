@@ -5,14 +5,14 @@ import org.apache.kafka.common.errors.ApiException;
 import org.apache.kafka.common.errors.TimeoutException;
 import org.apache.kafka.common.protocol.Errors;
 
-/** Runs steps and prints what each came to, one JSON object a line. */
+/** Runs steps and prints their outcomes, one JSON object a line. */
 final class Steps {
-    /** What a step does; its result is the detail, null for none. */
+    /** The work of a step. The result is the outcome's detail, or null. */
     interface Step {
         String run() throws Exception;
     }
 
-    /** Something is not as it should be, and no error of the broker's says so. */
+    /** A check failed without an error from the broker. */
     static final class Failed extends RuntimeException {
         Failed(String message) {
             super(message);
@@ -64,7 +64,7 @@ final class Steps {
         return found;
     }
 
-    /** Kafka's name of the error; a time that is up is the client's finding, whatever its class. */
+    /** Kafka's name of the error. A timeout counts as the client's own failure, regardless of its class. */
     private static String outcome(Throwable error) {
         if (!(error instanceof ApiException) || error instanceof TimeoutException) {
             return "failed";

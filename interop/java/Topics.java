@@ -26,7 +26,7 @@ import org.apache.kafka.common.TopicPartitionInfo;
 import org.apache.kafka.common.Uuid;
 import org.apache.kafka.common.config.ConfigResource;
 
-/** What the admin client does with topics, their configuration and their offsets. */
+/** The admin client's steps for topics, their configuration and their offsets. */
 final class Topics {
     private static final String WEEK = "604800000";
 
@@ -130,7 +130,7 @@ final class Topics {
         return "and describeLogDirs";
     }
 
-    /** How many replicas of the topic there are in the log directories of all brokers. */
+    /** The number of the topic's replicas in the log directories of all brokers. */
     private long replicas(List<Integer> brokers) throws Exception {
         long count = 0;
         for (Map<String, LogDirDescription> dirs : admin.describeLogDirs(brokers).allDescriptions().get().values()) {

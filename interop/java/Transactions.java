@@ -19,7 +19,7 @@ import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 
-/** Exactly once, and what admin tools see of it. */
+/** Steps that run and describe transactions. */
 final class Transactions {
     private static final int PARTITIONS = 3;
     private static final int COUNT = 300;
@@ -186,7 +186,7 @@ final class Transactions {
         return "and describeProducers, abortTransaction, fenceProducers";
     }
 
-    /** What kafka-transactions does to a transaction that nobody ends. */
+    /** Abort a hanging transaction, as kafka-transactions does. */
     private void hanging() throws Exception {
         String topic = world.topic("hanging", 1);
         TopicPartition partition = new TopicPartition(topic, 0);

@@ -1,11 +1,11 @@
 import java.io.IOException;
 import java.util.Map;
 
-/** A group's member in a process of its own, to be killed; it ends by itself when its standard input does. */
+/** A group member in its own process, to be killed. The process exits when its standard input closes. */
 final class Vanishing {
     private Vanishing() {}
 
-    /** Start one. */
+    /** Start the member's process. */
     static Process start(World world, String group, String topic) throws Exception {
         return new ProcessBuilder(
                         ProcessHandle.current().info().command().orElse("java"),
@@ -23,7 +23,7 @@ final class Vanishing {
                 try {
                     System.in.read();
                 } catch (IOException gone) {
-                    // It has ended as well.
+                    // A failed read also means that the input has closed.
                 }
                 Runtime.getRuntime().halt(0);
             });

@@ -18,7 +18,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** The cluster under test, and short ways to make clients of it. */
+/** Holds the cluster under test, and creates its clients. */
 final class World implements AutoCloseable {
     static final int SECONDS = 25;
     static final Duration POLL = Duration.ofMillis(100);
@@ -46,7 +46,7 @@ final class World implements AutoCloseable {
         return prefix + "-" + what;
     }
 
-    /** Make a topic that no other step uses. */
+    /** Create a topic that no other step uses. */
     String topic(String what, int partitions) throws Exception {
         String name = name(what + "-" + ++topics);
         admin.createTopics(List.of(new NewTopic(name, partitions, replicas))).all().get();
@@ -69,7 +69,7 @@ final class World implements AutoCloseable {
         return new KafkaConsumer<>(all, new StringDeserializer(), new StringDeserializer());
     }
 
-    /** Values `what-first` to `what-(first+count-1)` by turns to the topic's first `partitions` partitions. */
+    /** Write `count` numbered values round-robin to the topic's first `partitions` partitions. */
     List<RecordMetadata> fill(String topic, int partitions, int first, int count) throws Exception {
         List<Future<RecordMetadata>> sent = new ArrayList<>();
         try (KafkaProducer<String, String> producer = producer(Map.of())) {
@@ -90,7 +90,7 @@ final class World implements AutoCloseable {
         return results;
     }
 
-    /** All records of these partitions from the beginning, `count` of them and no more. */
+    /** Read these partitions from the beginning, and expect exactly `count` records. */
     List<ConsumerRecord<String, String>> read(String topic, int partitions, int count, String isolation) {
         try (KafkaConsumer<String, String> consumer = consumer(Map.of("isolation.level", isolation))) {
             List<TopicPartition> assigned = partitions(topic, partitions);
@@ -120,7 +120,7 @@ final class World implements AutoCloseable {
         return found;
     }
 
-    /** Ask again until the answer is true. */
+    /** Retry until the condition holds. */
     static void until(String what, Callable<Boolean> condition) throws Exception {
         long end = System.nanoTime() + SECONDS * 1_000_000_000L;
         while (!condition.call()) {

@@ -10,7 +10,7 @@ import (
 
 const describedPartitions = 2
 
-// administration is what the library does with groups and with the cluster.
+// administration has the steps for groups and for the cluster.
 type administration struct {
 	*world
 	topicName, group string
@@ -36,7 +36,7 @@ func walkAdministration(w *world, report reporter) {
 	report.step("scram", a.scram)
 }
 
-// member joins and stays, by its heartbeats, while the steps look at it.
+// member joins a group, and sends heartbeats while the steps describe the group.
 func (a *administration) member(ctx context.Context) (*member, error) {
 	topic, err := a.topic(ctx, "described", describedPartitions)
 	if err != nil {
@@ -56,7 +56,7 @@ func (a *administration) member(ctx context.Context) (*member, error) {
 	return one, one.commit(map[int]int64{0: 3, 1: 2})
 }
 
-// listed tells whether any broker lists the group; the library asks one broker at a time.
+// listed reports whether any broker lists the group. The library asks one broker at a time.
 func (a *administration) listed(ctx context.Context) (bool, error) {
 	cluster, err := a.client.Metadata(ctx, &kafka.MetadataRequest{})
 	if err != nil {

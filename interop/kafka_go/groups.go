@@ -14,7 +14,7 @@ const (
 	groupCount      = 40
 )
 
-// scene is a topic with records and two members of a group.
+// scene holds a topic with records, and two members of a group.
 type scene struct {
 	*world
 	topicName, group string
@@ -61,7 +61,7 @@ func newScene(ctx context.Context, w *world, what string, members int) (*scene, 
 	})
 }
 
-// arrive checks that records which are written now come once, to whoever is there.
+// arrive writes new records, and checks that the remaining members receive each record once.
 func (s *scene) arrive(ctx context.Context, members ...*member) error {
 	const first = 1000
 	if err := s.fill(ctx, s.topicName, first, groupCount); err != nil {
@@ -105,7 +105,7 @@ func twoMembers(ctx context.Context, w *world) error {
 	return s.arrive(ctx, s.first, s.second)
 }
 
-// goes lets one of two members end, and checks when the other has all partitions.
+// goes stops one of two members, and checks the time until the other member owns all partitions.
 func goes(ctx context.Context, w *world, what string, end func(*member), least, most time.Duration) (string, error) {
 	s, err := newScene(ctx, w, what, 2)
 	if err != nil {

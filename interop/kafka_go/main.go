@@ -1,4 +1,4 @@
-// Command kafka-go walks all steps that segmentio's kafka-go can do; see interop/README.md for what it prints.
+// Command kafka-go runs all steps that segmentio's kafka-go supports. interop/README.md describes the output.
 package main
 
 import (
@@ -11,7 +11,7 @@ import (
 	"github.com/segmentio/kafka-go"
 )
 
-// names are Kafka's, which the library does not have.
+// names holds Kafka's error names, which the library lacks.
 var names = map[kafka.Error]string{
 	3: "UNKNOWN_TOPIC_OR_PARTITION", 17: "INVALID_TOPIC_EXCEPTION", 24: "INVALID_GROUP_ID", 35: "UNSUPPORTED_VERSION",
 	36: "TOPIC_ALREADY_EXISTS", 37: "INVALID_PARTITIONS", 38: "INVALID_REPLICATION_FACTOR", 40: "INVALID_CONFIG",
@@ -20,7 +20,7 @@ var names = map[kafka.Error]string{
 	91: "RESOURCE_NOT_FOUND",
 }
 
-// world is the cluster under test, and short ways to make clients of it.
+// world holds the cluster under test, and creates its clients.
 type world struct {
 	*target
 	client *kafka.Client
@@ -57,7 +57,7 @@ func firstOf(errors ...error) error {
 
 func value(number int) string { return fmt.Sprintf("v%d", number) }
 
-// topic makes one that no other step uses, and waits until every broker names its leaders.
+// topic creates a topic that no other step uses, and waits until every broker names its leaders.
 func (w *world) topic(ctx context.Context, what string, partitions int) (string, error) {
 	name := w.unused(what)
 	made, err := w.client.CreateTopics(ctx, &kafka.CreateTopicsRequest{
@@ -66,7 +66,7 @@ func (w *world) topic(ctx context.Context, what string, partitions int) (string,
 	if err = firstOf(err, errorOf(made, name)); err != nil {
 		return "", err
 	}
-	// The library's transport keeps metadata for a while, and its writer takes partitions from there.
+	// The library's transport caches metadata, and the writer takes the partitions from that cache.
 	return name, until(ctx, "the topic's leaders", func() (bool, error) {
 		found, err := w.metadata(ctx, name)
 		return err == nil && len(found.Partitions) == partitions, nil
@@ -88,7 +88,7 @@ func (w *world) metadata(ctx context.Context, name string) (kafka.Topic, error) 
 	return found.Topics[0], found.Topics[0].Error
 }
 
-// writer sends each message to the partition that its header says.
+// writer sends each message to the partition that the message's header names.
 func (w *world) writer(topic string) *kafka.Writer {
 	return &kafka.Writer{
 		Addr: kafka.TCP(w.bootstrap...), Topic: topic, RequiredAcks: kafka.RequireAll, BatchTimeout: 20 * time.Millisecond,
@@ -103,7 +103,7 @@ func number(of int) []kafka.Header {
 	return []kafka.Header{{Key: "number", Value: fmt.Append(nil, of)}}
 }
 
-// fill writes values v<first>, … by turns to the topic's partitions.
+// fill writes values v<first>, … round-robin to the topic's partitions.
 func (w *world) fill(ctx context.Context, topic string, first, count int) error {
 	writer := w.writer(topic)
 	defer writer.Close()
@@ -121,7 +121,7 @@ func (w *world) reader(topic string, partition int) *kafka.Reader {
 	})
 }
 
-// read gets that many messages, and none more within a while.
+// read reads the given number of messages, and checks that no further message follows.
 func read(ctx context.Context, reader *kafka.Reader, count int) ([]kafka.Message, error) {
 	bounded, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

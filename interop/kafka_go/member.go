@@ -9,7 +9,7 @@ import (
 	"github.com/segmentio/kafka-go"
 )
 
-// member is one member of a group: it reads what each generation gives it.
+// member is a group member that reads the partitions of each generation.
 type member struct {
 	network
 	world *world
@@ -105,14 +105,14 @@ func (m *member) commit(offsets map[int]int64) error {
 	return generation.CommitOffsets(map[string]map[int]int64{m.topic: offsets})
 }
 
-// leave closes the member, which tells the group.
+// leave closes the member, which sends LeaveGroup.
 func (m *member) leave() {
 	_ = m.group.Close()
 	m.stop()
 	<-m.ended
 }
 
-// vanish lets nothing that the member does arrive any more.
+// vanish cuts the member's network, so the broker receives nothing more.
 func (m *member) vanish() {
 	m.cut()
 	m.stop()

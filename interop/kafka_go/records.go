@@ -15,7 +15,7 @@ const (
 	recordCount      = 90
 )
 
-// records are produced and read back without groups.
+// records has the steps that produce and consume without groups.
 type records struct {
 	*world
 	topicName string

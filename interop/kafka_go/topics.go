@@ -9,7 +9,7 @@ import (
 
 const week = "604800000"
 
-// topics are what the library does with topics, their configuration and their offsets.
+// topics has the steps for topics, their configuration and their offsets.
 type topics struct {
 	*world
 	own string

@@ -6,7 +6,7 @@ import (
 	"github.com/segmentio/kafka-go"
 )
 
-// walkTransactions finds little: the library has the coordinator's requests, and no producer that uses them.
+// walkTransactions runs few steps: the library has the coordinator's requests, but no transactional producer.
 func walkTransactions(w *world, report reporter) {
 	lacks := func(why string) func(context.Context) (string, error) {
 		return func(context.Context) (string, error) { return "", unsupported(why) }
@@ -20,7 +20,7 @@ func walkTransactions(w *world, report reporter) {
 	report.step("describe_transaction_unknown", lacks("it has no such request"))
 }
 
-// fenced tells what the coordinator says to the first of two producers, by the requests alone.
+// fenced returns the coordinator's error for the first of two producers, using raw requests.
 func fenced(ctx context.Context, w *world) (string, error) {
 	topic, err := w.topic(ctx, "fenced", 1)
 	if err != nil {
@@ -47,7 +47,7 @@ func begin(ctx context.Context, w *world, id, topic string) (*kafka.ProducerSess
 			return false, err
 		}
 		session = made.Producer
-		// A predecessor's transaction is aborted first, and the library leaves asking again to its user.
+		// The coordinator first aborts the predecessor's transaction. The library leaves the retry to its caller.
 		if made.Error == kafka.ConcurrentTransactions || made.Error == kafka.GroupLoadInProgress {
 			return false, nil
 		}

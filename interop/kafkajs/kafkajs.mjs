@@ -1,4 +1,4 @@
-// kafkajs, step by step.
+// Runs the steps with kafkajs.
 
 import { readFileSync } from 'node:fs'
 import kafkajs from 'kafkajs'
@@ -17,7 +17,7 @@ const kafka = new Kafka({ brokers: bootstrap, logLevel: logLevel.NOTHING, reques
 const admin = kafka.admin({ retry: { retries: 3 } })
 let groups = 0
 
-/** Kafka's name of an error of the library's. */
+/** Kafka's name for an error of the library. */
 function errorName (error) {
   for (let each = error; each; each = each.cause) {
     if (typeof each.type === 'string' && each.code >= -1) return each.type
@@ -48,7 +48,7 @@ async function send ({ topic, rows, partitions, codec, idempotent }) {
   }
 }
 
-/** The library consumes in groups alone: one of its own, sought to the positions. */
+/** The library consumes only in groups, so this reader joins a new group and seeks to the positions. */
 async function read (topic, positions, count, committed) {
   const found = []
   const consumer = kafka.consumer({
@@ -76,7 +76,7 @@ async function read (topic, positions, count, committed) {
   return found.filter((each) => each.offset >= positions[each.partition])
 }
 
-/** A member of a group. What it reads and what is assigned to it is noted. */
+/** A group member that keeps its received records and its assignment. */
 class Member {
   values = []
   history = []
@@ -204,7 +204,7 @@ await walk({
     const made = await admin.createTopics({
       topics: [{ topic, numPartitions, replicationFactor: replication, configEntries }],
     })
-    // This is how the library tells that error, and no other.
+    // The library reports only this error in this form.
     if (!made) throw new Refused('TOPIC_ALREADY_EXISTS', 'createTopics returned false')
   },
   deleteTopic: (topic) => admin.deleteTopics({ topics: [topic] }),

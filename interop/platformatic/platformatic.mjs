@@ -1,4 +1,4 @@
-// @platformatic/kafka, step by step.
+// Runs the steps with @platformatic/kafka.
 
 import { readFileSync } from 'node:fs'
 import {
@@ -15,10 +15,10 @@ const shared = { clientId: 'interop', bootstrapBrokers: bootstrap, retries: 3, t
 const admin = new Admin(shared)
 let groups = 0
 
-/** Kafka's name of an error of the library's: that of the first one inside that has one. */
+/** Kafka's name for an error of the library, taken from the first nested error that has a name. */
 function errorName (error) {
   if (typeof error?.apiId === 'string') return error.apiId
-  // This is how it tells that error of Metadata's.
+  // The library reports this Metadata error only as text.
   if (error?.message?.startsWith('Unknown topic')) return 'UNKNOWN_TOPIC_OR_PARTITION'
   for (const inner of [...(error?.errors ?? []), error?.cause]) {
     const name = inner && errorName(inner)
@@ -59,7 +59,7 @@ async function send (topic, rows, { partitions, codec, idempotent }) {
 const isolation = (committed) =>
   committed ? FetchIsolationLevels.READ_COMMITTED : FetchIsolationLevels.READ_UNCOMMITTED
 
-/** The library consumes in groups alone: one of its own, which is given the offsets to start at. */
+/** The library consumes only in groups, so this reader joins a new group with explicit start offsets. */
 async function read (topic, positions, count, committed) {
   const consumer = new Consumer({ ...shared, groupId: named(`reader-${groups++}`), maxWaitTime: 100 })
   const found = []
@@ -84,7 +84,7 @@ async function read (topic, positions, count, committed) {
   return found
 }
 
-/** How to be in a group, in the library's words. */
+/** The library's options for a group member. */
 function groupOptions ({ instance, cooperative, nextGen }) {
   if (instance !== undefined) throw new Unsupported('a static member leaves the group whenever it is closed')
   if (nextGen) return { groupProtocol: 'consumer' }
@@ -92,7 +92,7 @@ function groupOptions ({ instance, cooperative, nextGen }) {
   return cooperative ? { ...timeouts, protocols: [{ name: 'cooperative-sticky', version: 1 }] } : timeouts
 }
 
-/** A member of a group. What it reads and what is assigned to it is noted. */
+/** A group member that keeps its received records and its assignment. */
 class Member {
   values = []
   messages = []
@@ -192,7 +192,7 @@ await walk({
   version: JSON.parse(readFileSync('node_modules/@platformatic/kafka/package.json', 'utf8')).version,
   codecs: CODECS,
   errorName,
-  // A fetch that was under way when a partition went to another member is delivered nevertheless.
+  // The library still delivers a fetch that was in flight when its partition was reassigned.
   settling: 500,
   start: async () => {},
   stop: () => admin.close(),

@@ -1,18 +1,18 @@
-// How the JavaScript clients take their arguments and tell what came of their steps; see interop/README.md.
+// Parses the arguments of the JavaScript clients, and prints the outcomes of their steps. See interop/README.md.
 
 import { parseArgs } from 'node:util'
 import { isDeepStrictEqual } from 'node:util'
 
-/** Milliseconds that anything may take. */
+/** The timeout of every wait, in milliseconds. */
 export const PATIENCE = 30_000
 
-/** The library itself can not do it; the message says why. */
+/** The library lacks the feature; the message gives the reason. */
 export class Unsupported extends Error {}
 
-/** Something is not as it should be; the message says what. */
+/** A check failed; the message names the check. */
 export class Unexpected extends Error {}
 
-/** Kafka's name of an error that the library tells in a form of its own. */
+/** Carries Kafka's name for an error that the library reports in its own form. */
 export class Refused extends Error {
   constructor(name, message) {
     super(message)
@@ -32,15 +32,15 @@ const { values } = parseArgs({
 export const bootstrap = values.bootstrap.split(',')
 export const prefix = values.prefix
 export const replicationFactor = Number(values['replication-factor'])
-/** The group, and topic, that this process is to be a member of until it is killed; undefined for a whole walk. */
+/** The group and topic that this process joins until it is killed; undefined if the process runs all steps. */
 export const memberOf = values.member
 
-/** A name for a topic, a group or a transactional id that nobody else has. */
+/** A unique name for a topic, a group or a transactional id. */
 export const named = (of) => `${prefix}-${of}`
 
 export const sleep = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds))
 
-/** Wait until `condition` (which may be asynchronous) is true; throws Unexpected when that takes too long. */
+/** Wait until `condition`, which may be asynchronous, is true. Throws Unexpected on a timeout. */
 export async function until (condition, what, milliseconds = PATIENCE) {
   const end = Date.now() + milliseconds
   while (!(await condition())) {
@@ -67,12 +67,12 @@ export function expect (what, found, wanted) {
 
 const shown = (value) => JSON.stringify(value, (_key, each) => (typeof each === 'bigint' ? Number(each) : each))
 
-/** To throw where an error should have come, and none did. */
+/** The failure of a request that should have been refused, but succeeded. */
 export const refused = (what) => new Unexpected(`${what} was not refused`)
 
 const say = (line) => process.stdout.write(`${JSON.stringify(line)}\n`)
 
-/** Run the steps `[name, function]` in their order, and tell each one's outcome. `errorName` gives Kafka's name of an error. */
+/** Run the steps `[name, function]` in order, and print each outcome. `errorName` gives Kafka's name of an error. */
 export async function tell (library, version, steps, errorName) {
   say({ library, version })
   for (const [step, run] of steps) {

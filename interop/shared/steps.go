@@ -14,10 +14,10 @@ import (
 	"time"
 )
 
-// patience is how long anything may take before it counts as failed.
+// patience is the timeout of every wait.
 const patience = 25 * time.Second
 
-// target is what the command line says: the cluster, and how names begin.
+// target holds the command line's arguments: the cluster, and the prefix of names.
 type target struct {
 	bootstrap   []string
 	prefix      string
@@ -35,18 +35,18 @@ func commandLine() *target {
 
 func (t *target) name(what string) string { return t.prefix + "-" + what }
 
-// unused is the name of a topic that no other step has.
+// unused returns a topic name that no other step uses.
 func (t *target) unused(what string) string {
 	t.topics++
 	return fmt.Sprintf("%s-%s-%d", t.prefix, what, t.topics)
 }
 
-// failure is what is not as it should be, without an error of the broker's that says so.
+// failure is a check that failed without an error from the broker.
 type failure string
 
 func (f failure) Error() string { return string(f) }
 
-// unsupported is what the library can not do.
+// unsupported is a feature that the library lacks.
 type unsupported string
 
 func (u unsupported) Error() string { return string(u) }
@@ -60,7 +60,7 @@ func equal[T comparable](found, wanted T, what string) error {
 	return nil
 }
 
-// reporter prints what each step came to. errorName gives Kafka's name of an error, "" if it has none.
+// reporter prints the outcome of each step. errorName gives Kafka's name of an error, or "".
 type reporter struct {
 	errorName func(error) string
 }
@@ -111,7 +111,7 @@ func say(what map[string]string) {
 	fmt.Println(string(line))
 }
 
-// until asks again until the answer is true.
+// until retries until the condition holds.
 func until(ctx context.Context, what string, condition func() (bool, error)) error {
 	end := time.Now().Add(patience)
 	for {
@@ -126,7 +126,7 @@ func until(ctx context.Context, what string, condition func() (bool, error)) err
 	}
 }
 
-// network dials for one client until it is cut: from then on nothing that the client says arrives.
+// network dials for one client. After a cut, the broker receives nothing more from the client.
 type network struct {
 	mutex       sync.Mutex
 	connections []net.Conn

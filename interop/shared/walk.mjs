@@ -1,5 +1,5 @@
-// What every JavaScript client is asked to do, step by step. A client is an object with the calls below, each of which
-// may throw Unsupported; a call that it does not have is one that its library lacks.
+// The steps of every JavaScript client. A client is an object with the calls below, and each call may throw
+// Unsupported. A missing call means that the library lacks the feature.
 
 import { spawn } from 'node:child_process'
 import {
@@ -25,7 +25,7 @@ const ROWS = range(0, 48).map((index) => ({
   headers: [{}, { a: '1' }, { a: '2', ü: 'ö' }][index % 3],
 }))
 
-/** Put `Unsupported` in the place of every call that a client lacks. */
+/** Make every call that a client lacks throw `Unsupported`. */
 const complete = (client) =>
   new Proxy(client, {
     get: (target, name) =>
@@ -103,7 +103,7 @@ const dataSteps = (client) => Object.entries({
   async consume_from_timestamp () {
     const wanted = ROWS.filter((_, index) => index % PARTITIONS === 0)
     const middle = wanted.length / 2
-    // Between two records: the later one is the first that is not older.
+    // The time lies between two records, so the lookup must find the later record.
     const offset = await client.offsetForTime(named('data'), wanted[middle].timestamp - 1)
     expect('offset', offset, middle)
     const found = await readExactly(client, named('data'), { 0: offset }, wanted.length - middle)
@@ -111,7 +111,7 @@ const dataSteps = (client) => Object.entries({
   },
 })
 
-/** Do something with members that share four partitions evenly, and close all that are in the list afterwards. */
+/** Run an action with members that share four partitions evenly. Afterwards, close all members in the list. */
 async function withGroup (client, memberships, run) {
   const members = []
   try {
@@ -148,7 +148,7 @@ async function twoMembers (client, how) {
 
 const hasAll = (member) => () => member.partitions().length === SHARED
 
-/** A member in a process of its own, to be killed. */
+/** A member in its own process, to be killed. */
 async function withOtherProcess (how, run) {
   const words = [...process.argv.slice(1), '--member', `${how.group} ${how.topic}`]
   const child = spawn(process.execPath, words, { stdio: ['ignore', 'pipe', 'inherit'] })
@@ -247,7 +247,7 @@ const transactionSteps = (client) => Object.entries({
         await producer.send(target, reader.values.slice(start, start + BATCH).map((number) => asRow(2 * number)))
         await producer.sendOffset(reader, how, start + BATCH)
         await (good ? producer.commit() : producer.abort())
-        // The answer to the end of a transaction does not wait for the markers.
+        // The response to EndTxn does not wait for the markers.
         const reached = good ? start + BATCH : start
         await until(async () => await client.committed(how.group, how.topic) === reached, `the offset ${reached}`)
       }
@@ -298,7 +298,7 @@ const transactionSteps = (client) => Object.entries({
   },
 })
 
-/** Do something with the name of a group that has a member. */
+/** Run an action with the name of a group that has a member. */
 async function withOneMember (client, of, run) {
   const how = await membership(client, of)
   return await withGroup(client, [how], () => run(how.group))

@@ -9,7 +9,7 @@ from collections import defaultdict
 import pytest
 
 import kraft.sync
-from tests.repository.test_tidy import PACKAGES, functions, parsed, sources
+from tests.repository.test_tidy import PACKAGES, ROOT, functions, parsed, sources
 
 TYPE_NAME = re.compile(r"[A-Z]\w*[a-z]")
 pytestmark = pytest.mark.xdist_group("sources")  # only one worker parses the repository
@@ -25,6 +25,18 @@ def test_no_docstring_starts_with_a_question_word() -> None:
                 case ast.Expr(ast.Constant(str(text))) if RIDDLE.match(text):
                     riddles.append(f"{name}:{node.lineno}")
     assert not riddles, "start with the thing's name or a verb:\n" + "\n".join(riddles)
+
+
+def test_no_comment_in_another_language_starts_with_a_question_word() -> None:
+    files = [
+        path
+        for folder in ("interop", "kraft", "tests")
+        for path in (ROOT / folder).rglob("*")
+        if path.suffix in {".go", ".java", ".js", ".mjs", ".css"}
+    ]
+    assert files
+    comment = re.compile(r"(//|/\*\*?)[\s*]*" + RIDDLE.pattern)
+    assert [path for path in files if comment.search(path.read_text(encoding="utf-8"))] == []
 
 
 def type_names(path):
