@@ -147,10 +147,12 @@ os.execv(sys.argv[2], sys.argv[2:])
 
     async def until(self, pattern: str) -> None:
         """Wait until the output matches the pattern."""
-        async with asyncio.timeout(60):
-            while re.search(pattern, self.text) is None:
-                self._more.clear()
-                await self._more.wait()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(60):
+                while re.search(pattern, self.text) is None:
+                    self._more.clear()
+                    await self._more.wait()
+        assert re.search(pattern, self.text), f"the terminal shows:\n{self.text[-2000:]}"
 
     @property
     def text(self) -> str:
