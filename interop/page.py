@@ -76,7 +76,7 @@ def _sign(step: str, outcome: str) -> str:
 
 
 def _notes(names: Sequence[str], ours: Recording) -> str:
-    lines = ["\n## What libraries can not do\n"]
+    lines = ["\n## Features that libraries lack\n"]
     for name in names:
         by_reason: dict[str, list[str]] = {}
         for step, reason in ours.clients[name].reasons.items():
