@@ -26,6 +26,7 @@ _MOVED = {
     "produce_response": "frequent.produce_response",
     "transaction_client": "frequent.transaction_client",
     "admin_messages": "versions.admin",
+    "features": "versions.features",
     "group_messages": "versions.groups",
     "transaction_messages": "versions.transactions",
     "offset_positions": "versions.offset_positions",

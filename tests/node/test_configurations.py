@@ -30,6 +30,7 @@ from kraft.transport.binding import bind_addresses
 from tests.node.test_internal_topics import ask, topic_of
 
 EXAMPLES = Path(__file__).parent / "configurations"
+REFUSED = EXAMPLES / "refused"
 DUAL_STACK = ("dual-stack", "dual-stack-long")
 
 
@@ -215,7 +216,7 @@ async def test_advertised_hosts_are_compared_with_the_listener(
 
 def test_check_lists_all_mistakes_without_loading_typer_or_asyncio() -> None:
     command = [sys.executable, "-X", "importtime", "-m", "kraft", "configs", "check"]
-    file = EXAMPLES / "three-mistakes.properties"
+    file = REFUSED / "three-mistakes.properties"
     done = subprocess.run([*command, file], capture_output=True, text=True, check=False)
     assert done.returncode == 2
     assert re.findall(r"error: .*\.properties:(.*)", done.stderr) == [
@@ -228,7 +229,7 @@ def test_check_lists_all_mistakes_without_loading_typer_or_asyncio() -> None:
 
 
 def test_each_mistake_has_its_line_and_its_remedy(capsys: pytest.CaptureFixture[str]) -> None:
-    assert check(ConfigsOptions(str(EXAMPLES / "four-mistakes.properties"), {})) == 2
+    assert check(ConfigsOptions(str(REFUSED / "four-mistakes.properties"), {})) == 2
     remedies = {5: "console.enable?", 6: "strimzi, confluent", 7: "Use log.dirs", 8: "scrape /metrics"}
     for line, (number, remedy) in zip(capsys.readouterr().err.splitlines(), remedies.items(), strict=True):
         assert f".properties:{number}: " in line
@@ -241,7 +242,7 @@ def test_each_mistake_has_its_line_and_its_remedy(capsys: pytest.CaptureFixture[
 def test_two_listeners_on_one_port_are_one_line(
     capsys: pytest.CaptureFixture[str], name: str, second: str
 ) -> None:
-    assert check(ConfigsOptions(str(EXAMPLES / f"{name}.properties"), {})) == 2
+    assert check(ConfigsOptions(str(REFUSED / f"{name}.properties"), {})) == 2
     (line,) = capsys.readouterr().err.splitlines()
     assert f":3: listeners: PLAINTEXT and {second} both use port 9092." in line
 

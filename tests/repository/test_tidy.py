@@ -74,8 +74,12 @@ def constructor_parameters(node: ast.FunctionDef | ast.AsyncFunctionDef) -> int:
 
 def measured_sizes() -> dict[str, tuple[int, int]]:
     """`{place: (size, limit)}` for everything in our packages that has a size."""
-    files = [path for _, path in sources(*PACKAGES, "tests", "benchmarks", "interop")]
-    files += [*ROOT.glob("docs/**/*.md"), *ROOT.glob("kraft/console/static/**/*.*")]
+    files = [
+        path
+        for folder in (*PACKAGES, "tests", "benchmarks", "interop", "docs", "examples")
+        for path in (ROOT / folder).rglob("*")
+        if path.is_file() and "__pycache__" not in path.parts
+    ]
     folders = Counter(
         path.parent.relative_to(ROOT).as_posix() for path in files if path.name != "__init__.py"
     )

@@ -6,8 +6,8 @@ from collections import Counter
 from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.features import FEATURES
 from kafkawire.versions.admin import UpgradeType
+from kafkawire.versions.features import FEATURES
 from metadata.controller.commands.all_commands import EmptyReply
 from metadata.controller.commands.feature_commands import FeatureUpdate, UpdateFeatures
 from metadata.controller.decision import Decision, View

@@ -9,8 +9,8 @@ import pytest
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode
-from kafkawire.features import FEATURES
 from kafkawire.versions.admin import UpgradeType
+from kafkawire.versions.features import FEATURES
 from metadata.controller.commands.all_commands import EmptyReply
 from metadata.controller.commands.feature_commands import FeatureUpdate, UpdateFeatures
 from metadata.records import SupportedFeature

@@ -16,9 +16,9 @@ from functools import cache
 
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.errors import ErrorCode
-from kafkawire.features import FEATURES, FINALIZED_EPOCH, supported_features
 from kafkawire.messages import decode_request, encode_response
 from kafkawire.protocol.cluster.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from kafkawire.versions.features import FEATURES, FINALIZED_EPOCH, supported_features
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 
