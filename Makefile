@@ -13,6 +13,7 @@ PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 INSTALL := $(PIP) --constraint $(LOCK)
 
 SELECTED := -m 'not long and not tools'
+WORKERS := auto
 APACHE_TESTS := tests/sdk tests/docs tests/metrics
 SOURCES := $(patsubst %/__init__.py,%,$(wildcard */__init__.py))
 
@@ -62,12 +63,14 @@ lint: $(TOOLS)
 lint-console: $(TOOLS)
 	$(BIN)/python -m tests.admin.console.lint $(filter --write,$(ARGS))
 
+# Many tests wait for processes, so one worker more than cores keeps the cores busy.
+# With bytecode enabled, the workers share the modules whose assertions pytest has rewritten.
 test: $(TOOLS)
 	$(MAKE) -j2 lint bytecode
-	$(MAKE) pytest
+	PYTHONDONTWRITEBYTECODE= $(MAKE) pytest WORKERS=$$(($$(nproc) + 1))
 
 pytest: $(TOOLS) bytecode
-	$(BIN)/python -m pytest -n auto $(SELECTED) $(ARGS)
+	$(BIN)/python -m pytest -n $(WORKERS) $(SELECTED) $(ARGS)
 
 test-long:
 	$(MAKE) pytest SELECTED="-m long"

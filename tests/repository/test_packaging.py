@@ -103,10 +103,12 @@ def test_the_wheel_runs_dev_beside_kafka_python_2(
         assert run(installed / "python", "-c", program, bootstrap_in(said), cwd=tmp_path).stdout == "0\n"
 
 
+@pytest.mark.long
 def test_the_sdist_runs_dev(sdist: Path, tmp_path: Path) -> None:
     assert_dev_serves(install(sdist, tmp_path / "environment"), tmp_path)
 
 
+@pytest.mark.long
 def test_an_install_from_git_runs_dev(sdist: Path, tmp_path: Path) -> None:
     """The repository is made from the working tree, so that uncommitted changes are tested too."""
     run("tar", "-xzf", sdist, cwd=tmp_path)

@@ -33,6 +33,12 @@ def parsed(path: Path) -> ast.Module:
     return ast.parse(path.read_text(encoding="utf-8"), filename=str(path))
 
 
+@functools.cache
+def nodes(module: ast.Module) -> list[ast.AST]:
+    """All nodes of a module. Several tests search the whole repository, so each module is walked once."""
+    return list(ast.walk(module))
+
+
 def sources(*folders: str) -> Iterator[tuple[str, Path]]:
     """Every Python file below `folders`, with its path relative to the repository."""
     for folder in folders:
@@ -53,7 +59,7 @@ def functions(module: ast.Module) -> Iterator[tuple[str, ast.FunctionDef | ast.A
 
 def imported(module: ast.Module) -> Iterator[str]:
     """The dotted names that a module imports, wherever in it."""
-    for node in ast.walk(module):
+    for node in nodes(module):
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom) and node.module is not None:
@@ -126,7 +132,7 @@ def test_cores_are_synchronous() -> None:
     bad = [
         f"{name}:{node.lineno}"
         for name, path in sources(*CORES)
-        for node in ast.walk(parsed(path))
+        for node in nodes(parsed(path))
         if isinstance(node, asynchronous)
     ]
     assert not bad, f"async code in a core: {bad}"
@@ -147,7 +153,7 @@ def test_no_handler_tests_a_version() -> None:
     orderings = ast.Lt | ast.LtE | ast.Gt | ast.GtE
     bad = []
     for name, path in sources("kraft/broker/handlers"):
-        for node in ast.walk(parsed(path)):
+        for node in nodes(parsed(path)):
             if isinstance(node, ast.Compare) and any(isinstance(op, orderings) for op in node.ops):
                 names = {ast.unparse(side).split(".")[-1] for side in (node.left, *node.comparators)}
                 if names & {"version", "api_version"}:
@@ -167,7 +173,7 @@ def test_tests_neither_sleep_nor_mock() -> None:
     bad = []
     for name, path in sources("tests"):
         module = parsed(path)
-        bad += [f"{name}:{node.lineno} sleeps" for node in ast.walk(module) if is_real_sleep(node)]
+        bad += [f"{name}:{node.lineno} sleeps" for node in nodes(module) if is_real_sleep(node)]
         bad += [f"{name} mocks" for other in imported(module) if other.startswith("unittest.mock")]
     assert not bad, "wait for the event, or pass in a fake with behaviour:\n" + "\n".join(bad)
 

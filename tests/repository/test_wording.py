@@ -9,7 +9,7 @@ from collections import defaultdict
 import pytest
 
 import kraft.sync
-from tests.repository.test_tidy import PACKAGES, ROOT, functions, parsed, sources
+from tests.repository.test_tidy import PACKAGES, ROOT, functions, nodes, parsed, sources
 
 TYPE_NAME = re.compile(r"[A-Z]\w*[a-z]")
 pytestmark = pytest.mark.xdist_group("sources")  # only one worker parses the repository
@@ -20,7 +20,7 @@ RIDDLE = re.compile(r"\s*(What|Who|Whom|Whose|How|Where|Which|Whoever|Whatever|S
 def test_no_docstring_starts_with_a_question_word() -> None:
     riddles = []
     for name, path in sources(*PACKAGES, "tests", "benchmarks", "interop"):
-        for node in ast.walk(parsed(path)):
+        for node in nodes(parsed(path)):
             match node:
                 case ast.Expr(ast.Constant(str(text))) if RIDDLE.match(text):
                     riddles.append(f"{name}:{node.lineno}")
