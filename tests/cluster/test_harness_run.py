@@ -22,7 +22,7 @@ from chaos.harness.verdict import verdict_lines
 from chaos.judge.anomalies import check
 from kraft.client.cluster import Backoff
 
-pytestmark = [pytest.mark.xdist_group("processes")]
+pytestmark = [pytest.mark.long, pytest.mark.xdist_group("processes")]
 
 
 def command(*options: str) -> list[str]:

@@ -103,6 +103,7 @@ def contents(directory: Path) -> dict[str, bytes]:
     }
 
 
+@pytest.mark.long
 async def test_controllers_without_their_directories_are_refused_and_older_ones_go_on(read_back, tmp_path):
     plan = plan_cluster(1, 2, tmp_path / "data")
     controller = plan.directory / plan.nodes[0].name

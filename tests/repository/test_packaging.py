@@ -120,6 +120,7 @@ def test_an_install_from_git_runs_dev(sdist: Path, tmp_path: Path) -> None:
     assert_dev_serves(install(f"git+{repository.as_uri()}", tmp_path / "environment"), tmp_path)
 
 
+@pytest.mark.long
 def test_chaos_runs_beside_an_application(
     installed: Path, application: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
