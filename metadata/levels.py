@@ -36,6 +36,8 @@ class Level(IntEnum):
     """Records of ACLs and delegation tokens."""
     SELF_MANAGEMENT = 5
     """A dynamic quorum, joining, the autopilot, and log directories that go offline."""
+    QUEUES = 6
+    """Share groups, and brokers that share a machine."""
 
 
 NEWEST_LEVEL: Final = max(Level).value
@@ -43,7 +45,7 @@ FIRST_STATED_LEVEL: Final = Level.SELF_MANAGEMENT.value
 """Releases below this level state no levels, and do not compare the cluster's level with their own."""
 
 FIRST_RELEASES: Final[Mapping[int, str]] = MappingProxyType(
-    {Level.SECURITY: "0.3.0", Level.SELF_MANAGEMENT: "0.4.0"}
+    {Level.SECURITY: "0.3.0", Level.SELF_MANAGEMENT: "0.4.0", Level.QUEUES: "0.5.0"}
 )
 """The first release of kraft-node for each level."""
 
