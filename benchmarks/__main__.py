@@ -17,7 +17,7 @@ import sys
 import time
 from pathlib import Path
 
-from benchmarks import machine
+from benchmarks import baseline, machine
 from benchmarks.bench import Bench
 from benchmarks.figures import Figure, text_table
 from benchmarks.page import markdown_tables
@@ -28,11 +28,14 @@ MEASURED = (
     "small_requests",
     "acls",
     "replicated",
+    "replication_cost",
+    "tailing",
     "tls",
     "failover",
     "paused_leader",
     "autopilot",
     "startup",
+    "idle_memory",
     "test_kit",
     "many_partitions",
     "punctuality",
@@ -87,7 +90,10 @@ async def run(bench: Bench, names: list[str], figures: list[Figure]) -> None:
     for name in names:
         module = importlib.import_module(f"benchmarks.{'admin' if name in ADMIN else 'measured'}.{name}")
         print(f"{name}: {(inspect.getdoc(module) or '').splitlines()[0]}", flush=True)
-        figures += [dataclasses.replace(each, benchmark=name) for each in await module.measure(bench)]
+        try:
+            figures += [dataclasses.replace(each, benchmark=name) for each in await module.measure(bench)]
+        except baseline.MissingError as error:
+            bench.say(f"left out: {error}")
 
 
 def saved(files: list[Path]) -> tuple[list[Figure], str]:

@@ -8,12 +8,14 @@ import tempfile
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from benchmarks.figures import Figure
 from benchmarks.machine import Cpu, CpuMeter
 from benchmarks.profiles import Profiles
-from kraft.launch.local_cluster import LocalCluster, plan_cluster
+from kraft.launch.children import reserve_port
+from kraft.launch.local_cluster import ClusterPlan, LocalCluster, NodePlan, kraft_program, plan_cluster
 
 
 @dataclass(slots=True)
@@ -22,6 +24,11 @@ class Measured:
 
     seconds: float = 0.0
     cpu: dict[str, Cpu] = field(default_factory=dict)
+
+    @property
+    def total_cpu(self) -> float:
+        """CPU seconds of all processes."""
+        return sum(each.total for each in self.cpu.values())
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,13 +56,33 @@ class Bench:
         finally:
             shutil.rmtree(path)
 
+    def cluster(
+        self,
+        controllers: int,
+        brokers: int,
+        settings: Mapping[str, str] | None = None,
+        program: Sequence[str] = (),
+    ) -> contextlib.AbstractAsyncContextManager[LocalCluster]:
+        """A running cluster of processes, killed afterwards. `program` replaces this version's command."""
+        return self.planned(partial(plan_cluster, controllers, brokers), settings, program)
+
+    def combined(
+        self, nodes: int, settings: Mapping[str, str] | None = None, program: Sequence[str] = ()
+    ) -> contextlib.AbstractAsyncContextManager[LocalCluster]:
+        """As `cluster`, with nodes that have both roles."""
+        return self.planned(partial(plan_combined, nodes), settings, program)
+
     @contextlib.asynccontextmanager
-    async def cluster(
-        self, controllers: int, brokers: int, settings: Mapping[str, str] | None = None
+    async def planned(
+        self,
+        plan: Callable[[Path], ClusterPlan],
+        settings: Mapping[str, str] | None = None,
+        program: Sequence[str] = (),
     ) -> AsyncIterator[LocalCluster]:
-        """A running cluster of processes, killed afterwards."""
+        """As `cluster`, with the nodes that `plan` places in a directory."""
         with self.directory() as directory:
-            async with LocalCluster(plan_cluster(controllers, brokers, directory), settings) as cluster:
+            command = (lambda _: program) if program else kraft_program
+            async with LocalCluster(plan(directory), settings, command) as cluster:
                 await cluster.start()
                 yield cluster
 
@@ -73,6 +100,12 @@ class Bench:
 
 
 Benchmark = Callable[[Bench], Awaitable[Sequence[Figure]]]
+
+
+def plan_combined(nodes: int, directory: Path) -> ClusterPlan:
+    """Plan the nodes 1, 2, … with both roles."""
+    planned = (NodePlan(1 + n, "controller,broker", reserve_port(), reserve_port()) for n in range(nodes))
+    return ClusterPlan(tuple(planned), directory)
 
 
 def node_pids(cluster: LocalCluster) -> dict[str, int]:

@@ -81,8 +81,8 @@ def create_topic(
     raise ClientFailedError(f"{name} has no leaders")
 
 
-def produce(bootstrap: str, topic: str, load: Load, **settings: Setting) -> float:
-    """Produce to partition 0 and return the seconds until the last acknowledgement."""
+def produce(bootstrap: str, topic: str, load: Load, partitions: int = 1, /, **settings: Setting) -> float:
+    """Produce to the first `partitions` in turn, and return the seconds until the last acknowledgement."""
     producer = Producer(
         {
             **quiet(bootstrap),
@@ -103,10 +103,10 @@ def produce(bootstrap: str, topic: str, load: Load, **settings: Setting) -> floa
     value = value[: load.size]
     deadline = time.monotonic() + TIMEOUT
     started = time.perf_counter()
-    for _ in range(load.records):
+    for number in range(load.records):
         while True:
             try:
-                producer.produce(topic, value, partition=0, on_delivery=reported)
+                producer.produce(topic, value, partition=number % partitions, on_delivery=reported)
                 break
             except BufferError:
                 producer.poll(0.01)

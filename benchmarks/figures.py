@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import math
+import statistics
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -49,6 +50,20 @@ class Figure:
     def from_json(cls, saved: Mapping[str, Any]) -> Figure:
         """The inverse of `as_json`."""
         return cls(**{name: value for name, value in saved.items() if name != "verdict"})
+
+
+def ratio(
+    name: str,
+    own: Sequence[float],
+    other: Sequence[float],
+    unit: str,
+    bound: float | None = None,
+    note: str = "",
+) -> Figure:
+    """The median of the rounds' ratios. The note begins with the median of each side, in `unit`."""
+    value = statistics.median(each / theirs for each, theirs in zip(own, other, strict=True))
+    sides = f"{shown(statistics.median(own))} against {shown(statistics.median(other))} {unit}"
+    return Figure(name, value, "times", bound, f"{sides}; {note}" if note else sides)
 
 
 HEADINGS = ("figure", "measured", "bound", "", "how")

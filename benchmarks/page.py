@@ -7,10 +7,18 @@ from collections.abc import Iterator, Sequence
 from benchmarks.figures import Figure, shown
 
 SUBJECTS = {
-    "Throughput and latency": ("throughput", "small_requests", "acls", "replicated", "tls"),
+    "Throughput and latency": (
+        "throughput",
+        "small_requests",
+        "acls",
+        "replicated",
+        "replication_cost",
+        "tailing",
+        "tls",
+    ),
     "Failover": ("failover", "paused_leader"),
     "The autopilot": ("autopilot",),
-    "Start and memory": ("startup",),
+    "Start and memory": ("startup", "idle_memory"),
     "Many partitions": ("many_partitions", "punctuality"),
     "Metadata, groups and transactions": ("metadata_commit", "groups", "transactions"),
     "Requests at their limits": ("loop_holds",),

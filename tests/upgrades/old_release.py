@@ -2,46 +2,22 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
-import sysconfig
-import zipfile
 from pathlib import Path
 
 import pytest
 
+from benchmarks import baseline
 from kraft.launch.local_cluster import LocalCluster
-
-ROOT = Path(__file__).parents[2]
-COMMIT = "a9d6281"
-"""The later build of 0.1.0: the oldest release that mixes with this release in any order."""
 
 
 def unpacked_wheel(folder: Path) -> Path:
-    """Build and unpack the wheel of COMMIT. Skips the test if the checkout lacks that commit."""
-    found = subprocess.run(["git", "cat-file", "-e", COMMIT], cwd=ROOT, capture_output=True, check=False)
-    if found.returncode:
-        pytest.skip(f"this checkout does not have the commit {COMMIT}; clone the whole history")
-    source, site = folder / "source", folder / "site"
-    subprocess.run(["git", "archive", "-0", "-o", folder / "source.zip", COMMIT], cwd=ROOT, check=True)
-    _unzip(folder / "source.zip", source)
-    build = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(folder)]
-    subprocess.run(build, cwd=source, check=True)
-    (wheel,) = folder.glob("*.whl")
-    _unzip(wheel, site)
-    return site
-
-
-def _unzip(archive: Path, folder: Path) -> None:
-    with zipfile.ZipFile(archive) as packed:
-        packed.extractall(folder)
+    """Build and unpack the wheel of `baseline.COMMIT`. Skips the test if the checkout lacks that commit."""
+    try:
+        return baseline.unpacked_wheel(folder)
+    except baseline.MissingError as error:
+        pytest.skip(str(error))
 
 
 def old_twin(cluster: LocalCluster, site: Path) -> LocalCluster:
-    """The nodes of `cluster`, with the same ports and directories, run by the release in `site`.
-
-    The old release borrows this environment's libraries. `-S` keeps the checkout off its path.
-    """
-    path = f"PYTHONPATH={site}:{sysconfig.get_paths()['purelib']}"
-    program = ("env", "PYTHONDONTWRITEBYTECODE=", path, sys.executable, "-S", "-P", "-m", "kraft")
-    return LocalCluster(cluster.plan, cluster.settings, lambda _: program, cluster.secret)
+    """The nodes of `cluster`, with the same ports and directories, run by the release in `site`."""
+    return LocalCluster(cluster.plan, cluster.settings, lambda _: baseline.program_in(site), cluster.secret)
