@@ -79,7 +79,10 @@ class ApiKey(IntEnum):
     PUSH_TELEMETRY = 72
     LIST_CONFIG_RESOURCES = 74
     DESCRIBE_TOPIC_PARTITIONS = 75
+    SHARE_GROUP_HEARTBEAT = 76
     SHARE_GROUP_DESCRIBE = 77
+    SHARE_FETCH = 78
+    SHARE_ACKNOWLEDGE = 79
     ADD_RAFT_VOTER = 80
     REMOVE_RAFT_VOTER = 81
     DESCRIBE_SHARE_GROUP_OFFSETS = 90
@@ -218,7 +221,10 @@ APIS: Mapping[int, Api] = MappingProxyType({int(api.key): api for api in _TABLE}
 """Every API that is answered, by its key."""
 
 _ONLY_SENT = (
+    _api(ApiKey.SHARE_GROUP_HEARTBEAT, "share_groups", _CHANGES, _versions(1, 1), 0),
     _api(ApiKey.SHARE_GROUP_DESCRIBE, "share_groups", _READS, _versions(1, 1), 0),
+    _api(ApiKey.SHARE_FETCH, "share_groups", _CHANGES, _versions(1, 2), 0),
+    _api(ApiKey.SHARE_ACKNOWLEDGE, "share_groups", _CHANGES, _versions(1, 2), 0),
     _api(ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, "share_groups", _READS, _versions(0, 1), 0),
     _api(ApiKey.ALTER_SHARE_GROUP_OFFSETS, "share_groups", _CHANGES, _versions(0, 0), 0),
     _api(ApiKey.DELETE_SHARE_GROUP_OFFSETS, "share_groups", _CHANGES, _versions(0, 0), 0),

@@ -23,6 +23,7 @@ from metadata.configs.node_keys import (
 )
 from metadata.configs.quota_keys import QUOTAS
 from metadata.configs.sasl_keys import LOGINS
+from metadata.configs.share_keys import SHARE_GROUPS
 from metadata.configs.tls_keys import TLS
 from metadata.configs.topic_keys import RECORDS, REPLICATION, RETENTION, SEGMENTS, UNUSED
 from metadata.configs.types import (
@@ -422,6 +423,7 @@ _GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
     ("Threads", THREADS),
     ("Producers and transactions", PRODUCERS),
     ("Groups", GROUPS),
+    ("Share groups", SHARE_GROUPS),
     ("Metrics", METRICS),
 )
 

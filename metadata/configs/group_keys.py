@@ -68,7 +68,7 @@ GROUPS: Final = (
         "group.coordinator.rebalance.protocols",
         ConfigType.LIST,
         ("classic", "consumer"),
-        "Group protocols. Without `consumer`, KIP-848 is off. Share and streams groups are never offered.",
+        "Group protocols. Without `consumer`, KIP-848 is off. `share` and `streams` have no effect.",
         RebalanceProtocols(),
     ),
     broker_setting(

@@ -19,7 +19,8 @@ from metadata.configs.client_metrics_keys import CLIENT_METRICS_KEYS
 from metadata.configs.foreign_keys import find_broker_key, plugin_key
 from metadata.configs.group_keys import CONSUMER
 from metadata.configs.near_names import near_name
-from metadata.configs.topic_keys import RECORDS, REPLICATION, RETENTION, SEGMENTS, UNUSED
+from metadata.configs.share_keys import SHARE, SHARE_LIMITS
+from metadata.configs.topic_keys import DEAD_LETTERS, RECORDS, REPLICATION, RETENTION, SEGMENTS, UNUSED
 from metadata.configs.types import (
     ConfigKey,
     ConfigSource,
@@ -73,7 +74,8 @@ TOPIC_KEY_GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
     ("Segments and files", SEGMENTS),
     ("Records", RECORDS),
     ("Replication", REPLICATION),
-    ("Tiered storage and share groups", UNUSED),
+    ("Tiered storage", UNUSED),
+    ("Dead letters", DEAD_LETTERS),
 )
 
 TOPIC_KEYS: Final[Mapping[str, ConfigKey]] = MappingProxyType(
@@ -81,7 +83,7 @@ TOPIC_KEYS: Final[Mapping[str, ConfigKey]] = MappingProxyType(
 )
 """Every key that a topic can have, by name."""
 
-GROUP_KEYS: Final[Mapping[str, ConfigKey]] = MappingProxyType({key.name: key for key in CONSUMER})
+GROUP_KEYS: Final[Mapping[str, ConfigKey]] = MappingProxyType({key.name: key for key in (*CONSUMER, *SHARE)})
 """Every key that a group can have, by name."""
 
 GROUP_LIMITS: Final = {
@@ -97,6 +99,7 @@ GROUP_LIMITS: Final = {
         "group.consumer.min.assignment.interval.ms",
         "group.consumer.max.assignment.interval.ms",
     ),
+    **SHARE_LIMITS,
 }
 """The node keys with the smallest and the largest value of each group key."""
 
@@ -176,10 +179,8 @@ def client_metrics_key(name: str) -> ConfigKey:
 def group_key(name: str) -> ConfigKey:
     """Look up a group key by name. Raises KafkaError(INVALID_CONFIG)."""
     key = GROUP_KEYS.get(name)
-    if name.startswith(("share.", "streams.", "errors.deadletterqueue.")):
-        raise KafkaError(
-            ErrorCode.INVALID_CONFIG, f"{name} is for share groups or streams groups, which are not supported"
-        )
+    if name.startswith("streams."):
+        raise KafkaError(ErrorCode.INVALID_CONFIG, f"{name} is for streams groups, which are not supported")
     if key is None:
         raise KafkaError(ErrorCode.INVALID_CONFIG, f"Unknown group config name: {name}")
     return key
@@ -227,7 +228,9 @@ def validate_group_configs(overrides: Mapping[str, str], static: Mapping[str, st
 
     Follows Kafka's `GroupConfig.validate`. Raises KafkaError(INVALID_CONFIG).
     """
-    values = {name: _number(key, ConfigLayers(overrides, static=static)) for name, key in GROUP_KEYS.items()}
+    values = {
+        name: _number(GROUP_KEYS[name], ConfigLayers(overrides, static=static)) for name in GROUP_LIMITS
+    }
     for name, (low, high) in GROUP_LIMITS.items():
         if name not in overrides:
             continue
@@ -235,9 +238,10 @@ def validate_group_configs(overrides: Mapping[str, str], static: Mapping[str, st
             raise KafkaError(ErrorCode.INVALID_CONFIG, f"{name} must be greater than or equal to {low}")
         if values[name] > _number(BROKER_KEYS[high], ConfigLayers(static=static)):
             raise KafkaError(ErrorCode.INVALID_CONFIG, f"{name} must be less than or equal to {high}")
-    session, heartbeat = "consumer.session.timeout.ms", "consumer.heartbeat.interval.ms"
-    if overrides.keys() & {session, heartbeat} and values[session] <= values[heartbeat]:
-        raise KafkaError(ErrorCode.INVALID_CONFIG, f"{session} must be greater than {heartbeat}")
+    for kind in ("consumer", "share"):
+        session, heartbeat = f"{kind}.session.timeout.ms", f"{kind}.heartbeat.interval.ms"
+        if overrides.keys() & {session, heartbeat} and values[session] <= values[heartbeat]:
+            raise KafkaError(ErrorCode.INVALID_CONFIG, f"{session} must be greater than {heartbeat}")
 
 
 def _number(key: ConfigKey, layers: ConfigLayers) -> int:

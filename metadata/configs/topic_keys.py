@@ -291,11 +291,14 @@ UNUSED: Final = (
     ConfigKey("remote.log.delete.on.disable", _BOOLEAN, False, _TUNES_TIERS),
     ConfigKey("remote.copy.lag.ms", _LONG, 0, _TUNES_TIERS, Between(-1, LONG_MAX)),
     ConfigKey("remote.copy.lag.bytes", _LONG, -1, _TUNES_TIERS, Between(-1, LONG_MAX)),
+)
+"""Keys of missing features. Tools that copy a topic's whole configuration send them."""
+
+DEAD_LETTERS: Final = (
     ConfigKey(
         "errors.deadletterqueue.group.enable",
         _BOOLEAN,
         False,
-        f"Lets share groups use the topic as a dead-letter queue. {NO_EFFECT}",
+        "Lets share groups write their dead letters to the topic.",
     ),
 )
-"""Keys of missing features. Tools that copy a topic's whole configuration send them."""

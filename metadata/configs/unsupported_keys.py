@@ -59,9 +59,6 @@ UNSUPPORTED_KEYS: Final[dict[str, tuple[KafkaKey, ...]]] = {
     "Two-phase commit (KIP-939) is not supported. Remove the key, and use ordinary transactions.": (
         KafkaKey("transaction.two.phase.commit.enable", ConfigType.BOOLEAN, False),
     ),
-    "Share groups (KIP-932) are not supported. Remove the key, and use consumer groups.": (
-        KafkaKey("group.share.enable", ConfigType.BOOLEAN, False),
-    ),
     "ZooKeeper mode is not supported. Set process.roles and controller.quorum.voters instead.": (
         KafkaKey("control.plane.listener.name", ConfigType.STRING, None),
         KafkaKey("zookeeper.connect", ConfigType.STRING, None),

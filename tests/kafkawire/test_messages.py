@@ -106,6 +106,8 @@ def test_request_for_apache_kafka_is_written_as_in_kio_and_not_served(
     theirs = data.draw(kio_oracle.requests(key, version))
     body = kio_oracle.encode(theirs)
     ours = msgspec.convert(theirs, messages.request_class(key), from_attributes=True)
+    if key == ApiKey.SHARE_FETCH:
+        ours.max_wait_ms = round(theirs.max_wait.total_seconds() * 1000)
     header = struct.pack(">hhihb", key, version, 77, -1, 0)
     assert messages.encode_request(key, version, 77, ours)[4:] == header + body
     assert refusal(key, version, body) is ErrorCode.UNSUPPORTED_VERSION

@@ -186,8 +186,6 @@ def test_a_file_of_kafkas_own_is_understood(quorum: str, beside: Mapping[str, st
         "num.io.threads",
         "num.network.threads",
         "num.recovery.threads.per.data.dir",
-        "share.coordinator.state.topic.min.isr",
-        "share.coordinator.state.topic.replication.factor",
         "socket.receive.buffer.bytes",
         "socket.send.buffer.bytes",
     )

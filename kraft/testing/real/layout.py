@@ -18,6 +18,12 @@ _SETTINGS: Final = {
     "group.consumer.heartbeat.interval.ms": "200",
     "group.consumer.assignment.interval.ms": "0",
     "group.consumer.min.heartbeat.interval.ms": "10",
+    "share.coordinator.state.topic.num.partitions": "3",
+    "group.share.heartbeat.interval.ms": "200",
+    "group.share.assignment.interval.ms": "0",
+    "group.share.min.heartbeat.interval.ms": "10",
+    "group.share.min.session.timeout.ms": "100",
+    "group.share.min.record.lock.duration.ms": "1000",
     "broker.heartbeat.interval.ms": "200",
 }
 """Overrides of production defaults, which shorten first uses, rebalances and healing."""

@@ -166,6 +166,9 @@ def _alter(
             )
     elif target.type is ConfigResourceType.GROUP:
         validate_group_configs(after, view.config.static)
+        for name in after:
+            if not name.startswith("consumer."):
+                _require_level(view, Level.QUEUES, name)
     elif target.name == CLUSTER_DEFAULT and MIN_ISR in before.keys() - after.keys():
         raise KafkaError(
             ErrorCode.INVALID_CONFIG,
@@ -192,8 +195,12 @@ def _check_cordons(view: View, target: ConfigResource, values: Mapping[str, str]
         raise KafkaError(
             ErrorCode.INVALID_REQUEST, "Log directories are cordoned per broker. Name a broker id."
         )
+    _require_level(view, Level.SELF_MANAGEMENT, CORDONED_LOG_DIRS)
+
+
+def _require_level(view: View, level: Level, name: str) -> None:
     try:
-        require(view.image, Level.SELF_MANAGEMENT, CORDONED_LOG_DIRS)
+        require(view.image, level, name)
     except KafkaError as error:
         raise KafkaError(ErrorCode.INVALID_CONFIG, error.message) from None
 

@@ -1,0 +1,62 @@
+"""The messages of ShareAcknowledge (key 79)."""
+
+from typing import Annotated
+from uuid import UUID
+
+from msgspec import field
+
+from kafkawire.codec.declarations import Int8, Int16, Int32, Int64, Message, Since
+
+
+class ShareAcknowledgeRequest(Message):
+    """Accepts, releases, rejects or renews acquired records."""
+
+    class AcknowledgeTopic(Message):
+        class AcknowledgePartition(Message):
+            class AcknowledgementBatch(Message):
+                first_offset: Int64 = 0
+                last_offset: Int64 = 0
+                acknowledge_types: list[Int8] = []
+
+            partition_index: Int32 = 0
+            acknowledgement_batches: list[AcknowledgementBatch] = []
+
+        topic_id: UUID | None = None
+        partitions: list[AcknowledgePartition] = []
+
+    group_id: str | None = None
+    member_id: str | None = ""
+    share_session_epoch: Int32 = 0
+    is_renew_ack: Annotated[bool, Since(2)] = False
+    topics: list[AcknowledgeTopic] = []
+
+
+class ShareAcknowledgeResponse(Message):
+    """The error code of each partition."""
+
+    class ShareAcknowledgeTopicResponse(Message):
+        class PartitionData(Message):
+            class LeaderIdAndEpoch(Message):
+                leader_id: Int32 = 0
+                leader_epoch: Int32 = 0
+
+            partition_index: Int32 = 0
+            error_code: Int16 = 0
+            error_message: str | None = None
+            current_leader: LeaderIdAndEpoch = field(default_factory=LeaderIdAndEpoch)
+
+        topic_id: UUID | None = None
+        partitions: list[PartitionData] = []
+
+    class NodeEndpoint(Message):
+        node_id: Int32 = 0
+        host: str = ""
+        port: Int32 = 0
+        rack: str | None = None
+
+    throttle_time_ms: Int32 = 0
+    error_code: Int16 = 0
+    error_message: str | None = None
+    acquisition_lock_timeout_ms: Annotated[Int32, Since(2)] = 0
+    responses: list[ShareAcknowledgeTopicResponse] = []
+    node_endpoints: list[NodeEndpoint] = []
