@@ -26,6 +26,7 @@ from benchmarks.profiles import Profiles
 MEASURED = (
     "throughput",
     "small_requests",
+    "processes",
     "acls",
     "replicated",
     "replication_cost",

@@ -16,6 +16,7 @@ SUBJECTS = {
         "tailing",
         "tls",
     ),
+    "All cores of a machine": ("processes",),
     "Failover": ("failover", "paused_leader"),
     "The autopilot": ("autopilot",),
     "Start and memory": ("startup", "idle_memory"),

@@ -66,6 +66,12 @@ _Port = Annotated[
     int | None,
     typer.Option(help="With --init or --join: the port for clients; nodes use the next (default: 9092)"),
 ]
+_Processes = Annotated[
+    str,
+    typer.Option(
+        metavar="N", help="Broker processes, or auto for one a core; each next one has its ports 10 higher"
+    ),
+]
 _Assignments = Annotated[
     list[str] | None,
     typer.Option("--set", metavar="KEY=VALUE", help="Any configuration key; can be repeated"),
@@ -84,6 +90,7 @@ def run(
     secure: _Secure = False,
     host: _Host = None,
     port: _Port = None,
+    processes: _Processes = "1",
     role: _Role = None,
     config: Annotated[
         Path | None, typer.Option(help="A file with Kafka's keys: server.properties, or TOML as *.toml")
@@ -127,7 +134,9 @@ def run(
     }
     flags = {key: (flag, given[flag]) for flag, key in KEYS.items()}
     start = StartFlags(init, join, secure, host, port)
-    options = RunOptions(config, flags, tuple(set_ or ()), log_format.value, ready_fd, parent_pid, start)
+    options = RunOptions(
+        config, flags, tuple(set_ or ()), log_format.value, ready_fd, parent_pid, start, processes
+    )
     raise typer.Exit(run_node(options))
 
 

@@ -16,7 +16,9 @@ from kraft.server.config.start import StartFlags
 
 _NUMBERS: Final = frozenset({"--node-id", "--ready-fd", "--parent-pid", "--port"})
 _SWITCHES: Final = frozenset({"--init", "--secure"})
-_ONCE: Final = frozenset({*KEYS, *_NUMBERS, *_SWITCHES, "--config", "--log-format", "--join", "--host"})
+_ONCE: Final = frozenset(
+    {*KEYS, *_NUMBERS, *_SWITCHES, "--config", "--log-format", "--join", "--host", "--processes"}
+)
 
 
 def read_arguments(arguments: Sequence[str]) -> RunOptions | None:
@@ -50,7 +52,16 @@ def read_arguments(arguments: Sequence[str]) -> RunOptions | None:
         int(given[flag]) if flag in given else None for flag in ("--ready-fd", "--parent-pid", "--port")
     )
     start = StartFlags("--init" in given, given.get("--join"), "--secure" in given, given.get("--host"), port)
-    return RunOptions(config, flags, tuple(assignments), log_format, ready_fd, parent_pid, start)
+    return RunOptions(
+        config,
+        flags,
+        tuple(assignments),
+        log_format,
+        ready_fd,
+        parent_pid,
+        start,
+        given.get("--processes", "1"),
+    )
 
 
 def _is_number(text: str) -> bool:

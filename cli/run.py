@@ -44,6 +44,7 @@ class RunOptions(msgspec.Struct, frozen=True):
     ready_fd: int | None
     parent_pid: int | None
     start: StartFlags = StartFlags()
+    processes: str = "1"
 
 
 def gather_config(options: RunOptions, environment: Mapping[str, str]) -> NodeConfig:
@@ -85,12 +86,22 @@ def _member_config(start: Start) -> NodeConfig | None:
     return enter(start)
 
 
+def _with_processes(start: Start, wanted: str) -> Start:
+    """Apply `--processes`. Raises ConfigError."""
+    if wanted == "1" and not start.has_process_folders:
+        return start
+    from kraft.server.processes.count import process_count
+
+    process = msgspec.structs.replace(start.process, processes=process_count(start, wanted))
+    return msgspec.structs.replace(start, process=process)
+
+
 def run_node(options: RunOptions) -> int:
     """Run the node; returns the exit status of the process."""
     if options.parent_pid is not None:
         die_with_parent(options.parent_pid)
     try:
-        start = read_start(options, os.environ)
+        start = _with_processes(read_start(options, os.environ), options.processes)
         config = _member_config(start) or _plain_config(start)
         with deriving_cluster_id(config):
             main = import_node()

@@ -67,6 +67,7 @@ class BrokerImage(msgspec.Struct, frozen=True):
 
     `log_dirs` are the ids of its working log directories, none if the broker did not report them.
     `cordoned_log_dirs` take no new replicas (KIP-1066). `offline_log_dirs` have failed, and may return.
+    `process_of` is the id of the node that runs this broker as a further process (`metadata.machines`).
     """
 
     broker_id: int
@@ -81,6 +82,12 @@ class BrokerImage(msgspec.Struct, frozen=True):
     secured_listeners: tuple[SecuredListener, ...] = ()
     cordoned_log_dirs: tuple[UUID, ...] = ()
     offline_log_dirs: tuple[UUID, ...] = ()
+    process_of: int | None = None
+
+    @property
+    def machine(self) -> int:
+        """The id of the first broker on this broker's machine."""
+        return self.broker_id if self.process_of is None else self.process_of
 
     @property
     def all_log_dirs(self) -> tuple[UUID, ...]:

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 
 from metadata.delta import MetadataDelta
 from metadata.image import MetadataImage, PartitionImage
+from metadata.machines import on_one_machine
 
 
 def image_violations(image: MetadataImage) -> list[str]:
@@ -39,6 +40,8 @@ def _partition_problems(image: MetadataImage, partition: PartitionImage) -> Iter
         yield "a reassignment adds or removes a broker that is not a replica"
     if replicas <= set(partition.removing):
         yield "a reassignment leaves no replica"
+    if on_one_machine(image.brokers, isr) or on_one_machine(image.brokers, replicas - {*partition.removing}):
+        yield "two replicas share a machine"
     if isr & elr:
         yield "a replica is both in sync and eligible"
     if not all(image.is_active(broker_id) for broker_id in isr):

@@ -101,6 +101,7 @@ class RegisterBrokerRecord(msgspec.Struct, frozen=True):
     secured_listeners: tuple[SecuredListener, ...] = ()
     offline_log_dirs: tuple[UUID, ...] = ()
     cordoned_log_dirs: tuple[UUID, ...] = ()
+    process_of: int | None = None
 
 
 class UnregisterBrokerRecord(msgspec.Struct, frozen=True):

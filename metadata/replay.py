@@ -315,6 +315,7 @@ class _Draft:
                 secured_listeners=record.secured_listeners,
                 cordoned_log_dirs=record.cordoned_log_dirs,
                 offline_log_dirs=record.offline_log_dirs,
+                process_of=record.process_of,
             ),
         )
 

@@ -120,6 +120,7 @@ def _broker_records(image: MetadataImage) -> Iterator[MetadataRecord]:
             secured_listeners=broker.secured_listeners,
             offline_log_dirs=broker.offline_log_dirs,
             cordoned_log_dirs=broker.cordoned_log_dirs,
+            process_of=broker.process_of,
         )
 
 

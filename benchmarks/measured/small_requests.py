@@ -32,10 +32,10 @@ BURST = 64
 IN_FLIGHT = 512
 
 
-def request(correlation_id: int) -> bytes:
+def request(correlation_id: int, partition: int = 0) -> bytes:
     """A whole frame: acks=all, one record with a value of 100 bytes."""
     batch = memoryview(build_batch([(1_700_000_000_000, None, b"v" * 100)]))
-    wanted = ProduceRequest(None, -1, 30_000, [ProducePartition(TOPIC, 0, batch)])
+    wanted = ProduceRequest(None, -1, 30_000, [ProducePartition(TOPIC, partition, batch)])
     return encode_produce_request(VERSION, correlation_id, wanted, "benchmark")
 
 

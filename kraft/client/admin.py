@@ -52,6 +52,8 @@ class RegisteredBroker(msgspec.Struct, frozen=True):
     port: int
     rack: str | None
     fenced: bool
+    machine: int | None = None
+    """The id of the machine's first broker, if the machine runs several broker processes."""
 
 
 class Quorum(msgspec.Struct, frozen=True):
@@ -197,8 +199,11 @@ class Admin:
         response = await self.cluster.call_any(ApiKey.DESCRIBE_CLUSTER, request)
         _check(response.error_code, response.error_message)
         self.cluster.cluster_id = response.cluster_id
+        machines = {each.broker_id: each.machine for each in response.shared_machines}
         brokers = tuple(
-            RegisteredBroker(each.broker_id, each.host, each.port, each.rack, each.is_fenced)
+            RegisteredBroker(
+                each.broker_id, each.host, each.port, each.rack, each.is_fenced, machines.get(each.broker_id)
+            )
             for each in sorted(response.brokers, key=lambda each: each.broker_id)
         )
         return brokers, {each.node_id: each.version for each in response.node_versions}

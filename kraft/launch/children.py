@@ -37,8 +37,8 @@ class PortInUseError(StartError):
     """A process failed to start because its port is in use."""
 
 
-def reserve_port(host: str = "127.0.0.1") -> int:
-    """Reserve a free TCP port for a minute.
+def reserve_port(host: str = "127.0.0.1", port: int = 0) -> int:
+    """Reserve `port`, or any free TCP port, for a minute.
 
     The port is left in TIME_WAIT, by closing a connection from the listener's side first. A server with
     SO_REUSEADDR can still bind the port. The system assigns it to neither `bind` on port 0 nor outgoing
@@ -46,12 +46,23 @@ def reserve_port(host: str = "127.0.0.1") -> int:
     """
     with socket.socket() as listener, socket.socket() as client:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        listener.bind((host, 0))
+        listener.bind((host, port))
         listener.listen(1)
         client.connect(listener.getsockname())
         accepted, _ = listener.accept()
         accepted.close()
         return int(listener.getsockname()[1])
+
+
+def reserve_pair(distance: int, host: str = "127.0.0.1") -> int:
+    """Reserve a free port and the port `distance` above it; returns the lower port."""
+    while True:
+        port = reserve_port(host)
+        with contextlib.suppress(OSError, OverflowError):
+            with socket.socket() as probe:  # without SO_REUSEADDR, a port that is reserved fails too
+                probe.bind((host, port + distance))
+            reserve_port(host, port + distance)
+            return port
 
 
 def limit_files(pid: int, size: int) -> None:

@@ -9,7 +9,7 @@ import uuid
 from collections import ChainMap
 from collections.abc import Callable, Coroutine, Mapping
 from functools import cache, partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
@@ -66,6 +66,9 @@ from logstore.disk.storage import LocalStorage, Storage, StorageError
 from metadata.controller.decision import ControllerConfig
 from metadata.image import MetadataImage
 
+if TYPE_CHECKING:
+    from kraft.server.processes.further import FurtherProcesses
+
 LEAVE_TIMEOUT = 10.0
 """Seconds for a controlled shutdown, after which the node stops anyway."""
 
@@ -87,8 +90,10 @@ class Node:
         ready: Callable[[NodeAddresses], None],
         clock: Clock | None = None,
         storage: Storage | None = None,
+        further: FurtherProcesses | None = None,
     ) -> None:
         self._config = config
+        self._further = further
         self._on_ready = ready
         self._started = asyncio.Event()
         self._clock = clock or SystemClock()
@@ -115,7 +120,10 @@ class Node:
 
     def _ready(self, addresses: NodeAddresses) -> None:
         self._started.set()
-        self._on_ready(addresses)
+        if self._further is None:
+            self._on_ready(addresses)
+        else:
+            self._further.when_all_serve(partial(self._on_ready, addresses))
 
     def _fail(self, failure: BaseException) -> None:
         """Stop without a controlled shutdown, after a failure that requires a restart."""
@@ -169,6 +177,10 @@ class Node:
             if broker is not None:
                 stack.push_async_callback(self._close_broker, broker)
                 self._spawn(stack, broker.run(reached, lambda: started(addresses)))
+                if self._further is not None:
+                    self._spawn(
+                        stack, self._further.run(self._identity.cluster_id, broker.metadata, self.stop)
+                    )
             else:
                 self._spawn(stack, watch.run())
                 self._ready(addresses)
@@ -191,10 +203,14 @@ class Node:
 
     async def _leave(self, member: QuorumMember | None, broker: BrokerServer | None) -> None:
         self._events.info("node.leaving")
+        if self._further is not None:
+            self._further.terminate()
         if broker is not None and self._config.settings["controlled.shutdown.enable"]:
             alone = len(broker.metadata.image.brokers) <= 1
             if not alone:
                 await broker.leave(LEAVE_TIMEOUT)
+        if self._further is not None:
+            await self._further.ended()  # they may need this node's controller
         if member is not None:
             await member.hand_over()
 
@@ -279,7 +295,9 @@ class Node:
         """Serve `/ready`, systemd and admin clients. Their parts are built at the first call."""
         config = self._config
         channel = cache(partial(self._channel, stack, member, broker))
-        readiness = Readiness(config.node_id, member, broker, channel, self._started, self._stopping)
+        readiness = Readiness(
+            config.node_id, member, broker, channel, self._started, self._stopping, self._further
+        )
         server.routes.add("GET", "/ready", readiness.respond, PROBES)
         if config.process.notify_socket:
             self._spawn(stack, readiness.tell_systemd(config.process.notify_socket))
@@ -357,7 +375,9 @@ class Node:
         else:
             control = broker.context.rights.control
         permission = operators_permission(config, authenticator, self._tls, image, control, self._clock)
-        add_status_routes(server.routes, permission, config.node_id, cluster_id, member, broker, watch)
+        add_status_routes(
+            server.routes, permission, config.node_id, cluster_id, member, broker, watch, self._further
+        )
         add_metrics_route(
             server.routes, permission, config, cluster_id, member, broker, watch, self._tls, control.audit
         )
@@ -399,6 +419,7 @@ class Node:
             incarnation=self._incarnation,
             rack=config.rack,
             log_dirs=self._identity.uuids(config.log_dirs),
+            process_of=config.process_of,
         )
         states = DirectoryStates(
             config.log_dirs,

@@ -9,7 +9,7 @@ import signal
 import threading
 from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from kraft.process.complaints import FAILURE, complain
 from kraft.process.events import Events, LogFormat, configure_logging
@@ -29,15 +29,19 @@ from kraft.server.system.open_files import raise_limit
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.invariants import ViolatedInvariantError, watching_invariants
 
+if TYPE_CHECKING:
+    from kraft.server.processes.further import FurtherProcesses
+
 
 async def run_node(
     config: NodeConfig,
     *,
     ready: Callable[[NodeAddresses], None] | None = None,
     unlocked: Mapping[str, FormatError] | None = None,
+    further: FurtherProcesses | None = None,
 ) -> None:
     """Run one node until a stop signal; `ready` is called once when it serves. Raises as `Node.run`."""
-    node = Node(config, ready or (lambda _: None))
+    node = Node(config, ready or (lambda _: None), further=further)
     loop = asyncio.get_running_loop()
 
     def stop(number: signal.Signals) -> None:
@@ -54,7 +58,19 @@ async def run_node(
 
 
 def main(config: NodeConfig) -> int:
-    """Run one node as a process; returns its exit status."""
+    """Run one node with its processes; returns the exit status. Raises ConfigError."""
+    if config.process.processes == 1:
+        return _run_process(config)
+    from kraft.server.processes.further import FurtherProcesses
+
+    with FurtherProcesses(config, _run_process) as further:
+        status = _run_process(config, further)
+    if status == 0 and (failure := further.failure()):
+        return _report_failure(config, failure, "Read its lines in the log, then start the node again.")
+    return status
+
+
+def _run_process(config: NodeConfig, further: FurtherProcesses | None = None) -> int:
     configure_logging(config.process.log_format, node_id=config.node_id)
     raise_limit()
     events = Events("node")
@@ -75,7 +91,7 @@ def main(config: NodeConfig) -> int:
     try:
         locks = locked_directories(directories_of(config), spare_directories(config))
         with watching_invariants(partial(_halt, config)), locks as unlocked:
-            _run(run_node(config, ready=ready, unlocked=unlocked))
+            _run(run_node(config, ready=ready, unlocked=unlocked, further=further))
     except (NodeFailureError, FormatError) as error:
         return _report_failure(config, str(error), _advice(error))
     except Exception as error:  # noqa: BLE001 - the root of the process: a bug is logged with its traceback

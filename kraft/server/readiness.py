@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from itertools import chain, islice
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from aiohttp import web
 
@@ -19,6 +19,9 @@ from metadata.calls import QuorumDescription
 from metadata.image import TopicsImage
 from metadata.log import Leadership
 from metadata.readiness import MissingReplicas, lagging_controllers
+
+if TYPE_CHECKING:
+    from kraft.server.processes.further import FurtherProcesses
 
 QUORUM_TIMEOUT: Final = 1.0
 """Seconds to wait for the active controller. A probe's own timeout must be longer."""
@@ -41,7 +44,9 @@ class Readiness:
         channel: Callable[[], ControllerChannel],
         started: asyncio.Event,
         stopping: asyncio.Event,
+        further: FurtherProcesses | None = None,
     ) -> None:
+        self._further = further
         self._node_id = node_id
         self._member = member
         self._broker = broker
@@ -87,10 +92,15 @@ class Readiness:
             return [f"node {own} is starting"]
         if self._broker is not None and not self._broker.serving:
             return [f"broker {own} does not serve"]
+        if self._further is not None and (absent := self._further.not_serving()):
+            return absent
         if not self._follows(quorum):
             return [f"controller {own} has not heard from the active controller"]
         lagging = lagging_controllers(quorum, own, only_own=only_own)
-        return lagging + self._missing.reasons(own if only_own else None)
+        if not only_own:
+            return lagging + self._missing.reasons(None)
+        brokers = (own, *(() if self._further is None else self._further.broker_ids))
+        return lagging + [reason for each in brokers for reason in self._missing.reasons(each)]
 
     def _follows(self, quorum: QuorumDescription) -> bool:
         """Whether this very process follows. The active controller's figures may be its predecessor's."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import importlib
 from collections.abc import Callable
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 from aiohttp import web
@@ -27,6 +27,9 @@ from metadata.image import MetadataImage
 from replication.follower import FollowerRole, OfflineRole
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
+
+if TYPE_CHECKING:
+    from kraft.server.processes.further import FurtherProcesses
 
 _ROLE_NAMES: Final = {LeaderRole: "leader", FollowerRole: "follower", OfflineRole: "offline"}
 
@@ -59,11 +62,12 @@ def add_status_routes(
     member: QuorumMember | None,
     broker: BrokerServer | None,
     watch: LoopWatch,
+    further: FurtherProcesses | None = None,
 ) -> None:
     """Add the routes; a node has one role or both."""
 
     async def health(_: web.Request) -> web.Response:
-        serving = broker is None or broker.serving
+        serving = (broker is None or broker.serving) and (further is None or not further.not_serving())
         return web.json_response({"serving": serving}, status=200 if serving else 503)
 
     async def status(_: web.Request) -> web.Response:
@@ -77,6 +81,8 @@ def add_status_routes(
             shown["controller"] = _controller(member)
         if broker is not None:
             shown["broker"] = await _broker(broker)
+        if further is not None:
+            shown["processes"] = further.described()
         # msgspec blocks the event loop for a sixth of the standard library's time.
         return web.Response(text=msgspec.json.encode(shown).decode(), content_type="application/json")
 

@@ -78,7 +78,7 @@ class Balance:
                 yield from stage()
 
     def _may_copy(self, entry: Entry, source: Load, target: Load) -> bool:
-        """Whether the replica may go from `source` to `target` without harm to racks or disks."""
+        """Whether the replica may go from `source` to `target` without harm to machines, racks or disks."""
         survey, replicas = self._survey, entry.replicas
         if target.broker_id in replicas or entry.is_moving or entry.is_placed:
             return False
@@ -94,6 +94,7 @@ class Balance:
             and entry.image.has_leader
             and all(each in entry.image.isr for each in others)
             and self._view.rules(entry.topic.name).min_isr <= len(replicas)
+            and not survey.shares_machine(target, others)
             and self._keeps_racks(entry, source, target)
             and (entry.topic.topic_id, entry.number, target.broker_id) not in survey.situation.departures
         )

@@ -23,6 +23,7 @@ from metadata.autopilot.survey import Survey
 from metadata.autopilot.votes import VoteChange, next_vote_change
 from metadata.controller.commands.autopilot_commands import Move, Withdrawal
 from metadata.image import TopicImage
+from metadata.machines import machines_of
 
 MANY: Final = 3
 """Nodes are down in numbers if they are at least two, and at least one in MANY."""
@@ -85,7 +86,7 @@ def _outage(survey: Survey) -> tuple[int, ...]:
     """The nodes that are down, if they are many among the brokers, or many among all nodes.
 
     A dead node counts only while it has a copy or a vote, and while no operator has drained it. A replica
-    that was placed on a dead broker is no copy.
+    that was placed on a dead broker is no copy. The brokers of one machine count once.
     """
     image, roster = survey.image, survey.situation.roster
     brokers = {
@@ -98,6 +99,7 @@ def _outage(survey: Survey) -> tuple[int, ...]:
     for group in (nodes, brokers):
         counted = [each for each in group if image.autopilot.drain_of(each) is None]
         down = sorted(each for each in counted if not group[each])
-        if len(down) > 1 and MANY * len(down) >= len(counted):
+        failed = len(machines_of(image.brokers, down))
+        if failed > 1 and MANY * failed >= len(machines_of(image.brokers, counted)):
             return tuple(down)
     return ()

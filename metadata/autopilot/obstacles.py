@@ -29,6 +29,9 @@ class ObstacleKind(Enum):
     TOO_FEW_BROKERS = (
         "Growth to three replicas waits for three brokers that are up and have room: {partitions}."
     )
+    TOO_FEW_MACHINES = (
+        "Growth to three replicas waits for three machines that are up and have room: {partitions}."
+    )
     CROWDED = (
         "The disks of broker {broker} are nearly full, and no replica can move away. Add a broker or a disk."
     )

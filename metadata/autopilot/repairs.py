@@ -93,6 +93,8 @@ class _Repairs:
     def __init__(self, survey: Survey) -> None:
         self._survey = survey
         self._most_replicas: dict[str, int] = {}
+        has_processes = survey.machines < len(survey.loads)
+        self._too_few = ObstacleKind.TOO_FEW_MACHINES if has_processes else ObstacleKind.TOO_FEW_BROKERS
         self.is_waiting = False
 
     def plan(self, entry: Entry) -> None:
@@ -101,8 +103,8 @@ class _Repairs:
         is_due = leaving >= 0 or (survey.situation.settings.is_enabled and entry.has_to_grow)
         if not is_due or entry.is_planned:
             return
-        if leaving < 0 and len(survey.loads) < GROWN_REPLICAS:
-            survey.hinder(ObstacleKind.TOO_FEW_BROKERS, entry=entry)
+        if leaving < 0 and survey.machines < GROWN_REPLICAS:
+            survey.hinder(self._too_few, entry=entry)
         elif entry.is_moving and (entry.topic.topic_id, entry.number) not in survey.own_moves:
             if leaving >= 0:
                 survey.hinder(ObstacleKind.MOVED_BY_USER, leaving, entry)
@@ -167,7 +169,7 @@ class _Repairs:
         while len(replicas) < GROWN_REPLICAS:
             target = self._best(entry, replicas)
             if target is None:
-                self._survey.hinder(ObstacleKind.TOO_FEW_BROKERS, entry=entry)
+                self._survey.hinder(self._too_few, entry=entry)
                 return
             if self._survey.is_busy(target):
                 self.is_waiting = True
@@ -178,8 +180,9 @@ class _Repairs:
     def _best(self, entry: Entry, staying: tuple[int, ...]) -> Load | None:
         """The broker for a new replica: by the emptiest rack, then space to spare, then the least load."""
         survey, taken = self._survey, {*staying, *entry.image.replicas}
+        apart = (load for load in survey.targets if not survey.shares_machine(load, staying))
         return min(
-            (load for load in survey.targets if load.broker_id not in taken and _has_space(load, entry.size)),
+            (load for load in apart if load.broker_id not in taken and _has_space(load, entry.size)),
             key=lambda load: (
                 survey.in_rack(load, staying),
                 load.used_share(entry.size) > CROWDED,

@@ -14,6 +14,7 @@ from metadata.controller.commands.autopilot_commands import Move
 from metadata.controller.partitions.replica_moves import assignment_of
 from metadata.disk_use import DiskUse
 from metadata.image import BrokerImage, PartitionImage, TopicImage
+from metadata.machines import count_machines
 from metadata.new_replicas import takes_new_replicas
 from metadata.records import MoveReason
 
@@ -66,6 +67,7 @@ class Load:
     def __init__(self, broker: BrokerImage, disks: Sequence[DiskUse]) -> None:
         self.broker_id = broker.broker_id
         self.rack = broker.rack
+        self.machine = broker.machine
         self.held: list[Entry] = []
         """The partitions before this decision."""
         self.gained: list[Entry] = []
@@ -111,6 +113,7 @@ class Survey:
             and takes_new_replicas(image, image.brokers[broker_id])
         ]
         """The brokers that may get replicas and leaderships."""
+        self.machines = count_machines(image.brokers.values())
         self.entries: list[Entry] = []
         self.own_moves = {(each.topic_id, each.partition): each.reason for each in image.autopilot.moves}
         self.running: list[Entry] = []
@@ -183,6 +186,10 @@ class Survey:
     def in_rack(self, load: Load, replicas: Iterable[int]) -> int:
         """The number of `replicas` in the broker's rack. A broker without a rack has a rack of its own."""
         return 0 if load.rack is None else sum(each.rack == load.rack for each in self.loads_of(replicas))
+
+    def shares_machine(self, load: Load, replicas: Iterable[int]) -> bool:
+        """Whether one of `replicas` is on the broker's machine."""
+        return any(each.machine == load.machine for each in self.loads_of(replicas))
 
     @property
     def has_room(self) -> bool:

@@ -124,7 +124,8 @@ class _Seats:
         """Whether a controller may be down that nobody has retired. Only a broker leaves a trace then."""
         image = self._image
         return any(each.node_id not in image.brokers for each in self._staying) or any(
-            not image.is_active(each) and each not in self._retired for each in image.brokers
+            not broker.active and each not in self._retired and broker.process_of is None
+            for each, broker in image.brokers.items()
         )
 
     def _best_learner(self) -> RosterEntry:

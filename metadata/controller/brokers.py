@@ -21,6 +21,7 @@ from metadata.controller.decision import Decision, View
 from metadata.controller.partitions.former_isr import has_directories
 from metadata.controller.partitions.partitions import leads_anything, on_broker_unfenced, remove_brokers
 from metadata.controller.partitions.reported_logs import offline_directories
+from metadata.controller.processes import check_machine, returns_with_its_node
 from metadata.controller.sessions import Sessions
 from metadata.controller.settings.cluster_version import check_broker_level
 from metadata.controller.stalled_brokers import others_can_take_over
@@ -247,8 +248,10 @@ def check_registration(
     if command.metadata_id not in (None, view.image.metadata_id):
         raise other_metadata(command.broker_id)
     check_broker_level(view.image, command)
-    if view.image.unregistered_brokers.get(command.broker_id) not in (None, command.rejoin_epoch):
+    is_removed = view.image.unregistered_brokers.get(command.broker_id) not in (None, command.rejoin_epoch)
+    if is_removed and not returns_with_its_node(view.image, command):
         raise KafkaError(ErrorCode.BROKER_ID_NOT_REGISTERED, _why_not_registered(view, command.broker_id))
+    check_machine(view.image, command)
     if command.has_offline_log_dirs:
         require(view.image, Level.SELF_MANAGEMENT, "A start with a failed log directory")
     listeners = [endpoint.listener for endpoint in command.endpoints]
@@ -307,4 +310,5 @@ def _registration(
         secured_listeners=command.secured_listeners,
         offline_log_dirs=offline_directories(previous, command),
         cordoned_log_dirs=tuple(each for each in command.log_dirs if each in cordoned),
+        process_of=command.process_of,
     )

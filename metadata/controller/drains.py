@@ -10,6 +10,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from metadata.controller.commands.autopilot_commands import SetDrain
 from metadata.controller.partitions.replica_moves import assignment_of
 from metadata.image import MetadataImage
+from metadata.machines import machines_of
 from metadata.new_replicas import takes_new_replicas
 from metadata.records import DrainedBroker, MetadataRecord
 
@@ -46,11 +47,13 @@ def _check_places(image: MetadataImage, drain: DrainedBroker, drains: Sequence[D
             if not partition.removing:
                 checked.add(partition.replicas)
             replicas = assignment_of(partition).target
-            places = len(takers.union(replicas) - leaving)
+            left = takers.union(replicas) - leaving
+            places = len(machines_of(image.brokers, left))
             if drain.broker_id in replicas and places < len(replicas):
+                noun = "broker" if places == len(left) else "machine"
                 raise _refusal(
                     f"{topic.name}-{number} has {len(replicas)} replicas, and only {places} "
-                    f"broker{'s' * (places > 1)} would be left. Add a broker first, or lower the replication "
+                    f"{noun}{'s' * (places > 1)} would be left. Add a {noun} first, or lower the replication "
                     "factor with `kraft reassign plan`."
                 )
 

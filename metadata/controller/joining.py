@@ -64,7 +64,8 @@ def _node_at(image: MetadataImage, endpoint: PeerEndpoint) -> int | None:
     for node_id, admitted_at in image.admitted_nodes.items():
         if admitted_at == endpoint:
             return node_id
-    registered = [each for each in image.brokers.values() if each.node_endpoint == endpoint]
+    nodes = (each for each in image.brokers.values() if each.process_of is None)
+    registered = [each for each in nodes if each.node_endpoint == endpoint]
     return max(registered, key=lambda each: each.epoch).broker_id if registered else None
 
 

@@ -37,6 +37,7 @@ from metadata.controller.partitions.replica_moves import ReplicaSets, assignment
 from metadata.controller.settings.min_isr import MIN_ISR, with_cleared_elrs
 from metadata.image import PartitionEntry, TopicImage
 from metadata.levels import Level, require
+from metadata.machines import machine_of, machines_of, on_one_machine
 from metadata.new_replicas import takes_new_replicas
 from metadata.records import (
     CLUSTER_DEFAULT,
@@ -144,7 +145,10 @@ class _Steering:
         partition, gone = entry.partition, action.broker_id
         if gone not in partition.adding or gone in partition.isr or gone in partition.elr:
             return None
-        stays = min(partition.removing, key=lambda each: each not in partition.isr, default=None)
+        brokers = self._view.image.brokers
+        taken = machines_of(brokers, set(assignment_of(partition).target) - {gone})
+        free = (each for each in partition.removing if machine_of(brokers, each) not in taken)
+        stays = min(free, key=lambda each: each not in partition.isr, default=None)
         replicas = [stays if each == gone else each for each in partition.replicas if each != stays]
         assignment = ReplicaSets(
             tuple(each for each in replicas if each is not None),
@@ -155,7 +159,7 @@ class _Steering:
 
     def _applies(self, move: Move) -> bool:
         entry, image = self._unchanged(move), self._view.image
-        if entry is None:
+        if entry is None or on_one_machine(image.brokers, move.target):
             return False
         if move.reason is MoveReason.DRAIN:
             drains = [image.autopilot.drain_of(each) for each in move.before if each not in move.target]
@@ -178,7 +182,7 @@ class _Steering:
             self._view, entry.partition, move.target[0]
         )
         election = Election.PREFERRED if elects else Election.ONLINE
-        assignment = towards(assignment_of(entry.partition), move.target)
+        assignment = towards(entry.partition, move.target, self._view.image.brokers)
         return self._change(entry, Change(entry.partition.isr, election, assignment=assignment))
 
     def _forget_ended_moves(self) -> None:

@@ -15,9 +15,10 @@ import pytest
 
 from cli.embedded import run
 from cli.terminal.streams import Terminal
-from kraft.launch.children import ManagedProcess, StartError, reserve_port
+from kraft.launch.children import ManagedProcess, StartError, reserve_pair
 from kraft.process.complaints import complaints_in
 from kraft.server.joining.tokens import JoinToken, read_token
+from kraft.server.processes.layout import PORT_STEP
 from tests.admin.support import PATIENCE, until
 from tests.forked_nodes import FORKS
 
@@ -25,13 +26,13 @@ HOST = "127.0.0.1"
 
 
 class Machine:
-    """One data directory and two ports. `start` takes the flags that say how the node enters its cluster."""
+    """One data directory, and ports for two processes. `start` takes the flags of the node."""
 
     def __init__(self, root: Path, name: str, listener: str) -> None:
         self.data = root / name
         self.token_file = self.data / "join-token"
-        self.bootstrap = f"{HOST}:{reserve_port()}"
-        self.node_listener = f"{HOST}:{reserve_port()}"
+        self.bootstrap = f"{HOST}:{reserve_pair(PORT_STEP)}"
+        self.node_listener = f"{HOST}:{reserve_pair(PORT_STEP)}"
         self.process: ManagedProcess | None = None
         self._log = root / f"{name}.log"
         self._listener = listener

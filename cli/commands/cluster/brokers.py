@@ -136,6 +136,7 @@ def _view(detail: BrokerDetail) -> Iterator[Block]:
             + " (active)" * node.active_controller
             + " (learner)" * node.learner,
             "address": node.address,
+            **({} if node.machine is None else {"machine": node.machine}),
             "rack": node.rack,
             "leads": f"{node.leaders} (preferred for {node.preferred})",
             "replicas": f"{node.replicas} ({node.in_sync} in sync)",

@@ -97,14 +97,17 @@ def broker_table(overview: ClusterOverview) -> Table:
     quorum = overview.quorum
     lags = {each.node_id: each.lag for each in (*quorum.voters, *quorum.observers)} if quorum else {}
     rows: list[list[Cell]] = []
+    has_machines = any(each.machine is not None for each in overview.brokers)
     for each in overview.brokers:
+        machine = [each.node_id if each.machine is None else each.machine] * has_machines
         counts = (each.leaders, each.preferred, each.replicas, each.in_sync)
         known = [None if overview.partitions is None else count for count in counts]
         if overview.outdated:
             known[-1] = None
         lag = lags.get(each.node_id) if each.state == "up" else None
-        rows.append([each.node_id, node_state_cell(each), each.address, each.rack, *known, lag])
-    header = ("broker", "state", "address", "rack", "leads", "preferred", "replicas", "in sync", "behind")
+        rows.append([each.node_id, node_state_cell(each), each.address, *machine, each.rack, *known, lag])
+    places = ("address", *["machine"] * has_machines, "rack")
+    header = ("broker", "state", *places, "leads", "preferred", "replicas", "in sync", "behind")
     return _node_table(overview, header, rows)
 
 

@@ -1,7 +1,7 @@
 """The messages of DescribeCluster (key 60).
 
-Tag 10000 is kraft-node's own, far above Kafka's tags. Other brokers skip the tag (KIP-482), and a response
-has the tag only if the request has it.
+Tags 10000 and 10001 are kraft-node's own, far above Kafka's tags. Other brokers skip the tags (KIP-482), and
+a response has them only if the request has tag 10000.
 """
 
 from typing import Annotated
@@ -32,6 +32,10 @@ class DescribeClusterResponse(Message):
         node_id: Int32 = 0
         version: str = ""
 
+    class BrokerMachine(Message):
+        broker_id: Int32 = 0
+        machine: Int32 = 0
+
     throttle_time_ms: Int32 = 0
     error_code: Int16 = 0
     error_message: str | None = None
@@ -41,3 +45,4 @@ class DescribeClusterResponse(Message):
     brokers: list[DescribeClusterBroker] = []
     authorized_operations: Operations = None
     node_versions: Annotated[list[NodeVersion], Tag(10_000)] = []
+    shared_machines: Annotated[list[BrokerMachine], Tag(10_001)] = []

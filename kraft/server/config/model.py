@@ -60,6 +60,8 @@ class ProcessConfig(msgspec.Struct, frozen=True):
     ready_fd: int | None = None
     notify_socket: str | None = None
     """systemd's `$NOTIFY_SOCKET`."""
+    processes: int = 1
+    """The broker processes of the node, the first included."""
 
 
 class NodeConfig(msgspec.Struct, frozen=True):
@@ -88,6 +90,8 @@ class NodeConfig(msgspec.Struct, frozen=True):
     """Whether the node has an authorizer, or any listener with SASL or client certificates."""
     is_member: bool = False
     """Whether the node has founded or joined its cluster by `--init` or `--join`."""
+    process_of: int | None = None
+    """The id of the node that runs this broker as a further process."""
 
     @property
     def is_broker(self) -> bool:

@@ -17,6 +17,8 @@ from kraft.server.config.values import parse_address, parse_node_id
 MEMBERSHIP_FILE: Final = "membership.json"
 """In the metadata directory of each node that has founded or joined a cluster."""
 JOIN_VARIABLE: Final = "KRAFT_JOIN"
+PROCESS_PREFIX: Final = "process."
+"""With a number from 2 on: the folder of a further process in each data directory."""
 
 
 class StartFlags(msgspec.Struct, frozen=True):
@@ -51,6 +53,15 @@ class Start(msgspec.Struct, frozen=True):
     def has_membership(self) -> bool:
         """Whether the directory's node has founded or joined a cluster."""
         return os.path.exists(f"{self.directory}/{MEMBERSHIP_FILE}")
+
+    @property
+    def has_process_folders(self) -> bool:
+        """Whether the node has ever run with `--processes`."""
+        for directory in self.log_dirs:
+            with contextlib.suppress(OSError, ValueError):
+                if any(name.startswith(PROCESS_PREFIX) for name in os.listdir(directory)):
+                    return True
+        return False
 
     @property
     def host(self) -> str | None:

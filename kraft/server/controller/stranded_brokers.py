@@ -16,6 +16,7 @@ from kraft.process.events import Events
 from kraft.server.controller.quorum_links import TransportLinks
 from kraft.server.controller.service import ControllerService
 from kraft.server.transport.server.link import Link
+from metadata.machines import machines_of
 
 STRANDED: Final = "controller.stranded"
 """The notification by which a standby tells the active controller the id of a broker that looks for it."""
@@ -81,7 +82,9 @@ class StrandedBrokers:
             for (standby, each), (first, last) in searches.items()
             if standby == link.peer_id and last - first >= PATIENCE
         )
-        if len(stranded) > len(linked) and self._resign(link.peer_id):
+        brokers = self._service.image.brokers
+        are_most = len(machines_of(brokers, stranded)) > len(machines_of(brokers, linked))
+        if are_most and self._resign(link.peer_id):
             searches.clear()
             reason = f"brokers {', '.join(map(str, stranded))} reach other controllers, and not this one"
             self._events.warning("controller.stepped_aside", reason=reason)

@@ -232,7 +232,6 @@ def _has_other_admin(image: MetadataImage, password: bytes) -> bool:
 
 
 def _nodes(image: MetadataImage) -> dict[int, Address]:
-    """The node listeners of the registered brokers with the lowest ids."""
-    return {
-        each: Address(*image.brokers[each].node_endpoint) for each in sorted(image.brokers)[:MAX_ADDRESSES]
-    }
+    """The node listeners of the registered brokers with the lowest ids. Further processes admit no node."""
+    nodes = sorted(each for each, broker in image.brokers.items() if broker.process_of is None)
+    return {each: Address(*image.brokers[each].node_endpoint) for each in nodes[:MAX_ADDRESSES]}

@@ -164,6 +164,8 @@ class RegisterBroker(msgspec.Struct, frozen=True):
     secured_listeners: tuple[SecuredListener, ...] = ()
     has_offline_log_dirs: bool = False
     """Whether a configured directory is unusable. Its id is unknown, and `log_dirs` leaves it out."""
+    process_of: int | None = None
+    """The id of the node that runs this broker as a further process. Needs `Level.QUEUES`."""
 
 
 class RegisterBrokerReply(msgspec.Struct, frozen=True):

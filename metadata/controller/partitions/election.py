@@ -29,7 +29,12 @@ from msgspec.structs import replace
 
 from metadata.controller.decision import TopicRules
 from metadata.controller.partitions.former_isr import Brokers, former_isr, last_copy, with_copies
-from metadata.controller.partitions.replica_moves import ReplicaSets, assignment_of, settled
+from metadata.controller.partitions.replica_moves import (
+    ReplicaSets,
+    assignment_of,
+    replaced_on_machines,
+    settled,
+)
 from metadata.image import PartitionImage
 from metadata.records import NO_LEADER, FormerMember, LeaderRecoveryState, PartitionChangeRecord
 
@@ -89,7 +94,8 @@ def change_partition(
 ) -> PartitionChangeRecord | None:
     """The record for `change`, or None if nothing changes. `brokers` is the state after the change."""
     # A reassignment is done in the record that makes its last new replica in-sync.
-    assignment, isr = settled(change.assignment or assignment_of(partition), change.isr, rules.min_isr)
+    wanted = change.assignment or assignment_of(partition)
+    assignment, isr = settled(*replaced_on_machines(wanted, change.isr, brokers.registered), rules.min_isr)
     change = replace(change, isr=isr, assignment=assignment)
     enough = min(rules.min_isr, len(assignment.replicas))
     before = _with_eligible(partition, change, assignment, enough)

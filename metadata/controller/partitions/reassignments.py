@@ -84,7 +84,7 @@ def _alter(
             ErrorCode.INVALID_REPLICATION_FACTOR,
             f"The replication factor is changed from {len(present.target)} to {len(target)}",
         )
-    assignment = towards(present, target)
+    assignment = towards(entry.partition, target, view.image.brokers)
     return _changed(view, entry, Change(entry.partition.isr, assignment=assignment))
 
 

@@ -1,7 +1,8 @@
 """Pure values for a partition's replicas during a reassignment (KIP-455).
 
 A reassignment first adds the new replicas. The record that brings the last new replica into the ISR also
-removes the old replicas.
+removes the old replicas. An old replica leaves earlier if the new replica on its own machine is in sync. So a
+machine never counts twice towards `min.insync.replicas`.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from metadata.image import PartitionImage
+from metadata.machines import Registered, machine_of, machines_of
 
 
 class ReplicaSets(NamedTuple):
@@ -38,14 +40,33 @@ def assignment_of(partition: PartitionImage) -> ReplicaSets:
     return ReplicaSets(partition.replicas, partition.adding, partition.removing)
 
 
-def towards(present: ReplicaSets, target: tuple[int, ...]) -> ReplicaSets:
-    """The intermediate assignment from `present` to `target`.
+def towards(partition: PartitionImage, target: tuple[int, ...], brokers: Registered) -> ReplicaSets:
+    """The intermediate assignment from the present replicas to `target`.
 
     Adding replicas of an ongoing reassignment are still added if they are in `target`, and removed otherwise.
+    An incomplete replica beside a removing replica on its machine is removed at once: a cancellation would
+    restore both.
     """
-    removing = tuple(sorted(set(present.replicas).difference(target)))
+    present, doubled = assignment_of(partition), machines_of(brokers, partition.removing)
+    incomplete = _without(present.adding, partition.isr + partition.elr)
+    unfinished = (each for each in incomplete if machine_of(brokers, each) in doubled)
+    removing = tuple(sorted(set(present.replicas).difference(target, unfinished)))
     adding = tuple(sorted(set(target).difference(present.original)))
     return ReplicaSets((*target, *removing), adding, removing)
+
+
+def replaced_on_machines(
+    assignment: ReplicaSets, isr: tuple[int, ...], brokers: Registered
+) -> tuple[ReplicaSets, tuple[int, ...]]:
+    """The assignment and ISR without each removing replica whose successor on its machine is in sync."""
+    if not assignment.removing:
+        return assignment, isr
+    in_sync = {machine_of(brokers, each): each for each in isr if each not in assignment.removing}
+    gone = tuple(each for each in assignment.removing if machine_of(brokers, each) in in_sync)
+    successors = tuple(in_sync[machine_of(brokers, each)] for each in gone)
+    replicas, adding, removing = assignment
+    left = ReplicaSets(_without(replicas, gone), _without(adding, successors), _without(removing, gone))
+    return left, _without(isr, gone)
 
 
 def settled(

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.controller.commands.all_commands import ReplicaAssignment
 from metadata.image import MetadataImage
+from metadata.machines import on_one_machine
 from metadata.new_replicas import why_no_new_replicas
 
 
@@ -66,6 +67,11 @@ def check_replica_list(
             )
         if broker_id not in present and (reason := why_no_new_replicas(image, image.brokers[broker_id])):
             raise _invalid(f"The manual partition assignment includes broker {broker_id}, which {reason}.")
+    if pair := on_one_machine(image.brokers, replicas):
+        raise _invalid(
+            f"The manual partition assignment includes the brokers {pair[0]} and {pair[1]}, which share a "
+            "machine. Choose one broker of each machine."
+        )
     if factor is not None and len(replicas) != factor:
         raise _invalid(
             f"The manual partition assignment includes a partition with {len(replicas)} replica(s), but "

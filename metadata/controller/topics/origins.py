@@ -13,6 +13,7 @@ from metadata.controller.decision import View
 from metadata.controller.settings.min_isr import MIN_ISR
 from metadata.image import INTERNAL_TOPICS, MetadataImage
 from metadata.levels import Level, allows
+from metadata.machines import count_machines
 from metadata.records import MetadataRecord, TopicOrigin, TopicPlacementRecord
 
 
@@ -20,7 +21,7 @@ def default_factor(view: View) -> int:
     """The replication factor of a topic that names none. With the autopilot, the topic starts as grown."""
     factor = view.config.default_replication_factor
     if factor < GROWN_REPLICAS and is_enabled(view.image):
-        return GROWN_REPLICAS if len(view.brokers_for_new_replicas()) >= GROWN_REPLICAS else factor
+        return GROWN_REPLICAS if count_machines(view.brokers_for_new_replicas()) >= GROWN_REPLICAS else factor
     return factor
 
 

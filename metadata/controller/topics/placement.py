@@ -1,7 +1,7 @@
 """Places new replicas evenly over brokers and racks, avoiding fenced brokers.
 
-Each partition takes the brokers with the fewest replicas of the topic, from racks that it does not use yet.
-Ties are broken by:
+Each partition takes the brokers with the fewest replicas of the topic, from racks that it does not use yet,
+and never two brokers of one machine. Ties are broken by:
 
 1. fewer leaderships,
 2. fewer partitions shared with the brokers already chosen,
@@ -20,6 +20,7 @@ from typing import Final, cast
 
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.image import BrokerImage
+from metadata.machines import count_machines
 
 ReplicaIds = tuple[int, ...]
 
@@ -30,7 +31,13 @@ _MAX_ROUND_PARTITIONS: Final = 1000
 def check_replication_factor(brokers: Sequence[BrokerImage], factor: int) -> None:
     """Raise KafkaError(INVALID_REPLICATION_FACTOR) if the brokers cannot satisfy the factor."""
     problem = ""
-    if factor > len(brokers):
+    machines = count_machines(brokers)
+    if machines < factor and machines < len(brokers):
+        problem = (
+            f"The target replication factor of {factor} cannot be reached because the {len(brokers)} brokers "
+            f"run on only {machines} machine(s), and no two replicas share a machine."
+        )
+    elif factor > len(brokers):
         problem = (
             f"The target replication factor of {factor} cannot be reached because only {len(brokers)} "
             "broker(s) are registered."
@@ -107,8 +114,9 @@ class _Placement:
 
     def __init__(self, brokers: Sequence[BrokerImage], factor: int, rotation: int) -> None:
         active = [broker for broker in brokers if broker.active]
-        pool = active if len(active) >= factor else list(brokers)
+        pool = active if count_machines(active) >= factor else list(brokers)
         self._racks = {broker.broker_id: broker.rack for broker in pool}
+        self._machines = {broker.broker_id: broker.machine for broker in pool}
         self._inactive = {broker.broker_id for broker in pool if not broker.active}
         self._order = sorted(self._racks)
         self._factor = factor
@@ -196,6 +204,7 @@ class _Placement:
 
     def _best(self, by_turn: Sequence[int], chosen: Sequence[int]) -> int:
         used = [self._racks[broker] for broker in chosen]
+        taken = [self._machines[broker] for broker in chosen]
 
         def cost(broker: int) -> tuple[bool, int, int, int, int]:
             rack = self._racks[broker]
@@ -207,4 +216,4 @@ class _Placement:
                 sum(self._together[broker, other] for other in chosen),
             )
 
-        return min((broker for broker in by_turn if broker not in chosen), key=cost)
+        return min((broker for broker in by_turn if self._machines[broker] not in taken), key=cost)

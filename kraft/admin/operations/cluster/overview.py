@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Literal
 
 import msgspec
@@ -36,6 +36,7 @@ class NodeOverview(msgspec.Struct, frozen=True):
     Before Kafka 4.0, a cluster does not list its fenced brokers. `version` is known only for a running
     kraft-node, since 0.2.0. A `learner` is a controller without a vote. `full_disks` counts the log
     directories that take no records. `drain` and `full_disks` are known only while a controller is active.
+    `machine` is the id of the machine's first broker, if the machine runs several broker processes.
     """
 
     node_id: int
@@ -52,6 +53,7 @@ class NodeOverview(msgspec.Struct, frozen=True):
     drain: Literal["draining", "drained"] | None = None
     learner: bool = False
     full_disks: int = 0
+    machine: int | None = None
 
 
 class LaggingPartition(msgspec.Struct, frozen=True):
@@ -99,6 +101,11 @@ class ClusterOverview(msgspec.Struct, frozen=True):
     def brokers(self) -> list[NodeOverview]:
         """The nodes with the broker role."""
         return [each for each in self.nodes if "broker" in each.roles]
+
+
+def count_machines(nodes: Iterable[NodeOverview]) -> int:
+    """The highest replication factor that these brokers allow."""
+    return len({each.node_id if each.machine is None else each.machine for each in nodes})
 
 
 async def describe_cluster(target: Target, timeout: float | None = None) -> ClusterOverview:
@@ -207,7 +214,7 @@ def _brokers(survey: Survey, partitions: Sequence[Partition]) -> dict[int, NodeO
     for each in survey.brokers:
         state, address = broker_state(survey, each), address_of(each.host, each.port)
         nodes[each.node_id] = NodeOverview(
-            each.node_id, ("broker",), state, address=address, rack=each.rack or None
+            each.node_id, ("broker",), state, address=address, rack=each.rack or None, machine=each.machine
         )
     return {
         key: replace(

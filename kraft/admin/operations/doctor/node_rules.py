@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from datetime import UTC
 from typing import Final
 
+from kraft.admin.operations.cluster.overview import count_machines
 from kraft.admin.operations.doctor.findings import Evidence, Finding, Severity, partly_covered
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_duration, format_size, format_time
@@ -41,7 +42,7 @@ def quorum(evidence: Evidence) -> Iterator[Finding]:
     if len(state.voters) % 2 == 0:
         summary = f"{len(state.voters)} controllers survive no more failures than {len(state.voters) - 1}."
         yield Finding("even-quorum", "note", summary, (), "Use three or five controllers.", "kraft quorum")
-    if len(state.voters) == 1 and len(evidence.overview.brokers) > 1:
+    if len(state.voters) == 1 and count_machines(evidence.overview.brokers) > 1:
         summary = (
             f"{len(evidence.overview.brokers)} brokers depend on one controller: "
             "while it is down, failed leaders are not replaced."

@@ -13,7 +13,7 @@ from kraft.admin.operations.cluster.diagnosis import (
     unfollowed_advice,
     unfollowed_leaders,
 )
-from kraft.admin.operations.cluster.overview import LaggingPartition
+from kraft.admin.operations.cluster.overview import LaggingPartition, count_machines
 from kraft.admin.operations.doctor.findings import Evidence, Finding, Severity, topic_flags, topics_advice
 from kraft.admin.operations.reassignment.throttling import LIST_KEYS
 from kraft.admin.operations.safe_text import counted
@@ -148,7 +148,7 @@ def min_insync_replicas(evidence: Evidence) -> Iterator[Finding]:
         if factor < SAFE_FACTOR <= _live_count(evidence):
             advice = topics_advice(f"Use three replicas with {MIN_ISR}=2.", names)
             command = _grow(evidence, names)
-        elif factor < SAFE_FACTOR <= len(evidence.overview.brokers):
+        elif factor < SAFE_FACTOR <= count_machines(evidence.overview.brokers):
             advice, command = (
                 "Bring back the missing brokers, and then use three replicas.",
                 "kraft brokers list",
@@ -198,7 +198,8 @@ def leaders(evidence: Evidence) -> Iterator[Finding]:
             "If that is refused, check the broker's log, and the network from the other brokers to it."
         )
         yield Finding("uneven-leaders", "note", summary, subjects, advice, "kraft elect")
-    in_racks = any(each.rack for each in live)  # racks of different sizes force uneven replicas
+    # Racks and machines of different sizes force uneven replicas.
+    in_racks = any(each.rack or each.machine is not None for each in live)
     is_uneven = _is_uneven([each.preferred for each in live]) or (
         not in_racks and _is_uneven([each.replicas for each in live])
     )
@@ -256,7 +257,7 @@ def _factor(topic: CachedTopic) -> int:
 
 
 def _live_count(evidence: Evidence) -> int:
-    return sum(each.state in _UNFENCED for each in evidence.overview.brokers)
+    return count_machines(each for each in evidence.overview.brokers if each.state in _UNFENCED)
 
 
 def _grow(evidence: Evidence, names: tuple[str, ...]) -> str:

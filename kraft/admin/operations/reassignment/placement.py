@@ -4,6 +4,8 @@
 2. With any balance, spread each partition over as many racks as possible.
 3. By count or size, move replicas from the fullest broker to the emptiest, never onto fewer racks.
 4. Even out the preferred leaders by reordering replicas, which copies nothing.
+
+No step puts two replicas of a partition on one machine.
 """
 
 from __future__ import annotations
@@ -48,13 +50,17 @@ class PlacementGoal(msgspec.Struct, frozen=True):
 
 
 def place_replicas(
-    partitions: Sequence[PlacedPartition], racks: Mapping[int, str | None], goal: PlacementGoal
+    partitions: Sequence[PlacedPartition],
+    racks: Mapping[int, str | None],
+    goal: PlacementGoal,
+    machines: Mapping[int, int] | None = None,
 ) -> list[tuple[int, ...]]:
     """The new replicas of each partition. Raises OperationError if there are too few brokers.
 
     `racks` has the live brokers, and only those get new replicas. Brokers without a rack share one rack.
+    `machines` has the machine of each broker that shares one.
     """
-    layout = _Layout(partitions, racks, goal)
+    layout = _Layout(partitions, racks, goal, machines or {})
     for number in sorted(range(len(partitions)), key=lambda number: -partitions[number].size):
         layout.resize(number, goal.replication_factor or len(partitions[number].replicas))
         if goal.balance is not None:
@@ -69,8 +75,13 @@ class _Layout:
     """The replicas while they are planned. A partition's `number` is its position in the input."""
 
     def __init__(
-        self, partitions: Sequence[PlacedPartition], racks: Mapping[int, str | None], goal: PlacementGoal
+        self,
+        partitions: Sequence[PlacedPartition],
+        racks: Mapping[int, str | None],
+        goal: PlacementGoal,
+        machines: Mapping[int, int],
     ) -> None:
+        self._machines = machines
         self._partitions = partitions
         self._racks = {broker: racks[broker] for broker in sorted(racks) if broker not in goal.drain}
         self._by_size = goal.balance is Balance.SIZE
@@ -96,6 +107,11 @@ class _Layout:
     def _racks_of(self, brokers: Iterable[int]) -> list[str | None]:
         return [self._racks[broker] for broker in brokers if broker in self._racks]
 
+    def _is_apart(self, broker: int, others: Iterable[int]) -> bool:
+        """Whether none of the `others` is on the broker's machine."""
+        machine = self._machines.get(broker, broker)
+        return all(self._machines.get(each, each) != machine for each in others)
+
     def _by_crowding(self, number: int, brokers: Iterable[int]) -> list[int]:
         """Live brokers, sorted by the partition's replicas in their rack, then by their load."""
         used = self._racks_of(self._replicas[number])
@@ -115,12 +131,13 @@ class _Layout:
             dead = [broker for broker in replicas if broker not in self._racks]
             self._remove(number, (dead or self._by_crowding(number, replicas))[-1])
         while len(replicas) < factor:
-            free = self._by_crowding(number, (broker for broker in self._racks if broker not in replicas))
+            free = self._by_crowding(number, (each for each in self._racks if self._is_apart(each, replicas)))
             if not free:
+                noun = "machine" if self._machines else "broker"
                 raise invalid(
                     f"topic {self._partitions[number].topic!r} needs {counted(factor, 'replica')}, "
-                    f"but only {counted(len(replicas), 'broker')} can hold them",
-                    "Add a broker, pass a smaller --replication-factor, or choose topics with --topic.",
+                    f"but only {counted(len(replicas), noun)} can hold them",
+                    f"Add a {noun}, pass a smaller --replication-factor, or choose topics with --topic.",
                 )
             self._add(number, free[0])
 
@@ -180,7 +197,10 @@ class _Layout:
         replicas = self._replicas[number]
         if not 0 < self._weights[number] <= most or source not in replicas or destination in replicas:
             return False
-        others = self._racks_of(broker for broker in replicas if broker != source)
+        staying = [broker for broker in replicas if broker != source]
+        if not self._is_apart(destination, staying):
+            return False
+        others = self._racks_of(staying)
         if self._racks[destination] in others and self._racks[source] not in others:
             return False
         self._remove(number, source)

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 from msgspec.structs import replace
 
+from kraft.admin.operations.cluster.machines import shared_machines
 from kraft.admin.operations.cluster.partitions import indexes_by_topic, named_or_all_topics, partitions_by_key
 from kraft.admin.operations.configs.reading import ConfigScope, describe_configs
-from kraft.admin.operations.errors import FailureKind, OperationError
+from kraft.admin.operations.errors import FailureKind, OperationError, invalid
 from kraft.admin.operations.reassignment.placement import (
     Balance,
     PlacedPartition,
@@ -65,9 +66,8 @@ async def plan_reassignment(
         raise OperationError(
             FailureKind.CONFLICT, f"broker {min(bare)} has no rack", "Set broker.rack, and restart it."
         )
-    placed = place_replicas(
-        [PlacedPartition(*each.key, each.before, each.size) for each in current.moves], racks, goal
-    )
+    partitions = [PlacedPartition(*each.key, each.before, each.size) for each in current.moves]
+    placed = place_replicas(partitions, racks, goal, await shared_machines(target))
     moves = [replace(each, after=after) for each, after in zip(current.moves, placed, strict=True)]
     return await _plan(target, moves, current.gaps)
 
@@ -92,7 +92,16 @@ async def plan_replicas(target: Target, wanted: ReplicaLists) -> ReassignmentPla
     ):
         reason = f"the plan moves replicas to broker {broker}, which is down or unknown"
         raise OperationError(FailureKind.NOT_FOUND, reason, "See `kraft brokers list`.")
+    _check_machines(wanted, await shared_machines(target))
     return await _plan(target, moves, current.gaps)
+
+
+def _check_machines(wanted: ReplicaLists, machines: Mapping[int, int]) -> None:
+    for (topic, partition), replicas in wanted.items() if machines else ():
+        for machine, count in Counter(machines.get(each, each) for each in replicas).items():
+            if count > 1:
+                reason = f"the plan puts {count} replicas of {topic}-{partition} on machine {machine}"
+                raise invalid(reason, "Choose one broker of each machine; see `kraft brokers list`.")
 
 
 def _busy(move: PartitionMove) -> OperationError:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.events import Events
@@ -35,6 +35,7 @@ from metadata.controller.commands.partition_commands import (
     ReassignmentResult,
 )
 from metadata.image import MetadataImage, TopicImage
+from metadata.machines import machines_of
 from metadata.new_replicas import takes_new_replicas
 from metadata.records import ConfigResourceType
 
@@ -128,6 +129,11 @@ def _check(reply: Reply) -> None:
             raise KafkaError(result.error_code, result.error_message or "")
 
 
+def _on_other_machines(image: MetadataImage, brokers: Iterable[int], replicas: Iterable[int]) -> list[int]:
+    taken = machines_of(image.brokers, replicas)
+    return [each for each in brokers if image.brokers[each].machine not in taken]
+
+
 def _added(image: MetadataImage, topic: TopicImage, wanted: int) -> Iterator[Reassignment]:
     """Choose active brokers for missing replicas: unused racks first, then the fewest replicas.
 
@@ -146,9 +152,9 @@ def _added(image: MetadataImage, topic: TopicImage, wanted: int) -> Iterator[Rea
     held = Counter(replica for each in topic.partitions for replica in each.replicas)
     for number, partition in lacking:
         replicas = list(partition.replicas)
-        while len(replicas) < wanted and active.keys() - replicas:
+        while len(replicas) < wanted and (free := _on_other_machines(image, active, replicas)):
             racks = {racks_of.get(replica) for replica in replicas}
-            chosen = min(active.keys() - replicas, key=lambda each: (active[each] in racks, held[each], each))
+            chosen = min(free, key=lambda each: (active[each] in racks, held[each], each))
             held[chosen] += 1
             replicas.append(chosen)
         if len(replicas) > len(partition.replicas):

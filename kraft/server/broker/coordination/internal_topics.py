@@ -14,6 +14,7 @@ from metadata.configs.topic_keys import MIN_SEGMENT_BYTES
 from metadata.controller.commands.all_commands import ConfigEntry, CreateTopics, CreateTopicsReply, NewTopic
 from metadata.controller.topics.topics import INTERNAL_TOPIC_CONFIGS
 from metadata.image import CONSUMER_OFFSETS, TRANSACTION_STATE, MetadataImage
+from metadata.machines import count_machines
 from metadata.new_replicas import takes_new_replicas
 
 CREATION_TIMEOUT = 5.0
@@ -86,8 +87,8 @@ class InternalTopics:
         # Kafka waits for one broker per replica, so a small cluster would wait for ever.
         # `internal_topic_growth` adds the missing replicas when brokers join.
         image = self._metadata.image
-        brokers = max(sum(takes_new_replicas(image, each) for each in image.brokers.values()), 1)
-        replicas = min(wanted.replicas, brokers)
+        machines = count_machines(each for each in image.brokers.values() if takes_new_replicas(image, each))
+        replicas = min(wanted.replicas, max(machines, 1))
         segment_bytes = max(number(f"{prefix}.segment.bytes"), MIN_SEGMENT_BYTES)
         values = INTERNAL_TOPIC_CONFIGS[name] | {"segment.bytes": str(segment_bytes)}
         if wanted.min_isr is not None:

@@ -20,6 +20,7 @@ from kraft.server.system.loop_watch import LONG_STALL
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.limits import DEFAULT_LIMITS
 from metadata.image import MetadataImage
+from metadata.machines import count_machines, machines_of
 from replication.replicas import Replicas
 
 REDIAL: Final = 1.0
@@ -86,7 +87,9 @@ class ContactWatch:
     def _unreachable_because(self, image: MetadataImage) -> str | None:
         others = self._lifecycle.unreachable_from
         own = image.brokers.get(self._replicas.local_id)
-        if not others or own is None or 2 * len(others) <= len(image.active_brokers()):
+        if not others or own is None:
+            return None
+        if 2 * len(machines_of(image.brokers, others)) <= count_machines(image.active_brokers()):
             return None
         address = f"{own.node_endpoint.host}:{own.node_endpoint.port}"
         return f"brokers {', '.join(map(str, others))} cannot reach this broker at {address}"

@@ -26,6 +26,7 @@ from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.link import Link
+from metadata.machines import machine_of
 
 # Shares of the timeout. Heartbeats are at most half a timeout apart.
 _ASK_AFTER: Final = 1 / 2
@@ -93,9 +94,12 @@ class Isolation:
         if now - replied_at <= self._timeout * _ASK_AFTER:
             return replied_at
         image, fetched_at = self._metadata.image, self._fetches.fetched_at
-        others = [each for each in image.brokers if each != self._local_id and image.is_active(each)]
-        times = [max(self._answered_at.get(each, -inf), fetched_at.get(each, -inf)) for each in others]
-        latest_first = sorted([now, *times], reverse=True)
+        latest = {machine_of(image.brokers, self._local_id): now}  # the brokers of a machine count once
+        for each, broker in image.brokers.items():
+            if broker.active:
+                heard_at = max(self._answered_at.get(each, -inf), fetched_at.get(each, -inf))
+                latest[broker.machine] = max(latest.get(broker.machine, -inf), heard_at)
+        latest_first = sorted(latest.values(), reverse=True)
         return max(replied_at, latest_first[len(latest_first) // 2])
 
     async def run(self, monotonic: Callable[[], float]) -> None:

@@ -27,6 +27,7 @@ class BrokerIdentity(msgspec.Struct, frozen=True):
     incarnation: UUID
     rack: str | None
     log_dirs: tuple[UUID, ...] = ()
+    process_of: int | None = None
 
 
 class BrokerAddresses(msgspec.Struct, frozen=True):
@@ -56,6 +57,7 @@ def registration(
         node_endpoint=addresses.node_endpoint,
         secured_listeners=addresses.secured_listeners,
         rack=identity.rack,
+        process_of=identity.process_of,
         features=BROKER_FEATURES,
         previous_broker_epoch=directories.clean_epoch,
         log_dirs=tuple(online_ids(identity, directories).values()),

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from kraft.admin.operations.cluster.machines import most_replicas
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.records.query import RecordFilter, RecordPosition, RecordQuery
 from kraft.admin.operations.records.scanning.ranges import offsets_at
@@ -110,7 +111,7 @@ class CopyJournal:
     async def create(self) -> None:
         """Create the journal's topic, unless the topic exists."""
         if not await fetch_topics(self._target, [JOURNAL_TOPIC]):
-            replicas = min(3, len(self._target.cluster.brokers))
+            replicas = min(3, await most_replicas(self._target))
             await create_topic(
                 self._target,
                 JOURNAL_TOPIC,

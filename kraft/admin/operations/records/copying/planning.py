@@ -9,6 +9,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from kraft.admin.operations.cluster.machines import most_replicas
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid, translated
 from kraft.admin.operations.records.copying.group_offsets import GroupCopy, plan_groups
 from kraft.admin.operations.records.copying.journal import JOURNAL_TOPIC, CopyJournal, copy_id
@@ -230,11 +231,12 @@ class _Planner(msgspec.Struct, frozen=True):
 
     async def _new_topic(self, topic: CachedTopic) -> tuple[NewTopicCopy, list[str]]:
         admin, before = Admin(self.source.cluster), len(topic.partitions[0].replicas)
-        replicas = self.options.replication_factor or min(before, len(self.receiver.cluster.brokers))
+        replicas = self.options.replication_factor or min(before, await most_replicas(self.receiver))
         own = await admin.effective_configs(topic.name, PINNED_KEYS) | await admin.topic_configs(topic.name)
         configs, notes = configs_of_copy(own, replicas)
         if replicas < before and self.options.replication_factor is None:
-            notes.append(f"the replication factor becomes {replicas}, the number of brokers")
+            noun = "brokers" if replicas == len(self.receiver.cluster.brokers) else "machines"
+            notes.append(f"the replication factor becomes {replicas}, the number of {noun}")
         return NewTopicCopy(replicas, configs), notes
 
     async def _check_existing(self, topic: CachedTopic, held: TopicRanges, *, resumes: bool) -> list[str]:

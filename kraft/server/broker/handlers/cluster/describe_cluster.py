@@ -60,7 +60,18 @@ class DescribeClusterHandler:
             brokers=brokers,
             authorized_operations=ON_CLUSTER if message.include_cluster_authorized_operations else None,
             node_versions=self._versions() if message.include_node_versions else [],
+            shared_machines=self._shared_machines() if message.include_node_versions else [],
         )
+
+    def _shared_machines(self) -> list[DescribeClusterResponse.BrokerMachine]:
+        """The brokers of the machines that run several processes."""
+        brokers = self._context.metadata.image.brokers.values()
+        shared = {each.process_of for each in brokers}
+        return [
+            DescribeClusterResponse.BrokerMachine(broker_id=each.broker_id, machine=each.machine)
+            for each in brokers
+            if each.machine in shared
+        ]
 
     def _versions(self) -> list[DescribeClusterResponse.NodeVersion]:
         """The versions of this broker and of the controllers that it has a link to."""

@@ -1,0 +1,61 @@
+"""Turns the value of `--processes` into a number, which covers every process that holds logs."""
+
+from __future__ import annotations
+
+import math
+import os
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+from kraft.server.config import ConfigError, Role
+from kraft.server.config.start import Start
+from kraft.server.config.values import parse_items
+from kraft.server.processes.layout import MAX_PROCESSES, folder_of
+
+AUTO: Final = "auto"
+_CGROUPS: Final = Path("/sys/fs/cgroup")
+
+
+def process_count(start: Start, wanted: str) -> int:
+    """The number of broker processes. Raises ConfigError."""
+    if wanted != AUTO and wanted not in map(str, range(1, MAX_PROCESSES + 1)):
+        raise ConfigError(f"--processes {wanted}: use a number from 1 to {MAX_PROCESSES}, or {AUTO}.")
+    if parse_items(start.text("process.roles")) == [Role.CONTROLLER.value]:
+        if wanted not in (AUTO, "1"):
+            raise ConfigError(
+                f"--processes {wanted}: a node without a broker has one process. Remove the flag."
+            )
+        return 1
+    needed, folder = _last_with_logs(start.log_dirs)
+    if wanted == AUTO:
+        return max(needed, min(usable_cores(), MAX_PROCESSES))
+    if int(wanted) < needed:
+        raise ConfigError(
+            f"{folder}: process {needed} still has replicas. Start with --processes {needed}. "
+            "To run fewer, first empty the last brokers with `kraft brokers drain`."
+        )
+    return int(wanted)
+
+
+def usable_cores(cgroups: Path = _CGROUPS) -> int:
+    """The cores on which this process may run, within the CPU quota of its container."""
+    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    try:
+        quota, period = map(int, (cgroups / "cpu.max").read_text("ascii").split())
+    except (OSError, ValueError):  # no such file, or the quota "max"
+        return cores
+    return min(cores, math.ceil(quota / period))
+
+
+def _last_with_logs(log_dirs: Iterable[str]) -> tuple[int, str]:
+    """The number and a folder of the last process that holds a partition's log; else 1."""
+    for number in range(MAX_PROCESSES, 1, -1):
+        for folder in (folder_of(each, number) for each in log_dirs):
+            try:
+                names = os.listdir(folder)
+            except OSError:
+                continue
+            if any("-" in name and name.rpartition("-")[2].isdecimal() for name in names):
+                return number, folder
+    return 1, ""

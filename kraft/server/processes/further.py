@@ -1,0 +1,222 @@
+"""Runs the further processes of a node, from the node's own process.
+
+1. The node forks before it locks a directory or starts its event loop. So all processes share the imported
+   code, the secrets and stderr. The kernel kills the further processes if the node's process dies.
+2. A further process waits on its socket. The node sends the cluster's id once the cluster's level allows
+   machines, because an older controller would ignore the machine in a registration.
+3. The process sends its readiness line when it serves. The end of its socket shows the end of the process.
+4. When any process ends, all others make a controlled shutdown.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import socket
+import traceback
+from collections.abc import Callable
+from functools import partial
+from typing import Final, NoReturn, Self
+
+from msgspec.structs import replace
+
+from kafkawire.errors import KafkaError
+from kraft.process.complaints import FAILURE
+from kraft.process.events import Events
+from kraft.process.parent_exit import die_with_parent
+from kraft.process.readiness import NodeAddresses, parse_ready_line
+from kraft.server.broker.peers.metadata_cache import MetadataCache
+from kraft.server.config import Address, ConfigError, NodeConfig
+from kraft.server.ports import local_address
+from kraft.server.processes.layout import further_configs
+from logstore.checkpoints import read_meta_properties
+from logstore.disk.storage import LocalStorage
+from metadata.levels import Level, allows, require
+
+_MAX_MESSAGE_BYTES: Final = 4096
+_CLEAN_ENDS: Final = (0, -signal.SIGTERM)
+"""SIGTERM kills a process only after its shutdown, when the event loop has removed the signal handlers."""
+
+
+class _Child:
+    """A further process. `addresses` is None until it serves, and `status` is None until it has ended."""
+
+    def __init__(self, broker_id: int, pid: int, channel: socket.socket) -> None:
+        self.broker_id = broker_id
+        self.pid = pid
+        self.channel = channel
+        self.addresses: NodeAddresses | None = None
+        self.status: int | None = None
+
+    def reap(self) -> None:
+        if self.status is None:
+            self.status = os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
+            self.channel.close()
+
+
+class FurtherProcesses:
+    """Forks on entry, and raises ConfigError. The exit stops the processes, and waits for their end.
+
+    `main` runs one process, and returns its exit status.
+    """
+
+    def __init__(self, config: NodeConfig, main: Callable[[NodeConfig], int]) -> None:
+        self._config = config
+        self._main = main
+        self._children: list[_Child] = []
+        self._metadata = MetadataCache()
+        self._waits_for: str | None = None
+        self._on_all_serve: Callable[[], None] | None = None
+        self._is_terminated = False
+        self._have_ended = asyncio.Event()
+        self._events = Events("node")
+
+    def __enter__(self) -> Self:
+        signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # an ignored SIGCHLD is inherited, and loses statuses
+        network = self._config.network
+        uses_tls = network.node_protocol.uses_tls  # a certificate need not name the loopback address
+        own = network.advertised_node_listener if uses_tls else local_address(network.node_listener)
+        for config in further_configs(self._config, own):
+            try:
+                self._fork(config)
+            except OSError as error:
+                self.__exit__()
+                raise ConfigError(
+                    f"--processes: cannot start broker {config.node_id}: {error.strerror}. Run fewer."
+                ) from None
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.terminate()
+        for child in self._children:
+            child.reap()
+
+    def _fork(self, config: NodeConfig) -> None:
+        ours, theirs = socket.socketpair()
+        parent = os.getpid()
+        with theirs:
+            if (pid := os.fork()) == 0:
+                for each in (ours, *(child.channel for child in self._children)):
+                    each.close()
+                self._run_child(config, parent, theirs)
+        ours.setblocking(False)
+        self._children.append(_Child(config.node_id, pid, ours))
+
+    def _run_child(self, config: NodeConfig, parent: int, channel: socket.socket) -> NoReturn:
+        status = FAILURE
+        try:
+            die_with_parent(parent)
+            if self._config.process.ready_fd is not None:
+                os.close(self._config.process.ready_fd)
+            if cluster_id := channel.recv(_MAX_MESSAGE_BYTES).decode():
+                cluster = replace(config.cluster, cluster_id=cluster_id)
+                process = replace(config.process, ready_fd=os.dup(channel.fileno()))
+                status = self._main(replace(config, cluster=cluster, process=process))
+        except Exception:  # noqa: BLE001 - the root of the process
+            traceback.print_exc()
+        finally:
+            os._exit(status)  # the caller's frames belong to the node's process
+
+    # -- while the node runs ----------------------------------------------------------------------
+
+    async def run(self, cluster_id: str, metadata: MetadataCache, stop: Callable[[], None]) -> None:
+        """Let the processes start, and watch them until all have ended. The first end calls `stop`."""
+        self._metadata = metadata
+        try:
+            async with asyncio.TaskGroup() as group:
+                release = group.create_task(self._release(cluster_id))
+                await asyncio.wait([group.create_task(self._watch(each, stop)) for each in self._children])
+                release.cancel()
+        finally:
+            self._have_ended.set()
+
+    async def _release(self, cluster_id: str) -> None:
+        stored = read_meta_properties(LocalStorage(), self._config.metadata_dir)
+        if stored is None or stored.level < Level.QUEUES:
+            await self._wait_for_level()
+        for child in self._children:
+            with contextlib.suppress(OSError):  # `_watch` notices the end of the process
+                child.channel.send(cluster_id.encode())
+
+    async def _wait_for_level(self) -> None:
+        metadata = self._metadata
+        while not allows(metadata.image, Level.QUEUES):
+            if metadata.image.is_active(self._config.node_id):
+                try:
+                    require(metadata.image, Level.QUEUES, "--processes")
+                except KafkaError as error:
+                    if error.message != self._waits_for:
+                        self._events.warning("processes.waiting", reason=error.message)
+                    self._waits_for = error.message
+            await metadata.changed()
+        self._waits_for = None
+
+    async def _watch(self, child: _Child, stop: Callable[[], None]) -> None:
+        read = partial(asyncio.get_running_loop().sock_recv, child.channel, _MAX_MESSAGE_BYTES)
+        with contextlib.suppress(ConnectionError):  # the process has ended before reading the cluster's id
+            while line := await read():
+                child.addresses = parse_ready_line(line.decode())
+                self._announce()
+        child.reap()
+        if child.status not in _CLEAN_ENDS:
+            self._events.error("process.failed", broker=child.broker_id, status=child.status)
+        stop()
+
+    def when_all_serve(self, callback: Callable[[], None]) -> None:
+        """Call `callback` once, as soon as every further process has started."""
+        self._on_all_serve = callback
+        self._announce()
+
+    def _announce(self) -> None:
+        if self._on_all_serve is not None and all(each.addresses for each in self._children):
+            callback, self._on_all_serve = self._on_all_serve, None
+            callback()
+
+    @property
+    def broker_ids(self) -> list[int]:
+        return [each.broker_id for each in self._children]
+
+    def not_serving(self) -> list[str]:
+        """A reason for each process that does not serve. The controller fences a process that hangs."""
+        if self._waits_for is not None:
+            return [self._waits_for]
+        return [
+            f"broker {each.broker_id} {'does not serve' if each.addresses else 'is starting'}"
+            for each in self._children
+            if not (each.addresses and self._metadata.image.is_active(each.broker_id))
+        ]
+
+    def described(self) -> list[dict[str, object]]:
+        """The processes for `/status`. `node` is the address of a process's own HTTP routes."""
+        return [
+            {
+                "node_id": each.broker_id,
+                "pid": each.pid,
+                "node": each.addresses and str(Address(*each.addresses.node)),
+            }
+            for each in self._children
+        ]
+
+    # -- the end ----------------------------------------------------------------------------------
+
+    def terminate(self) -> None:
+        """Ask each process for a controlled shutdown, once."""
+        if not self._is_terminated:
+            self._is_terminated = True
+            for child in self._children:
+                if child.status is None:
+                    os.kill(child.pid, signal.SIGTERM)
+
+    async def ended(self) -> None:
+        """Wait for the end of `run`."""
+        await self._have_ended.wait()
+
+    def failure(self) -> str | None:
+        """The first process that has not ended cleanly, as a reason. Call it after the exit."""
+        for number, child in enumerate(self._children, 2):
+            if child.status is not None and child.status not in _CLEAN_ENDS:
+                how = f"status {child.status}" if child.status > 0 else f"signal {-child.status}"
+                return f"process {number} (broker {child.broker_id}) has ended with {how}"
+        return None
