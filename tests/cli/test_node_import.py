@@ -17,6 +17,7 @@ assert "aiohttp" not in sys.modules, "too early: the configuration is read witho
 from cli.node_import import import_node
 assert callable(import_node())
 assert "cryptography" not in sys.modules
+assert "kraft.server.processes" not in sys.modules
 from aiohttp import connector
 print(json.dumps([
     connector._SSL_CONTEXT_VERIFIED.cert_store_stats()["x509_ca"],

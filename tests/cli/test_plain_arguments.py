@@ -22,6 +22,7 @@ LINES = [
     ["--node-id", "1", "--node-id", "2"],
     ["--init", "--secure", "--log-dirs", "a"],
     ["--join", "token", "--init", "--host=b", "--port", "9094"],
+    ["--processes", "auto"],
 ]
 UNUSUAL = [
     ["--help"],

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
+from types import SimpleNamespace
+from typing import Any
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -17,6 +19,8 @@ from kraft.admin.operations.reassignment.placement import (
 )
 from kraft.server.broker.coordination.internal_topic_growth import next_command
 from kraft.server.broker.coordination.internal_topics import Wanted
+from kraft.server.broker.peers.isolation import Isolation
+from kraft.server.broker.peers.metadata_cache import MetadataCache
 from metadata.controller.commands.all_commands import (
     CreatePartitions,
     CreateTopicResult,
@@ -167,6 +171,16 @@ def test_the_autopilot_grows_balances_replaces_and_drains_by_machines() -> None:
     world.ask(SetDrain(1003))
     world.rest()
     assert world.held()[3] == 12
+
+
+def test_a_machine_is_no_majority_by_itself() -> None:
+    metadata = MetadataCache()
+    metadata.publish(Machines(1, 1001, 2001, 2, 3).image)
+    contacts: Any = SimpleNamespace(replied_at=0.0, fetched_at={1001: 10.0, 2001: 10.0})
+    isolation = Isolation(1, 3.0, contacts, contacts, metadata, lambda _: None)
+    assert isolation.is_isolated(10.0)
+    contacts.fetched_at[2] = 10.0
+    assert not isolation.is_isolated(10.0)
 
 
 def test_an_id_stays_with_its_machine() -> None:

@@ -69,7 +69,7 @@ _CODES: Final = {
     ErrorCode.INVALID_PARTITIONS: (FailureKind.REFUSED, "Correct --partitions."),
     ErrorCode.INVALID_REPLICATION_FACTOR: (
         FailureKind.REFUSED,
-        "Correct --replication-factor, or start more brokers.",
+        "Correct --replication-factor, or start more nodes.",
     ),
     ErrorCode.INVALID_CONFIG: (FailureKind.REFUSED, "Correct the key or its value."),
     ErrorCode.UNSUPPORTED_VERSION: (FailureKind.UNSUPPORTED, _NOT_SERVED),
