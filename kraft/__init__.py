@@ -19,6 +19,9 @@ _EXPORTS = {
     "Record": "kraft.sdk.reading.records",
     "Batch": "kraft.sdk.reading.records",
     "Table": "kraft.sdk.reading.table",
+    "Queue": "kraft.sdk.queues.queue",
+    "QueueOptions": "kraft.sdk.queues.options",
+    "Task": "kraft.sdk.queues.tasks",
     "Processor": "kraft.sdk.flows.processing",
     "RecordTransaction": "kraft.sdk.flows.processing",
     "Transaction": "kraft.sdk.flows.transactions",
@@ -87,6 +90,7 @@ _MOVED = {
     "kraft.launch.secure.files": "kraft.process.private_files",
     "kraft.listening": "kraft.server.ports",
     "kraft.processes": "kraft.launch.children",
+    "kraft.sync.workers": "kraft.sdk.workers",
 }
 """The new path of each module or package that has moved, by its released path."""
 
@@ -123,6 +127,9 @@ if TYPE_CHECKING:
     from kraft.sdk.health import Health as Health
     from kraft.sdk.health import ReaderHealth as ReaderHealth
     from kraft.sdk.outgoing import RecordMetadata as RecordMetadata
+    from kraft.sdk.queues.options import QueueOptions as QueueOptions
+    from kraft.sdk.queues.queue import Queue as Queue
+    from kraft.sdk.queues.tasks import Task as Task
     from kraft.sdk.reading.background import BackgroundHandler as BackgroundHandler
     from kraft.sdk.reading.options import ReadOptions as ReadOptions
     from kraft.sdk.reading.reader import Reader as Reader

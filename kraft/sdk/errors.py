@@ -83,7 +83,7 @@ class TopicExistsError(ClientError):
 
 
 class CommitFailedError(ClientError):
-    """The offsets were not committed, because the reader has lost the partitions in a rebalance."""
+    """Progress was not stored: a reader has lost its partitions, or a queue has lost the locks of tasks."""
 
     CODE = ErrorCode.ILLEGAL_GENERATION
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Literal
 
 import msgspec
@@ -31,7 +32,7 @@ class BrokerHealth(msgspec.Struct, frozen=True):
 
 
 class ReaderHealth(msgspec.Struct, frozen=True):
-    """An open reader. `state` is one of:
+    """An open reader or queue. `state` is one of:
 
     - `reading`: the reader has its partitions, which may be none.
     - `joining`: the reader waits for its group, as in a rebalance.
@@ -39,6 +40,7 @@ class ReaderHealth(msgspec.Struct, frozen=True):
     - `failed`: the group has refused the reader for good.
 
     `lag` counts the offsets that the reader has yet to take, as of its latest fetches; None before the first.
+    A queue is `joining` while it has no partitions, and has no `lag`.
     """
 
     topics: tuple[str, ...]
@@ -78,6 +80,8 @@ class Vitals:
     def __init__(self, _: ClientRuntime) -> None:
         self.consumers: dict[GroupConsumer | TopicConsumer, float] = {}
         """The open readers, each with its `max_poll_interval_ms` in seconds."""
+        self.queues: dict[object, Callable[[], tuple[ReaderHealth, str | None]]] = {}
+        """The open queues, each with a function that gives its health and its problem."""
         self.problems: dict[object, str] = {}
         """Failures of background work, under a key that the owner chooses."""
 
@@ -101,6 +105,7 @@ async def check_health(runtime: ClientRuntime, timeout: Duration) -> Health:
         problems.append("the client is closing")
     vitals = runtime.part(Vitals)
     readers = [_reader(each, interval) for each, interval in vitals.consumers.items()]
+    readers += [describe() for describe in vitals.queues.values()]
     problems += [problem for _, problem in readers if problem]
     problems += vitals.problems.values()
     return Health(

@@ -28,6 +28,8 @@ if TYPE_CHECKING:
     from kraft.sdk.flows.delays import DelayedSending
     from kraft.sdk.flows.durations import Duration
     from kraft.sdk.flows.processing import Processor
+    from kraft.sdk.queues.options import QueueOptions
+    from kraft.sdk.queues.queue import Queue
     from kraft.sdk.reading.options import ProcessOptions, ReadOptions
     from kraft.sdk.reading.reader import Reader
     from kraft.sdk.reading.records import ConsumerRecord
@@ -162,6 +164,16 @@ class AsyncTopic(TypedTopic[K, V]):
         from kraft.sdk.reading.reader import Reader
 
         return Reader(self.runtime, [self.name], lambda _: self, options)
+
+    def queue(self, name: str, **options: Unpack[QueueOptions]) -> Queue[K, V]:
+        """Make a worker of the queue `name`: `async with topic.queue("resize") as queue`.
+
+        Any number of workers share the topic's records as tasks, whatever the number of partitions. The queue
+        is a share group, and needs kraft-node 0.5 or Apache Kafka 4.2.
+        """
+        from kraft.sdk.queues.queue import Queue
+
+        return Queue(self, name, options)
 
     async def values(self) -> list[V]:
         """Read all values that the topic has now, ordered by partition and offset. No group is involved."""

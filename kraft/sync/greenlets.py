@@ -17,8 +17,8 @@ from typing import Any, TypeVar, cast
 import gevent
 from gevent.event import Event
 
+from kraft.sdk.workers import BlockingJob, WorkerThreads
 from kraft.sync.threads import ClientLoop, ClientThreads, Inbox, unpatched
-from kraft.sync.workers import BlockingJob, WorkerThreads
 
 T = TypeVar("T")
 

@@ -8,8 +8,8 @@ from functools import partial
 from typing import Any, TypeVar
 
 from kraft.sdk.errors import HandlerError
+from kraft.sdk.workers import JobInterruptedError
 from kraft.sync.loop_thread import LoopThread
-from kraft.sync.workers import JobInterruptedError
 
 T = TypeVar("T")
 

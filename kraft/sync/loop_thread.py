@@ -17,8 +17,8 @@ from typing import Any, Generic, ParamSpec, TypeVar
 from kraft.sdk.errors import CLOSED, FORKED, ClientClosedError, UsageError
 from kraft.sdk.reading.holders import WAITING_THREAD
 from kraft.sdk.runtime import RENEWING, ClientRuntime
+from kraft.sdk.workers import BlockingJob, JobInterruptedError
 from kraft.sync.threads import ClientThreads, Inbox, is_under_gevent
-from kraft.sync.workers import BlockingJob, JobInterruptedError
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from queue import SimpleQueue
 from typing import Any, Protocol, TypeVar
 
-from kraft.sync.workers import BlockingJob, WorkerThreads
+from kraft.sdk.workers import BlockingJob, WorkerThreads
 
 T = TypeVar("T")
 

@@ -12,6 +12,7 @@ from kraft.sdk.outgoing import HeadersLike, RecordMetadata
 from kraft.sdk.topic import AsyncTopic
 from kraft.sdk.typed_topic import K, T, V
 from kraft.sync.loop_thread import LoopSource, LoopThread
+from kraft.sync.queue import Queue
 from kraft.sync.reader import Reader, with_blocking_callbacks
 from kraft.sync.table import Table
 from kraft.sync.transactions import Processor
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     import pyarrow
 
     from kraft.sdk.flows.durations import Duration
+    from kraft.sdk.queues.options import QueueOptions
     from kraft.sdk.reading.options import ProcessOptions, ReadOptions
     from kraft.sdk.reading.records import ConsumerRecord
     from kraft.sdk.sender import Pending, RecordSender
@@ -125,6 +127,10 @@ class SyncTopic(SyncTypedTopic[K, V]):
         """Make a reader: `with topic.read(group="billing") as records`."""
         options = with_blocking_callbacks(self._loop, options)
         return Reader(self._loop, self._loop.apply(lambda: self.twin.read(**options)))
+
+    def queue(self, name: str, **options: Unpack[QueueOptions]) -> Queue[K, V]:
+        """Make a worker of the queue `name`: `with topic.queue("resize") as queue`."""
+        return Queue(self._loop, self._loop.apply(lambda: self.twin.queue(name, **options)))
 
     def values(self) -> list[V]:
         """Read all values that the topic has now, ordered by partition and offset. No group is involved."""

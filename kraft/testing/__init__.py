@@ -17,6 +17,7 @@ _EXPORTS = {
     "ClusterError": "kraft.testing.real.errors",
     "record": "kraft.testing.records",
     "batch": "kraft.testing.records",
+    "task": "kraft.testing.records",
 }
 """The module of each public name."""
 
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from kraft.testing.real.nodes import ClusterNode as ClusterNode
     from kraft.testing.records import batch as batch
     from kraft.testing.records import record as record
+    from kraft.testing.records import task as task
     from kraft.testing.virtual.histories import simulated as simulated
     from kraft.testing.virtual.simulation import ALL_FAULTS as ALL_FAULTS
     from kraft.testing.virtual.simulation import FaultKind as FaultKind

@@ -1,4 +1,4 @@
-"""Makes records and batches for the unit tests of handlers, without a cluster."""
+"""Makes records, tasks and batches for the unit tests of handlers, without a cluster."""
 
 from __future__ import annotations
 
@@ -6,13 +6,14 @@ from collections.abc import Iterable
 from datetime import datetime
 from typing import TypeVar
 
-from msgspec import ValidationError
+from msgspec import ValidationError, structs
 
 from kafkawire.records import BATCH_OVERHEAD, build_batch, read_header
 from kraft.client.consuming.lazy_records import FetchedBatch, LazyRecords
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.sdk.errors import SerializationError, UsageError
 from kraft.sdk.outgoing import HeadersLike, checked_partition, encode_headers, epoch_ms
+from kraft.sdk.queues.tasks import Task
 from kraft.sdk.reading.decoded import DecodedTopic
 from kraft.sdk.reading.records import Batch, Record
 from kraft.sdk.serializers import serializer_for
@@ -46,6 +47,18 @@ def record(
     return Record(
         source, place, offset, epoch_ms(timestamp), _stored("key", key), _stored("value", value), pairs
     )
+
+
+def task(record: Record[K, V], *, delivery_count: int = 1) -> Task[K, V]:
+    """Make a task as a queue's handler gets it: `kraft.testing.task(kraft.testing.record("cat.png"))`.
+
+    The task's `outcome` shows a call of `accept`, `release` or `reject`.
+    """
+    if not isinstance(record, Record) or not isinstance(delivery_count, int) or delivery_count < 1:
+        raise UsageError("A task needs a record of kraft.testing.record(), and a delivery_count from 1.")
+    made: Task[K, V] = Task(*structs.astuple(record)[:7])
+    made.delivery_count = delivery_count
+    return made
 
 
 def _stored(part: str, content: object) -> bytes | None:

@@ -11,6 +11,8 @@ from kraft.sdk.reading.records import ConsumerRecord
 from kraft.sdk.typed_topic import K, V
 
 _PREFIX = "kraft.failure."
+_OF_QUEUES = "__dlq.errors."
+"""The start of the headers with which a broker sets a queue's task aside (KIP-1191)."""
 _LONGEST_TEXT = 2000
 """Characters of one header."""
 
@@ -45,11 +47,12 @@ def original_record(letter: ConsumerRecord[K, V], target: str | None) -> Encoded
     headers = _own_headers(letter)
     if target is not None:
         return EncodedRecord(target, letter.raw_value, letter.raw_key, headers)
-    topic, partition = letter.header(_PREFIX + "topic"), letter.header(_PREFIX + "partition")
+    prefix = _PREFIX if letter.header(_PREFIX + "topic") else _OF_QUEUES
+    topic, partition = letter.header(prefix + "topic"), letter.header(prefix + "partition")
     if not topic or not topic.isascii() or not partition or not partition.isdigit():
         raise UsageError(f"Cannot replay {letter!r}: its headers name no origin. Pass a topic as to=.")
     return EncodedRecord(topic.decode(), letter.raw_value, letter.raw_key, headers, int(partition))
 
 
 def _own_headers(record: ConsumerRecord[K, V]) -> HeaderList:
-    return [(name, content) for name, content in record.headers if not name.startswith(_PREFIX)]
+    return [(name, content) for name, content in record.headers if not name.startswith((_PREFIX, _OF_QUEUES))]

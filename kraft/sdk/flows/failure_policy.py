@@ -36,4 +36,9 @@ class FailurePolicy:
         """Seconds between the failure of attempt number `attempts` and the next attempt."""
         if callable(self._backoff):
             return seconds("backoff", self._backoff(attempts))
-        return max(self._backoff, min(self._backoff * 2.0 ** min(attempts - 1, 64), _LONGEST_DOUBLED))
+        return doubled(self._backoff, attempts)
+
+
+def doubled(first: float, attempts: int) -> float:
+    """The pause after attempt number `attempts`: `first` seconds, doubled each time up to a minute."""
+    return max(first, min(first * 2.0 ** min(attempts - 1, 64), _LONGEST_DOUBLED))

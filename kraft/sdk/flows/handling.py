@@ -51,7 +51,7 @@ _POLL_BYTES = 1024 * 1024
 _current: ContextVar[object] = ContextVar("handling", default=None)
 """The handling to which the running code belongs. Handlers and rebalance callbacks inherit the value."""
 
-_GENERATOR = "The handler is a generator, so its body has not run. Remove the `yield`."
+GENERATOR_HANDLER = "The handler is a generator, so its body has not run. Remove the `yield`."
 
 
 def check_handler(handler: object) -> None:
@@ -59,7 +59,7 @@ def check_handler(handler: object) -> None:
     if not callable(handler):
         raise UsageError(f"{handler!r} cannot be called. Pass a function that takes a record.")
     if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
-        raise UsageError(_GENERATOR)
+        raise UsageError(GENERATOR_HANDLER)
 
 
 def checked_timeout(handler: object, concurrency: int, timeout: Duration) -> float:
@@ -252,12 +252,12 @@ class KeyedHandling(RecordFlow[K, V]):
         if inspect.isawaitable(result := self._handler(attempt.argument)):
             result = await result
         if inspect.isgenerator(result) or inspect.isasyncgen(result):
-            raise UsageError(_GENERATOR)
+            raise UsageError(GENERATOR_HANDLER)
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         attempt = self._running.pop(task)
         self._changed.set()
-        error, output = _error_of(task), self._output(attempt)
+        error, output = error_of(task), self._output(attempt)
         if attempt.timeout is not None:
             attempt.timeout.__cause__, error = error, attempt.timeout
         is_cancelled = self._owner is not None and self._owner.cancelling() > self._cancellations
@@ -371,7 +371,8 @@ def decoded_copy(record: ConsumerRecord[K, V]) -> ConsumerRecord[K, V]:
     return record
 
 
-def _error_of(task: asyncio.Task[None]) -> BaseException | None:
+def error_of(task: asyncio.Task[None]) -> BaseException | None:
+    """The exception or cancellation of a task that is done."""
     try:
         return task.exception()
     except asyncio.CancelledError as cancellation:

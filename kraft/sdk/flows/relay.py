@@ -15,7 +15,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import uuid
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -237,9 +237,9 @@ class DelayRelays:
         if not self.serves(topic) and not self._is_closed:
             self._relays[topic] = asyncio.create_task(self._relay(topic))
 
-    def follow(self, feed: RecordFeed[K, V]) -> None:
-        """Start a relay for each topic of the feed, as soon as that topic has a delay topic."""
-        self._lookups.append(asyncio.create_task(self._follow(feed)))
+    def follow(self, topics: Callable[[], Sequence[str]]) -> None:
+        """Start a relay for each of the `topics()`, as soon as that topic has a delay topic."""
+        self._lookups.append(asyncio.create_task(self._follow(topics)))
 
     async def close(self) -> None:
         """Stop all relays."""
@@ -249,12 +249,12 @@ class DelayRelays:
                 task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def _follow(self, feed: RecordFeed[K, V]) -> None:
+    async def _follow(self, topics: Callable[[], Sequence[str]]) -> None:
         now = asyncio.get_running_loop().time
         denied_until: dict[str, float] = {}
         while True:
             denied_until = {name: until for name, until in denied_until.items() if until > now()}
-            unserved = [delay_topic(each) for each in feed.consumer.topics.names if not self.serves(each)]
+            unserved = [delay_topic(each) for each in topics() if not self.serves(each)]
             if names := [each for each in unserved if each not in denied_until]:
                 with suppress(KafkaError, *CONNECTION_FAILURES):  # the reader reports the cluster's failures
                     response = await self._runtime.cluster.metadata(names)
@@ -283,6 +283,6 @@ def relay_beside(runtime: ClientRuntime, feed: RecordFeed[K, V], options: ReadOp
     """Deliver the delayed records of an open feed's topics, until the feed closes."""
     if options.get("deliver_delayed", True):
         relays = DelayRelays(runtime)
-        relays.follow(feed)
+        relays.follow(lambda: feed.topic_names)
         feed.companions.push_async_callback(relays.close)
         feed.before_end = lambda: await_due(runtime, feed.consumer.topics.names, feed.cleanup_timeout)

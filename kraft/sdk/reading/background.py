@@ -8,12 +8,11 @@ import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import ContextVar
-from typing import Any, Self
+from typing import Protocol, Self
 
 from kraft.client.retries import RESTARTS, Backoff
 from kraft.sdk.errors import UnreachableError, UsageError
 from kraft.sdk.health import Vitals
-from kraft.sdk.reading.feed import RecordFeed
 from kraft.sdk.runtime import ClientRuntime
 
 _log = logging.getLogger(__name__)
@@ -22,8 +21,20 @@ _inside: ContextVar[object] = ContextVar("background handler", default=None)
 """The background handler to which the running code belongs. Such code must not wait for the handler's end."""
 
 
+class HandledFeed(Protocol):
+    """The feed of a reader or a queue."""
+
+    is_driven: bool
+
+    @property
+    def topic_names(self) -> tuple[str, ...]: ...
+    @property
+    def is_new(self) -> bool: ...
+    async def close(self, *, failing: bool) -> None: ...
+
+
 class AsyncBackgroundHandler:
-    """A running handler, from `handle_in_background` of a reader or a processor.
+    """A running handler, from `handle_in_background` of a reader, a processor or a queue.
 
     Entering the block raises the errors of opening the reader. With a lazy client, the block begins at once,
     and the handler waits for the brokers. Leaving the block is `close`. Without a block, the handler runs
@@ -33,7 +44,7 @@ class AsyncBackgroundHandler:
     def __init__(
         self,
         runtime: ClientRuntime,
-        feed: RecordFeed[Any, Any],
+        feed: HandledFeed,
         open_reader: Callable[[], Awaitable[object]],
         handle: Callable[[], Awaitable[None]],
         close_reader: Callable[[], Awaitable[None]],
@@ -62,7 +73,7 @@ class AsyncBackgroundHandler:
 
     @property
     def _name(self) -> str:
-        return f"handler of {', '.join(self._feed.consumer.topics.names) or 'a pattern'}"
+        return f"handler of {', '.join(self._feed.topic_names) or 'a pattern'}"
 
     @property
     def is_running(self) -> bool:

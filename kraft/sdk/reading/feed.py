@@ -135,6 +135,11 @@ class RecordFeed(Generic[K, V]):
         return cleanup_timeout(self.settings)
 
     @property
+    def topic_names(self) -> tuple[str, ...]:
+        """The topics that the feed reads now."""
+        return self.consumer.topics.names
+
+    @property
     def is_new(self) -> bool:
         """Whether the feed has not been opened yet."""
         return self._state is _State.NEW
@@ -154,7 +159,7 @@ class RecordFeed(Generic[K, V]):
     def _observe(self, telemetry: ClientTelemetry) -> None:
         from kraft.sdk.telemetry.reading import ReadObserver
 
-        self.observer = ReadObserver(telemetry, self.consumer.fetcher, self.settings.get("group_id"))
+        self.observer = ReadObserver(telemetry, self.settings.get("group_id"))
         self.trace_loop = self.observer.loop
         if self.member is not None:
             self.member.measured_commit = self.observer.committing
@@ -191,7 +196,8 @@ class RecordFeed(Generic[K, V]):
             interval = self.settings.get("max_poll_interval_ms", 300_000) / 1000
             self._runtime.part(Vitals).consumers[self.consumer] = interval
         if self.observer is not None:
-            self.observer.watch_lag(lambda: self.progress())  # noqa: PLW0108 - a flow replaces `progress`
+            fetcher = self.consumer.fetcher
+            self.observer.watch_lag(fetcher, lambda: self.progress())  # noqa: PLW0108 - a flow replaces it
             self.companions.push_async_callback(self.observer.close)
         if self.member is not None:
             self.member.start()

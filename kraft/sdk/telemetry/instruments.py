@@ -62,6 +62,7 @@ class Instruments:
         self.sent = messages("messaging.client.sent.messages", description="Records sent to the brokers.")
         self.consumed = messages("messaging.client.consumed.messages", description="Records read.")
         self.dead_letters = messages("kraft.client.dead_letters", description="Records set aside.")
+        self.lost_locks = messages("kraft.client.lost_locks", description="Tasks that may run again.")
         self.retries = meter.create_counter(
             "kraft.client.handler.retries", "{retry}", "Failed attempts that a retry follows."
         )

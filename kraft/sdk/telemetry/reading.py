@@ -1,4 +1,4 @@
-"""The spans and metrics of one reader or processor."""
+"""The spans and metrics of one reader, processor or queue."""
 
 from __future__ import annotations
 
@@ -67,11 +67,10 @@ class ProcessSpan:
 
 
 class ReadObserver:
-    """Observes the reader of `fetcher`."""
+    """Observes one reader, or one worker of a queue."""
 
-    def __init__(self, telemetry: ClientTelemetry, fetcher: Fetcher, group: str | None) -> None:
+    def __init__(self, telemetry: ClientTelemetry, group: str | None) -> None:
         self._telemetry = telemetry
-        self._fetcher = fetcher
         self._group = group
         self._watching: asyncio.Task[None] | None = None
         self._of_group: Attributes = {} if group is None else {GROUP: group}
@@ -98,10 +97,18 @@ class ReadObserver:
 
     def fetched(self, runs: Sequence[Fetched]) -> None:
         """Count the records that leave the fetcher."""
-        telemetry = self._telemetry
         for run in runs:
-            attributes = telemetry.attributes("poll", self._place(run.partition))
-            telemetry.instruments.consumed.add(len(run.records), attributes)
+            self.consumed(run.partition, len(run.records))
+
+    def consumed(self, partition: TopicPartition, count: int) -> None:
+        """Count records that were read."""
+        attributes = self._telemetry.attributes("poll", self._place(partition))
+        self._telemetry.instruments.consumed.add(count, attributes)
+
+    def lost_locks(self, partitions: Sequence[TopicPartition]) -> None:
+        """Count tasks whose lock or outcome is lost, given the partition of each."""
+        for each in partitions:
+            self._telemetry.instruments.lost_locks.add(1, {**self._telemetry.common, **self._place(each)})
 
     def polled(self, records: Sequence[AnyRecord], seconds: float) -> None:
         """Report a `poll` that has returned records after `seconds`."""
@@ -148,10 +155,11 @@ class ReadObserver:
         """Count a failed attempt, whose span has ended, as retried."""
         self._telemetry.instruments.retries.add(1, span.operation.attributes)
 
-    def set_aside(self, span: ProcessSpan, topic: str, error: BaseException) -> None:
+    def set_aside(self, span: ProcessSpan, topic: str, error: BaseException | None) -> None:
         """Show a dead letter below its last attempt. The dead letter keeps the record's trace context."""
         telemetry = self._telemetry
-        counted = {**span.operation.attributes, ERROR: error_type(error), "kraft.dead_letter": topic}
+        cause = {} if error is None else {ERROR: error_type(error)}
+        counted = {**span.operation.attributes, **cause, "kraft.dead_letter": topic}
         telemetry.instruments.dead_letters.add(1, counted)
         attributes = telemetry.attributes("create", {TOPIC: topic})
         telemetry.begin(
@@ -162,12 +170,12 @@ class ReadObserver:
         """Measure a commit of the reader's group."""
         return self._telemetry.committing(self._group)
 
-    def watch_lag(self, finished: Callable[[], Mapping[TopicPartition, int]]) -> None:
+    def watch_lag(self, fetcher: Fetcher, finished: Callable[[], Mapping[TopicPartition, int]]) -> None:
         """Measure the lag until `close`. `finished` gives each partition's first unfinished offset.
 
         A stuck reader fetches nothing, so the high watermarks of its fetches would hide a growing lag.
         """
-        self._watching = asyncio.create_task(self._watch_lag(finished))
+        self._watching = asyncio.create_task(self._watch_lag(fetcher, finished))
 
     async def close(self) -> None:
         """Stop measuring the lag, and take the reader out of the gauge."""
@@ -175,14 +183,17 @@ class ReadObserver:
             self._watching.cancel()
             await asyncio.gather(self._watching, return_exceptions=True)
 
-    async def _watch_lag(self, finished: Callable[[], Mapping[TopicPartition, int]]) -> None:
-        fetcher, lags = self._fetcher, self._telemetry.lags
+    async def _watch_lag(
+        self, fetcher: Fetcher, finished: Callable[[], Mapping[TopicPartition, int]]
+    ) -> None:
+        lags = self._telemetry.lags
         ends: dict[TopicPartition, int] = {}
         try:
             while True:
                 await asyncio.sleep(LAG_INTERVAL if ends else _FIRST_LOOKUP)
                 ends = {each: ends.get(each, -1) for each in fetcher.partitions}
-                await asyncio.gather(*(self._look_up(ends, each) for each in self._by_leader(list(ends))))
+                led = self._by_leader(list(ends))
+                await asyncio.gather(*(self._look_up(fetcher, ends, each) for each in led))
                 lags[self] = [
                     ({**self._telemetry.common, **self._place(each)}, max(0, ends[each] - offset))
                     for each, offset in finished().items()
@@ -199,10 +210,12 @@ class ReadObserver:
             led.setdefault(None if leader is None else leader.node_id, []).append(partition)
         return list(led.values())
 
-    async def _look_up(self, ends: dict[TopicPartition, int], partitions: Sequence[TopicPartition]) -> None:
+    async def _look_up(
+        self, fetcher: Fetcher, ends: dict[TopicPartition, int], partitions: Sequence[TopicPartition]
+    ) -> None:
         with suppress(KafkaError, TimeoutError, *CONNECTION_FAILURES):  # the reader reports failures
             async with asyncio.timeout(_LOOKUP_TIMEOUT):
-                found = await self._fetcher.lookup.by_time(partitions, LATEST)
+                found = await fetcher.lookup.by_time(partitions, LATEST)
             ends.update((partition, each.offset) for partition, each in found.items())
 
     def loop(self, step: Callable[[], object]) -> TracedLoop:

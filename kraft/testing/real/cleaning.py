@@ -10,11 +10,16 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.configs.alter_client_quotas import AlterClientQuotasRequest
 from kafkawire.protocol.configs.describe_client_quotas import DescribeClientQuotasRequest
+from kafkawire.protocol.configs.describe_configs import DescribeConfigsRequest
+from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
+from kafkawire.protocol.configs.list_config_resources import ListConfigResourcesRequest
 from kafkawire.protocol.groups.consumer_group_describe import ConsumerGroupDescribeRequest
 from kafkawire.protocol.groups.delete_groups import DeleteGroupsRequest
 from kafkawire.protocol.groups.describe_groups import DescribeGroupsRequest
 from kafkawire.protocol.groups.leave_group import LeaveGroupRequest
 from kafkawire.protocol.groups.list_groups import ListGroupsRequest, ListGroupsResponse
+from kafkawire.protocol.share_groups.share_group_describe import ShareGroupDescribeRequest
+from kafkawire.protocol.share_groups.share_group_heartbeat import ShareGroupHeartbeatRequest
 from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest
 from kafkawire.protocol.transactions.init_producer_id import InitProducerIdRequest
 from kafkawire.protocol.transactions.list_transactions import ListTransactionsRequest
@@ -27,6 +32,8 @@ if TYPE_CHECKING:
     from kraft.launch.secure.local_security import LocalSecurity
 
 _UNFINISHED = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"]
+_GROUP, _SET_FOR_GROUP, _DELETE, _LEAVE = 32, 8, 1, -1
+"""A resource type, a config source, an operation on a config, and a member epoch."""
 
 
 async def clean(observer: Observer, brokers: Sequence[int], security: LocalSecurity | None = None) -> None:
@@ -39,7 +46,7 @@ async def clean(observer: Observer, brokers: Sequence[int], security: LocalSecur
         await observer.until(partial(_delete_quotas, observer.client, broker))
     if security is not None:
         await observer.until(partial(security.restore, observer.client, brokers))
-    for remove in (_abort_transactions, _delete_groups):
+    for remove in (_abort_transactions, _delete_groups, _delete_group_settings):
         await concurrently([observer.until(partial(remove, observer.client, broker)) for broker in brokers])
     await observer.until(partial(_delete_topics, observer, brokers))
 
@@ -86,6 +93,12 @@ async def _delete_groups(client: ClusterClient, broker: int) -> bool:
 
 async def _remove_members(client: ClusterClient, broker: int, group: ListGroupsResponse.ListedGroup) -> None:
     name = group.group_id
+    if group.group_type.lower() == "share":
+        found = await client.call(broker, ApiKey.SHARE_GROUP_DESCRIBE, ShareGroupDescribeRequest([name]))
+        for member in found.groups[0].members:
+            leaving = ShareGroupHeartbeatRequest(name, member.member_id, _LEAVE)
+            await client.call(broker, ApiKey.SHARE_GROUP_HEARTBEAT, leaving)
+        return
     if group.group_type.lower() == "consumer":
         request = ConsumerGroupDescribeRequest(group_ids=[name])
         described = await client.call(broker, ApiKey.CONSUMER_GROUP_DESCRIBE, request)
@@ -95,6 +108,25 @@ async def _remove_members(client: ClusterClient, broker: int, group: ListGroupsR
         LeaveGroupRequest.MemberIdentity(member_id=each.member_id) for each in described.groups[0].members
     ]
     await client.call(broker, ApiKey.LEAVE_GROUP, LeaveGroupRequest(group_id=name, members=members))
+
+
+async def _delete_group_settings(client: ClusterClient, broker: int) -> bool:
+    """Delete the settings that groups have by one broker's metadata; returns whether there was none."""
+    listed = await client.call(broker, ApiKey.LIST_CONFIG_RESOURCES, ListConfigResourcesRequest([_GROUP]))
+    if not listed.config_resources:
+        return not listed.error_code
+    asked = DescribeConfigsRequest.DescribeConfigsResource
+    request = DescribeConfigsRequest(
+        [asked(_GROUP, each.resource_name, None) for each in listed.config_resources]
+    )
+    resource, changes = IncrementalAlterConfigsRequest.AlterConfigsResource, []
+    for group in (await client.call(broker, ApiKey.DESCRIBE_CONFIGS, request)).results:
+        if keys := [each.name for each in group.configs if each.config_source == _SET_FOR_GROUP]:
+            removals = [resource.AlterableConfig(key, _DELETE) for key in keys]
+            changes.append(resource(_GROUP, group.resource_name, removals))
+    if changes:
+        await client.call(broker, ApiKey.INCREMENTAL_ALTER_CONFIGS, IncrementalAlterConfigsRequest(changes))
+    return not changes
 
 
 async def _delete_topics(observer: Observer, brokers: Sequence[int]) -> bool:

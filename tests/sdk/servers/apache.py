@@ -32,6 +32,11 @@ BROKER_SETTINGS = {
     "group.min.session.timeout.ms": "100",
     "group.consumer.min.heartbeat.interval.ms": "100",
     "group.consumer.heartbeat.interval.ms": "100",
+    "share.coordinator.state.topic.num.partitions": "2",
+    "group.share.min.heartbeat.interval.ms": "100",
+    "group.share.heartbeat.interval.ms": "200",
+    "group.share.assignment.interval.ms": "0",
+    "group.share.min.record.lock.duration.ms": "1000",
 }
 USER, PASSWORD = "alice", "alice-secret"
 ODD_USER, ODD_PASSWORD = "a=b,c", 'pä ß"ª'

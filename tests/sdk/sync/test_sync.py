@@ -13,7 +13,7 @@ from itertools import islice
 import pytest
 
 import kraft
-from kraft.sync.workers import WorkerThreads
+from kraft.sdk.workers import WorkerThreads
 
 Numbers = kraft.sync.Topic[int, int]
 

@@ -1,0 +1,67 @@
+"""Divides a member's free capacity among the brokers that lead its partitions.
+
+A fetch may acquire as many records as it asks for, so a waiting fetch ties up capacity.
+
+1. Brokers that probably have records share the capacity, in fetches that do not wait.
+2. A member's only broker gets a waiting fetch for the whole capacity.
+3. Each of several kraft-node brokers gets a watch: a fetch that acquires nothing, and ends when a record is
+   available.
+4. Each of several Apache Kafka brokers gets a waiting fetch for one record. They take turns if the capacity
+   is small.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+SHORT_WAIT = 0.1
+"""Seconds for which a fetch at Apache Kafka may delay acknowledgements, or another broker's turn."""
+_INTERRUPTIBLE_WAIT = 2.0
+
+
+class Source(NamedTuple):
+    """A connected broker that leads assigned partitions.
+
+    `is_promising` says that a fetch without a wait is worthwhile: the last fetch was filled, or
+    acknowledgements need a request anyway. `is_interruptible` is true for kraft-node.
+    """
+
+    broker: int
+    is_ready: bool
+    is_promising: bool
+    is_interruptible: bool
+    holds_locks: bool
+    asked_at: float
+
+
+class Ask(NamedTuple):
+    """A fetch for up to `records` records, which waits up to `wait` seconds. 0 records make a watch."""
+
+    records: int
+    wait: float
+
+
+def allot(sources: Sequence[Source], free: int, now: float, max_wait: float) -> dict[int, Ask]:
+    """The fetches to send now, by broker. The broker that was asked longest ago comes first."""
+    asks: dict[int, Ask] = {}
+    ready = sorted((each for each in sources if each.is_ready), key=lambda each: each.asked_at)
+    promising = sum(each.is_promising for each in ready)
+    is_busy, is_alone = any(each.is_promising for each in sources), len(sources) == 1
+    is_scarce = not is_alone and free < 2 * len(sources)
+    for each in ready:
+        if each.is_promising:
+            ask = Ask(-(-free // promising), 0.0)
+            promising -= 1
+        elif each.is_interruptible:
+            ask = Ask(free if is_alone else 0, max(max_wait, _INTERRUPTIBLE_WAIT))
+            if not is_alone:
+                asks[each.broker] = ask
+        elif is_busy:
+            ask = Ask(int(now >= each.asked_at + SHORT_WAIT), 0.0)
+        else:
+            ask = Ask(free if is_alone else 1, SHORT_WAIT if each.holds_locks or is_scarce else max_wait)
+        if 0 < ask.records <= free:
+            asks[each.broker] = ask
+            free -= ask.records
+    return asks

@@ -1,0 +1,107 @@
+"""Builds the requests of one share session, and counts its epochs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from uuid import UUID
+
+from kafkawire.protocol.share_groups.share_acknowledge import ShareAcknowledgeRequest
+from kafkawire.protocol.share_groups.share_fetch import ShareFetchRequest
+from kraft.client.sharing.capacity import Ask
+from kraft.client.sharing.deliveries import PartitionId
+from kraft.client.sharing.locks import RENEW, Acknowledgements, merged
+
+_OPENING, _CLOSING, _LAST_EPOCH = 0, -1, 2**31 - 1
+_RECORD_LIMIT = 1
+"""The acquire mode in which a broker obeys the number of records exactly (KIP-1206)."""
+
+
+class SessionRequests:
+    """The state that a broker keeps for a share session: the next epoch, and the partitions."""
+
+    def __init__(self, group_id: str, member_id: str, max_bytes: int) -> None:
+        self._group_id = group_id
+        self._member_id = member_id
+        self._max_bytes = max_bytes
+        self._epoch = _OPENING
+        self.partitions: tuple[PartitionId, ...] = ()
+
+    @property
+    def is_open(self) -> bool:
+        """Whether a fetch has opened the share session."""
+        return self._epoch > _OPENING
+
+    def reset(self) -> None:
+        """Let the next fetch open a new share session."""
+        self._epoch, self.partitions = _OPENING, ()
+
+    def _next_epoch(self) -> int:
+        epoch, self._epoch = self._epoch, self._epoch % _LAST_EPOCH + 1
+        return epoch
+
+    def fetch(
+        self, wanted: Mapping[PartitionId, object], ask: Ask, acknowledgements: Acknowledgements
+    ) -> ShareFetchRequest:
+        """Make a fetch from the `wanted` partitions, to which the acknowledgements must belong."""
+        topic, known = ShareFetchRequest.FetchTopic, self.partitions
+        partition, batch = topic.FetchPartition, topic.FetchPartition.AcknowledgementBatch
+        self.partitions = tuple(wanted)
+        added = {} if self.partitions == known else dict.fromkeys(sorted(wanted.keys() - set(known)))
+        listed = [
+            topic(
+                topic_id,
+                [
+                    partition(each.partition, [batch(*run) for run in merged(acknowledgements[each])])
+                    if each in acknowledgements
+                    else partition(each.partition)
+                    for each in places
+                ],
+            )
+            for topic_id, places in _by_topic({**added, **acknowledgements})
+        ]
+        forgotten = [
+            ShareFetchRequest.ForgottenTopic(topic_id, [each.partition for each in places])
+            for topic_id, places in _by_topic(each for each in known if each not in wanted)
+        ]
+        return ShareFetchRequest(
+            group_id=self._group_id,
+            member_id=self._member_id,
+            share_session_epoch=self._next_epoch(),
+            max_wait_ms=round(ask.wait * 1000),
+            min_bytes=1,
+            max_bytes=self._max_bytes,
+            max_records=ask.records,
+            batch_size=max(1, ask.records),
+            share_acquire_mode=_RECORD_LIMIT,
+            topics=listed,
+            forgotten_topics_data=forgotten,
+        )
+
+    def acknowledge(self, acknowledgements: Acknowledgements) -> ShareAcknowledgeRequest:
+        """Make a request that only acknowledges."""
+        topic = ShareAcknowledgeRequest.AcknowledgeTopic
+        partition, batch = topic.AcknowledgePartition, topic.AcknowledgePartition.AcknowledgementBatch
+        listed = [
+            topic(
+                topic_id,
+                [
+                    partition(each.partition, [batch(*run) for run in merged(acknowledgements[each])])
+                    for each in places
+                ],
+            )
+            for topic_id, places in _by_topic(acknowledgements)
+        ]
+        renews = any(each.kind == RENEW for of_one in acknowledgements.values() for each in of_one)
+        return ShareAcknowledgeRequest(self._group_id, self._member_id, self._next_epoch(), renews, listed)
+
+    def close(self) -> ShareAcknowledgeRequest:
+        """Make the request that ends the share session."""
+        self.reset()
+        return ShareAcknowledgeRequest(self._group_id, self._member_id, _CLOSING)
+
+
+def _by_topic(places: Iterable[PartitionId]) -> Iterable[tuple[UUID, list[PartitionId]]]:
+    topics: dict[UUID, list[PartitionId]] = {}
+    for each in places:
+        topics.setdefault(each.topic_id, []).append(each)
+    return topics.items()

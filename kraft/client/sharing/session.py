@@ -1,0 +1,323 @@
+"""A member's share session with one broker, on a connection of its own.
+
+A session has one request in flight, with one exception. kraft-node ends a waiting fetch when the connection's
+next request arrives, so an acknowledgement is sent right behind such a fetch. Apache Kafka would let the
+acknowledgement wait, so its fetches wait only briefly while the session holds locks.
+
+The broker releases a session's records when the connection closes. Every failure therefore ends the same way:
+the connection is closed, and the locks count as lost.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+from collections import deque
+from collections.abc import Mapping
+from typing import Any, NamedTuple, Protocol
+
+import msgspec
+
+from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.protocol.share_groups.share_fetch import ShareFetchResponse
+from kraft.client.cluster import ClusterClient
+from kraft.client.connections import CONNECTION_FAILURES, Connection, DisconnectedError, failure_reason
+from kraft.client.consuming.offset_lookup import TopicPartition
+from kraft.client.events import GROUPS
+from kraft.client.retries import Backoff, may_read_again
+from kraft.client.sharing.capacity import Ask, Source
+from kraft.client.sharing.deliveries import Delivery, PartitionId, read_acquired
+from kraft.client.sharing.locks import Acknowledgements, Locks
+from kraft.client.sharing.requests import SessionRequests
+
+_OWN_FEATURE = "cluster.version"
+"""The feature by which a client recognises kraft-node."""
+
+_NO_LOCK = frozenset({ErrorCode.INVALID_RECORD_STATE, ErrorCode.INVALID_REQUEST})
+_NO_PARTITION = frozenset(
+    {
+        ErrorCode.NOT_LEADER_OR_FOLLOWER,
+        ErrorCode.FENCED_LEADER_EPOCH,
+        ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
+        ErrorCode.UNKNOWN_TOPIC_ID,
+    }
+)
+_ALARM_STEP, _ALARM_PAUSE = 0.002, 0.05
+"""Seconds between waiting fetches that end early without records: the step of the growth, and its end."""
+
+
+class ShareOptions(msgspec.Struct, frozen=True):
+    """A member's group, and the limits of its fetches.
+
+    `max_wait` is seconds. `renews` must be false for a group with `share.renew.acknowledge.enable=false`.
+    """
+
+    group_id: str
+    max_wait: float = 0.5
+    max_bytes: int = 50 * 1024 * 1024
+    renews: bool = True
+
+
+class SessionOwner(Protocol):
+    """The member, as its sessions see it."""
+
+    cluster: ClusterClient
+    options: ShareOptions
+    member_id: str
+
+    def wake(self, _: object = None, /) -> None: ...
+    def delivered(self, deliveries: list[Delivery], /) -> None: ...
+    def lost(self, deliveries: list[Delivery], reason: str, /) -> None: ...
+    def fetched(self, place: PartitionId, code: ErrorCode, /) -> None: ...
+    def doubt_leaders(self) -> None: ...
+
+
+class _Sent(NamedTuple):
+    response: asyncio.Future[Any]
+    at: float
+    acknowledgements: Acknowledgements
+    ask: Ask | None = None
+    """None for a ShareAcknowledge request."""
+
+
+class ShareSession:
+    """The owner calls `collect`, then `proceed`, after each event and at `next_event`. Neither call waits."""
+
+    def __init__(self, owner: SessionOwner, broker: int, purpose: str) -> None:
+        self.broker = broker
+        self.locks = Locks()
+        self.wanted: Mapping[PartitionId, TopicPartition] = {}
+        self.connecting: asyncio.Task[Connection] | None = None
+        self._owner = owner
+        self._purpose = purpose
+        self._requests = SessionRequests(owner.options.group_id, owner.member_id, owner.options.max_bytes)
+        self._names: Mapping[PartitionId, TopicPartition] = {}
+        """The partitions of the latest fetch."""
+        self._connection: Connection | None = None
+        self._sent: deque[_Sent] = deque()
+        self._backoff = Backoff(owner.cluster.options.retry)
+        self._may_have_records = True
+        self._false_alarms = 0
+        self._asked_at = self._resumes_at = self._waits_from = -math.inf
+        self._check_at = math.inf
+
+    @property
+    def promised(self) -> int:
+        """The number of records that the fetch in flight may acquire."""
+        return self._sent[0].ask.records if self._sent and self._sent[0].ask else 0
+
+    @property
+    def is_quiet(self) -> bool:
+        """Whether no request is in flight, and no acknowledgement waits."""
+        return not self._sent and not self.locks.unsent
+
+    @property
+    def is_drained(self) -> bool:
+        """Whether the latest fetch has found fewer records than it asked for."""
+        return not self.wanted or not self._may_have_records
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the broker may know this session."""
+        return self._requests.is_open or bool(self._sent)
+
+    def next_event(self, now: float) -> float:
+        """The next time at which the session acts without a response."""
+        times = (self._check_at, self._resumes_at, self._waits_from, self.locks.next_renewal)
+        return min((each for each in times if each > now), default=math.inf)
+
+    def source(self, now: float) -> Source | None:
+        """The session's state for `allot`; None if the session cannot fetch."""
+        if self._connection is None or not self.wanted:
+            return None
+        unsent = self.locks.unsent
+        is_promising = self._may_have_records or bool(unsent)
+        is_ready = (
+            not self._sent
+            and now >= (self._resumes_at if is_promising else max(self._resumes_at, self._waits_from))
+            and not (unsent and (self.locks.has_renewals or any(each not in self.wanted for each in unsent)))
+        )
+        holds_locks = bool(self.locks.partitions)
+        return Source(self.broker, is_ready, is_promising, self._is_own, holds_locks, self._asked_at)
+
+    @property
+    def _is_own(self) -> bool:
+        return self._connection is not None and _OWN_FEATURE in self._connection.features
+
+    # -- responses --------------------------------------------------------------------------------
+
+    def collect(self, now: float) -> None:
+        """Take the responses that have arrived; raises the KafkaError of a permanent failure."""
+        try:
+            if self.connecting is not None and self.connecting.done():
+                connecting, self.connecting = self.connecting, None
+                self._connection = None if connecting.cancelled() else connecting.result()
+            while self._sent and self._sent[0].response.done():
+                self._take(self._sent.popleft(), now)
+            self._check(now)
+        except CONNECTION_FAILURES as failure:
+            self._start_over(failure, now)
+        except KafkaError as error:
+            if not may_read_again(error.code):
+                self.drop(str(error))
+                raise
+            self._start_over(error.code, now)
+        self.locks.renew(now)
+
+    def _check(self, now: float) -> None:
+        """Notice a closed or a silent connection. A paused broker keeps its connections open."""
+        connection, options = self._connection, self._owner.cluster.options
+        if connection is not None and not self._sent:
+            self._check_at = math.inf
+            if not connection.is_open and not self.wanted and not self.locks.partitions:
+                self.drop("")
+            elif not connection.is_open:
+                raise DisconnectedError("the broker closed the connection")
+        elif connection is not None and now >= self._check_at:
+            first = self._sent[0]
+            silent_from = max(first.at, connection.throttled_until) + (first.ask.wait if first.ask else 0)
+            if now >= silent_from + options.request_timeout or not (self.wanted or self.locks.partitions):
+                raise TimeoutError
+            self._check_at = now + options.stall_check
+            self._owner.doubt_leaders()
+
+    def _start_over(self, cause: ErrorCode | OSError, now: float) -> None:
+        self.drop(f"broker {self.broker}: {cause.name if isinstance(cause, int) else failure_reason(cause)}")
+        self._rest(ApiKey.SHARE_FETCH, cause, now)
+        self._owner.doubt_leaders()
+
+    def _rest(self, key: ApiKey, cause: ErrorCode | OSError, now: float) -> None:
+        subject = f"group {self._owner.options.group_id} at broker {self.broker}"
+        self._owner.cluster.events.retry(key, subject, cause, self._backoff)
+        self._resumes_at = now + self._backoff.fail(now)
+
+    def drop(self, reason: str) -> None:
+        """Close the connection, and report the open deliveries as lost."""
+        if self._connection is not None:
+            self._connection.close()
+        for each in self._sent:
+            each.response.cancel()
+        self._sent.clear()
+        self._requests.reset()
+        self._connection, self._may_have_records, self._check_at = None, True, math.inf
+        self._owner.lost(self.locks.lose(), reason)
+
+    def _take(self, sent: _Sent, now: float) -> None:
+        response = sent.response.result()
+        if response.error_code:
+            raise KafkaError(ErrorCode.of(response.error_code), response.error_message or "")
+        if response.acquisition_lock_timeout_ms > 0 and self._owner.options.renews:
+            self.locks.duration = response.acquisition_lock_timeout_ms / 1000
+        results = {
+            PartitionId(topic.topic_id, each.partition_index): each
+            for topic in response.responses
+            for each in topic.partitions
+        }
+        for place in sent.acknowledgements:
+            if (result := results.get(place)) is None:
+                code = ErrorCode.UNKNOWN_SERVER_ERROR
+            else:
+                code = ErrorCode.of(result.acknowledge_error_code if sent.ask else result.error_code)
+            self._acknowledged(place, sent.acknowledgements, code, now)
+        if now >= self._resumes_at:
+            self._backoff.reset()
+        if sent.ask is not None:
+            self._note_supply(sent, sent.ask, self._acquire(results, now), now)
+
+    def _acknowledged(self, place: PartitionId, sent: Acknowledgements, code: ErrorCode, now: float) -> None:
+        if code is ErrorCode.NONE:
+            self.locks.confirm(sent[place])
+        elif code in _NO_LOCK:
+            self._owner.lost(self.locks.refuse(place, sent[place]), "the lock has expired")
+        elif code in _NO_PARTITION or not may_read_again(code):
+            self._owner.lost(self.locks.lose([place]), f"broker {self.broker}: {code.name}")
+            self._owner.doubt_leaders()
+        else:  # the broker could not store the acknowledgements, and has undone them
+            self.locks.repeat(place, sent[place])
+            self._rest(ApiKey.SHARE_ACKNOWLEDGE, code, now)
+
+    def _acquire(
+        self,
+        results: Mapping[PartitionId, ShareFetchResponse.ShareFetchableTopicResponse.PartitionData],
+        now: float,
+    ) -> int | None:
+        """Hand out a fetch's records. Returns their number, or None if there were only other offsets."""
+        deliveries, has_others = list[Delivery](), False
+        for place, name in self._names.items():
+            result = results.get(place)
+            self._owner.fetched(place, ErrorCode.of(0 if result is None else result.error_code))
+            if result is not None and result.acquired_records:
+                ranges = [
+                    (range(each.first_offset, each.last_offset + 1), each.delivery_count)
+                    for each in result.acquired_records
+                ]
+                acquired = read_acquired(result.records, ranges, name, place, self.broker)
+                self._owner.lost(self.locks.acquire(place, acquired, now), "the lock has expired")
+                deliveries += acquired.deliveries
+                has_others |= bool(acquired.gaps or acquired.unreadable)
+                if acquired.unreadable:
+                    text, first = "cannot read %s-%d from offset %d: %s", acquired.unreadable[0].start
+                    self._owner.cluster.events.log(
+                        GROUPS, logging.ERROR, text, *name, first, acquired.problem
+                    )
+        if deliveries:
+            self._owner.delivered(deliveries)
+        return None if has_others else len(deliveries)
+
+    def _note_supply(self, sent: _Sent, ask: Ask, count: int | None, now: float) -> None:
+        """Guess whether the broker has more records. Waits that end early without records are paced."""
+        was_interrupted = bool(self._sent)
+        self._may_have_records = count is None or (
+            count >= ask.records and not (was_interrupted and not count)
+        )
+        if count != 0 or now - sent.at > _ALARM_PAUSE:
+            self._false_alarms, self._waits_from = 0, -math.inf
+        elif ask.wait and not was_interrupted:
+            self._waits_from = sent.at + min(_ALARM_PAUSE, _ALARM_STEP * self._false_alarms)
+            self._false_alarms += 1
+
+    # -- requests ---------------------------------------------------------------------------------
+
+    def proceed(self, ask: Ask | None, now: float, *, recall: bool) -> None:
+        """Send the next request, if any. With `recall`, the capacity of a waiting fetch is needed back."""
+        try:
+            if now < self._resumes_at:
+                return
+            if self._connection is None:
+                if self.wanted and self.connecting is None:
+                    connect = self._owner.cluster.connection(self.broker, self._purpose)
+                    self.connecting = asyncio.create_task(connect)
+                    self.connecting.add_done_callback(self._owner.wake)
+            elif ask is not None:
+                taken, self._names, self._asked_at = self.locks.take(), self.wanted, now
+                self._send(ApiKey.SHARE_FETCH, self._requests.fetch(self.wanted, ask, taken), now, taken, ask)
+            elif self._must_interrupt(recall=recall) if self._sent else self.locks.unsent:
+                taken = self.locks.take()
+                self._send(ApiKey.SHARE_ACKNOWLEDGE, self._requests.acknowledge(taken), now, taken)
+        except CONNECTION_FAILURES as failure:
+            self._start_over(failure, now)
+
+    def _must_interrupt(self, *, recall: bool) -> bool:
+        ask = self._sent[0].ask
+        if len(self._sent) > 1 or ask is None or not ask.wait or not self._is_own:
+            return False
+        return bool(self.locks.unsent) or (recall and ask.records > 0) or self._names != self.wanted
+
+    def end(self, now: float) -> None:
+        """Close the share session. The session must be quiet, and want no partitions."""
+        try:
+            self._send(ApiKey.SHARE_ACKNOWLEDGE, self._requests.close(), now, {})
+        except CONNECTION_FAILURES as failure:
+            self.drop(failure_reason(failure))
+
+    def _send(
+        self, key: ApiKey, request: object, now: float, taken: Acknowledgements, ask: Ask | None = None
+    ) -> None:
+        assert self._connection is not None
+        response = self._connection.send(key, request)
+        response.add_done_callback(self._owner.wake)
+        self._sent.append(_Sent(response, now, taken, ask))
+        delay = self._connection.throttle_left + (ask.wait if ask else 0)
+        self._check_at = now + delay + self._owner.cluster.options.stall_check

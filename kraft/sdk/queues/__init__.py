@@ -1,0 +1,1 @@
+"""Task queues on share groups: `Topic.queue`."""

@@ -1,0 +1,315 @@
+"""Drives a queue's member: opens and closes the member, and turns its deliveries into tasks."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack, suppress
+from itertools import islice
+from threading import get_ident
+from typing import TYPE_CHECKING, Any, Generic
+
+import msgspec
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kraft.client.retries import RESTARTS, Backoff
+from kraft.client.sharing.deliveries import Delivery, Outcome
+from kraft.client.sharing.member import ShareMember, ShareOptions
+from kraft.sdk.closing import cleanup_timeout, close_timeout
+from kraft.sdk.errors import DeserializationError, UnreachableError, UsageError, explain, explained
+from kraft.sdk.flows.failure_policy import doubled
+from kraft.sdk.flows.relay import DelayRelays
+from kraft.sdk.flows.waiting_records import await_due
+from kraft.sdk.health import ReaderHealth, ReaderState, Vitals
+from kraft.sdk.queues.ends import await_ends, find_ends
+from kraft.sdk.queues.group_settings import GroupSettings, configure_group
+from kraft.sdk.queues.options import QueueOptions, queue_settings
+from kraft.sdk.queues.tasks import QueueTask
+from kraft.sdk.reading.holders import WAITING_THREAD
+from kraft.sdk.settings.options import given_options
+from kraft.sdk.typed_topic import K, TypedTopic, V
+
+if TYPE_CHECKING:
+    from kraft.sdk.telemetry.reading import ReadObserver
+
+_log = logging.getLogger(__name__)
+
+_OUTCOMES = {"accepted": Outcome.ACCEPT, "released": Outcome.RELEASE, "rejected": Outcome.REJECT}
+
+
+class TaskFeed(Generic[K, V]):
+    """The member of one queue. The member acquires only as many records as `want` has announced."""
+
+    def __init__(self, topic: TypedTopic[K, V], name: str, options: QueueOptions) -> None:
+        self.runtime = runtime = topic.runtime
+        self.settings = queue_settings(runtime.settings, topic.name, name, options)
+        self.name = name
+        self.topic_names = (topic.name,)
+        self.group = GroupSettings()
+        self.drain_timeout = self.settings.get("drain_timeout_ms", 10_000) / 1000
+        self.is_stopping = False
+        """Ends the fetching before `stop` has run. Any thread may set this."""
+        self.stopped = asyncio.Event()
+        """Set when no more tasks are handed out."""
+        self.changed = asyncio.Event()
+        """Set when a delivery has arrived, a task has got its outcome, or the feed has stopped."""
+        self.failure: BaseException | None = None
+        self.is_driven = False
+        """Whether a handler takes the tasks."""
+        self.observer: ReadObserver | None = None
+        if runtime.telemetry is not None:
+            from kraft.sdk.telemetry.reading import ReadObserver
+
+            self.observer = ReadObserver(runtime.telemetry, name)
+        self.lost_outcomes = 0
+        """The number of accepted or rejected tasks that may return, since `flush` has last reported them."""
+        self._topic = topic
+        self._options = options
+        self._member: ShareMember | None = None
+        self._thread = 0
+        self._companions = AsyncExitStack()
+        self._arrived: deque[Delivery] = deque()
+        self._backing_off: dict[Delivery, asyncio.TimerHandle] = {}
+        self._demand = 0
+        self._turn = asyncio.Lock()
+        self._closing = asyncio.Lock()
+        self.is_closed = False
+
+    @property
+    def is_new(self) -> bool:
+        """Whether the feed has not been opened yet."""
+        return self._member is None
+
+    @property
+    def member(self) -> ShareMember:
+        """The member of an open feed; raises UsageError or ClientClosedError."""
+        self.runtime.check()
+        if self._member is None:
+            block = "with" if WAITING_THREAD.get() else "async with"
+            raise UsageError(f"The queue is not open. Write `{block} topic.queue(name) as queue:`.")
+        return self._member
+
+    async def open(self, on_client_close: Callable[[], Awaitable[None]]) -> None:
+        """Set up the group, and join. After a failure, `open` may be called again."""
+        runtime = self.runtime
+        runtime.check()
+        if self._member is not None:
+            raise UsageError("A queue can be opened only once. Call queue() again.")
+        await runtime.partition_count(self._topic.name)
+        limits = given_options(self.settings, max_bytes="fetch_max_bytes", max_wait="fetch_max_wait_ms")
+        options = ShareOptions(self.name, **limits)
+        member = ShareMember(runtime.cluster, options, self._take_deliveries, self._note_loss, self.fail)
+        try:
+            await self._join(member)
+            runtime.check()
+        except BaseException:
+            await member.close(0)
+            raise
+        self._member, self._thread = member, get_ident()
+        for closer, is_early in ((on_client_close, True), (self._close_with_client, False)):
+            runtime.on_close(closer, early=is_early)
+            self._companions.callback(runtime.forget, closer)
+        runtime.part(Vitals).queues[self] = self._health
+        self._companions.callback(runtime.part(Vitals).queues.pop, self)
+        if self._options.get("deliver_delayed", True):
+            relays = DelayRelays(runtime)
+            relays.follow(lambda: self.topic_names)
+            self._companions.push_async_callback(relays.close)
+        if self.is_stopping:
+            self.stop()
+
+    async def _join(self, member: ShareMember) -> None:
+        limit = self.settings.get("default_api_timeout_ms", 60_000) / 1000
+        with explained(), suppress(TimeoutError):
+            async with asyncio.timeout(limit):
+                level, topic = await member.share_version(), self._topic.name
+                self.group = await configure_group(self.runtime, topic, self.name, self._options, level)
+                member.options = msgspec.structs.replace(member.options, renews=self.group.renews)
+                member.subscribe(self.topic_names)
+                try:
+                    return await member.start()
+                except KafkaError as error:
+                    if error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
+                        raise
+                    advice = "A queue cannot have the name of a consumer group."
+                    raise UsageError(f"{error.message.rstrip('.')}. {advice}") from None
+        raise UnreachableError(
+            f"Queue {self.name!r} could not be joined within {limit:g} s. Check the brokers."
+        )
+
+    async def stop_at_end(self) -> None:
+        """Let the feed stop when the group has finished the tasks that exist now."""
+        member, topic = self.member, self._topic.name
+        if self._options.get("deliver_delayed", True):
+            await await_due(self.runtime, [topic], cleanup_timeout(self.settings))
+        ends = await find_ends(self.runtime, topic)
+
+        async def watch() -> None:
+            try:
+                await await_ends(member, topic, ends, starts_at_first=self.group.starts_at_first)
+            except KafkaError as error:
+                self.fail(error)
+            self.stop()
+
+        if not self.stopped.is_set():
+            self._companions.push_async_callback(cancel, asyncio.create_task(watch()))
+
+    def _health(self) -> tuple[ReaderHealth, str | None]:
+        assert self._member is not None
+        partitions, error = len(self._member.assignment), self._member.error
+        state: ReaderState = "failed" if error else "reading" if partitions else "joining"
+        problem = None if error is None else f"queue {self.name} has failed: {error}"
+        return ReaderHealth(self.topic_names, self.name, state, partitions, None), problem
+
+    # -- tasks ------------------------------------------------------------------------------------
+
+    def want(self, count: int) -> None:
+        """Announce that the application can start `count` more tasks. A negative count takes that back."""
+        self._demand += count
+        if (member := self._member) is not None:
+            room = 0 if self.is_stopping else max(0, self._demand - len(self._arrived))
+            member.limit = member.unsettled + room
+
+    def _take_deliveries(self, deliveries: list[Delivery]) -> None:
+        self._arrived += deliveries
+        self.changed.set()
+        if self.stopped.is_set():
+            self._release_waiting()
+
+    def _note_loss(self, deliveries: list[Delivery], reason: str) -> None:
+        self.lost_outcomes += sum(each.outcome in (Outcome.ACCEPT, Outcome.REJECT) for each in deliveries)
+        if lost := [each for each in deliveries if each.outcome is not Outcome.RELEASE]:
+            text = "queue %s has lost %d tasks from %s-%d at offset %d, which may run again: %s"
+            _log.warning(text, self.name, len(lost), *lost[0].partition, lost[0].offset, reason)
+            if self.observer is not None:
+                self.observer.lost_locks([each.partition for each in lost])
+
+    async def take(self, most: int) -> list[QueueTask[K, V]]:
+        """Wait for up to `most` tasks; an empty list means the end. A cancellation loses no task.
+
+        The caller must start the tasks, and take back their demand, before it awaits anything.
+        """
+        async with self._turn:
+            while not self.stopped.is_set():
+                if not self._arrived:
+                    self.changed.clear()
+                    await self.changed.wait()
+                    continue
+                count = min(most, len(self._arrived))
+                await self._fetch_schemas(list(islice(self._arrived, count)))
+                taken = [self._arrived.popleft() for _ in range(min(count, len(self._arrived)))]
+                tasks = [task for task in map(self._task_of, taken) if task is not None]
+                if tasks:
+                    return tasks
+                self.want(0)
+        return []
+
+    async def _fetch_schemas(self, deliveries: list[Delivery]) -> None:
+        """Outlast a registry's outage with the locks held, so that the tasks keep their attempts."""
+        backoff = Backoff(RESTARTS)
+        while not self.stopped.is_set():
+            try:
+                keys, values = (each.key for each in deliveries), (each.value for each in deliveries)
+                await self._topic.prepare_decoding(keys, values)
+            except KafkaError as error:
+                _log.warning("queue %s waits for the schemas of its tasks: %s", self.name, error)
+                await backoff.pause()
+            else:
+                return
+
+    def _task_of(self, delivery: Delivery) -> QueueTask[K, V] | None:
+        """Make the task. A lost delivery is given up, and a record that does not fit its type is rejected."""
+        assert self._member is not None
+        if delivery.is_lost:
+            self._member.settle(delivery, Outcome.RELEASE)
+            return None
+        task = QueueTask(self._topic, *msgspec.structs.astuple(delivery)[:6])
+        task.delivery_count, task._delivery, task._on_outcome = delivery.count, delivery, self._take_outcome
+        if self.observer is not None:
+            self.observer.consumed(delivery.partition, 1)
+        try:
+            _ = task.key, task.value
+        except DeserializationError as error:
+            _log.error("%r does not fit its type, and %s: %r", task, self.fate, error.__cause__ or error)
+            task.reject()
+            if self.observer is not None:
+                span = self.observer.begin(task, task.delivery_count)
+                span.end(error)
+                if self.group.dead_letter is not None:
+                    self.observer.set_aside(span, self.group.dead_letter, error)
+            return None
+        return task
+
+    @property
+    def fate(self) -> str:
+        """The end of a log line about a rejected or exhausted task."""
+        return "is given up" if self.group.dead_letter is None else f"goes to {self.group.dead_letter}"
+
+    def is_last_attempt(self, task: QueueTask[K, V]) -> bool:
+        """Whether a release sets the task aside."""
+        return self.group.attempts is not None and task.delivery_count >= self.group.attempts
+
+    def _take_outcome(self, task: QueueTask[K, V]) -> None:
+        if get_ident() != self._thread or self.runtime.is_forked:
+            self.runtime.call_soon(lambda: self._take_outcome(task))
+            return
+        delivery, member = task._delivery, self._member
+        assert delivery is not None and member is not None and task.outcome is not None  # noqa: PT018
+        outcome, pause = _OUTCOMES[task.outcome], self.group.own_backoff
+        self.lost_outcomes += delivery.is_lost and outcome is not Outcome.RELEASE
+        if outcome is Outcome.RELEASE and pause and not (self.is_last_attempt(task) or self.stopped.is_set()):
+            later = asyncio.get_running_loop().call_later
+            self._backing_off[delivery] = later(
+                doubled(pause, delivery.count), self._settle, delivery, outcome
+            )
+        else:
+            self._settle(delivery, outcome)
+        self.changed.set()
+
+    def _settle(self, delivery: Delivery, outcome: Outcome) -> None:
+        assert self._member is not None
+        if (timer := self._backing_off.pop(delivery, None)) is not None:
+            timer.cancel()
+        self._member.settle(delivery, outcome)
+        self.want(0)
+
+    # -- the end ----------------------------------------------------------------------------------
+
+    def fail(self, error: BaseException) -> None:
+        """Stop, and keep the first error for the application."""
+        if self.failure is None:
+            self.failure = explain(error) if type(error) is KafkaError else error
+        self.stop()
+
+    def stop(self) -> None:
+        """Hand out no more tasks, and release those that have not begun."""
+        self.is_stopping = True
+        self.stopped.set()
+        self.changed.set()
+        self._release_waiting()
+        self.want(0)
+
+    def _release_waiting(self) -> None:
+        waiting, self._arrived = [*self._arrived, *self._backing_off], deque()
+        for each in waiting:
+            self._settle(each, Outcome.RELEASE)
+
+    async def close(self, *, failing: bool) -> None:
+        """Release the tasks without an outcome, and leave the group. A second call waits for the first."""
+        self.stop()
+        async with self._closing:
+            if self._member is not None and not self.is_closed and not self.runtime.is_forked:
+                self.is_closed, limit = True, close_timeout(self.settings)
+                async with self._companions:
+                    await self._member.close(min(limit, cleanup_timeout(self.settings)) if failing else limit)
+
+    async def _close_with_client(self) -> None:
+        await self.close(failing=True)
+
+
+async def cancel(task: asyncio.Task[Any]) -> None:
+    """Cancel a task of the SDK, and wait for its end."""
+    task.cancel()
+    await asyncio.wait([task])

@@ -1,0 +1,261 @@
+"""Stores the options of a queue as the settings of its share group, before the first worker joins."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any, NamedTuple
+
+from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.protocol.configs.describe_configs import DescribeConfigsRequest
+from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
+from kraft.client.cluster import ClusterClient
+from kraft.client.connections import CONNECTION_FAILURES
+from kraft.client.errors import SecurityError, SettingsError
+from kraft.client.retries import Backoff
+from kraft.sdk.errors import DENIED
+from kraft.sdk.flows.dead_letters import REASON_BYTES
+from kraft.sdk.flows.durations import seconds
+from kraft.sdk.flows.side_topics import SideTopics
+from kraft.sdk.queues.options import QueueOptions
+from kraft.sdk.runtime import ClientRuntime
+
+_log = logging.getLogger(__name__)
+
+_TOPIC, _BROKER, _GROUP = 2, 4, 32
+_OWN_VALUE = 8
+"""The config source of a value that was set for the group."""
+
+_START, _ISOLATION = "share.auto.offset.reset", "share.isolation.level"
+_ATTEMPTS, _LOCK = "share.delivery.count.limit", "share.record.lock.duration.ms"
+_BACKOFF, _RENEWS = "share.redelivery.backoff.ms", "share.renew.acknowledge.enable"
+_DEAD_LETTER, _COPIES = "errors.deadletterqueue.topic.name", "errors.deadletterqueue.copy.record.enable"
+_ENABLED, _PREFIX = "errors.deadletterqueue.group.enable", "errors.deadletterqueue.topic.name.prefix"
+
+_USUAL_BACKOFF = 1.0
+_SILENT_LEADER = 3.0
+"""Seconds to wait for one leader's view of the settings."""
+
+
+class GroupSettings(NamedTuple):
+    """The settings in effect, as far as the client may see them.
+
+    `own_backoff` is the first pause in seconds if the workers must keep it, because the broker cannot.
+    """
+
+    attempts: int | None = None
+    dead_letter: str | None = None
+    own_backoff: float = 0.0
+    renews: bool = True
+    starts_at_first: bool = False
+
+
+async def configure_group(
+    runtime: ClientRuntime, topic: str, group: str, options: QueueOptions, share_version: int
+) -> GroupSettings:
+    """Apply checked options. A refused keyword raises KafkaError; a refused default is only logged."""
+    cluster, given = runtime.cluster, _given(options)
+    values: dict[str, str] = {}
+    try:
+        described = await _describe(cluster, _GROUP, group)
+        values = {each.name: each.value or "" for each in described}
+        if options.get("configure", True):
+            own = {each.name for each in described if each.config_source == _OWN_VALUE}
+            if _BACKOFF not in values:
+                given.pop(_BACKOFF, None)
+            wanted = {key: value for key, value in _defaults(runtime).items() if key in values.keys() - own}
+            wanted |= given
+            if share_version < 2 and not given.get(_DEAD_LETTER):
+                wanted = {key: value for key, value in wanted.items() if key not in (_DEAD_LETTER, _COPIES)}
+            _check_support(wanted, values, share_version)
+            if share_version >= 2:
+                wanted |= await _dead_letter_setting(runtime, topic, group, given, values, own)
+            if changes := {key: value for key, value in wanted.items() if values[key] != value}:
+                await _alter(cluster, _GROUP, group, changes)
+                values |= changes
+            await _await_leaders(cluster, topic, group, {key: values[key] for key in (_START, *changes)})
+    except KafkaError as error:
+        if error.code not in DENIED:
+            raise
+        _report_denial(error, group, given, values, is_wanted=options.get("configure", True))
+    backoff = seconds("backoff", options.get("backoff", _USUAL_BACKOFF))
+    return GroupSettings(
+        attempts=int(values[_ATTEMPTS]) if values.get(_ATTEMPTS) else None,
+        dead_letter=(values.get(_DEAD_LETTER) or None) if share_version >= 2 else None,
+        own_backoff=0.0 if _BACKOFF in values or not options.get("configure", True) else backoff,
+        renews=values.get(_RENEWS) != "false",
+        starts_at_first=values.get(_START) == "earliest",
+    )
+
+
+def _defaults(runtime: ClientRuntime) -> dict[str, str]:
+    isolation = runtime.settings.get("isolation_level", "read_committed")
+    return {_START: "earliest", _ISOLATION: isolation, _BACKOFF: f"{_USUAL_BACKOFF * 1000:.0f}"}
+
+
+def _given(options: QueueOptions) -> dict[str, str]:
+    """The group's keys for the keywords that the application has passed."""
+    given = {}
+    if (start := options.get("start")) is not None:
+        given[_START] = start if isinstance(start, str) else f"by_duration:PT{seconds('start', start):.3f}S"
+    if "isolation_level" in options:
+        given[_ISOLATION] = options["isolation_level"]
+    if "attempts" in options:
+        given[_ATTEMPTS] = str(options["attempts"])
+    if "lock" in options:
+        given[_LOCK] = f"{seconds('lock', options['lock']) * 1000:.0f}"
+    if "backoff" in options:
+        given[_BACKOFF] = f"{seconds('backoff', options['backoff']) * 1000:.0f}"
+    if "dead_letter" in options:
+        given[_DEAD_LETTER] = options["dead_letter"] or ""
+    return given
+
+
+def _check_support(wanted: Mapping[str, str], values: Mapping[str, str], share_version: int) -> None:
+    if wanted.get(_DEAD_LETTER) and share_version < 2:
+        raise SettingsError(
+            "The cluster has no dead letters for queues: they need share.version 2, as in Apache Kafka 4.4. "
+            "Raise that feature, or leave out dead_letter=."
+        )
+    if missing := sorted(wanted.keys() - values.keys()):
+        raise SettingsError(f"The cluster lacks the group setting {missing[0]}. Leave out its keyword.")
+
+
+def _report_denial(
+    error: KafkaError, group: str, given: Mapping[str, str], values: Mapping[str, str], *, is_wanted: bool
+) -> None:
+    advice = (
+        f"Ask the cluster's operator for DESCRIBE_CONFIGS and ALTER_CONFIGS on group {group!r}, "
+        "or let the operator set up the group, and pass configure=False."
+    )
+    if given:
+        if isinstance(error, SecurityError):
+            raise error
+        raise SecurityError(
+            f"{error.code.name}: cannot set {', '.join(given)}. {advice}", error.code
+        ) from None
+    if is_wanted:
+        risk = (
+            "" if values.get(_START) == "earliest" else ", and may skip the tasks that were sent before now"
+        )
+        _log.warning("queue %s keeps the cluster's settings%s: %s. %s", group, risk, error.code.name, advice)
+
+
+async def _dead_letter_setting(
+    runtime: ClientRuntime,
+    topic: str,
+    group: str,
+    given: Mapping[str, str],
+    values: Mapping[str, str],
+    own: set[str],
+) -> dict[str, str]:
+    """Prepare the dead letter topic, and return the group's keys for that topic."""
+    name = given.get(_DEAD_LETTER, values[_DEAD_LETTER] if _DEAD_LETTER in own else None)
+    if name == "":
+        return {}
+    if name != values[_DEAD_LETTER]:
+        prefix = await _dead_letter_prefix(runtime.cluster)
+        if name is None:
+            name = f"{prefix or 'dlq.'}{re.sub('[^A-Za-z0-9._-]', '-', group)}"
+        elif prefix and not name.startswith(prefix):
+            raise SettingsError(
+                f"The cluster writes dead letters only to topics whose names begin with {prefix!r}. "
+                f"Pass dead_letter={prefix + name!r}."
+            )
+    assert name is not None
+    if (name := name[:249]) == topic:
+        raise SettingsError(f"The queue would take its own dead letters from {topic!r}. Pass dead_letter=.")
+    try:
+        await _prepare_topic(runtime, name, topic)
+    except KafkaError as error:
+        is_settled = name == values[_DEAD_LETTER]  # the operator has prepared the topic
+        if error.code.retriable or (_DEAD_LETTER in given and not is_settled):
+            raise
+        if not is_settled:
+            _log.warning("queue %s has no dead letter topic, and drops failed tasks: %s", group, error)
+        return {}
+    return {_DEAD_LETTER: name} | ({} if _COPIES in own else {_COPIES: "true"})
+
+
+async def _dead_letter_prefix(cluster: ClusterClient) -> str | None:
+    """The start that the cluster demands of a dead letter topic's name; None if the client may not ask."""
+    for broker in sorted(cluster.brokers):
+        with suppress(KafkaError, *CONNECTION_FAILURES):
+            request = _describing(_BROKER, str(broker), [_PREFIX])
+            response = await cluster.call(broker, ApiKey.DESCRIBE_CONFIGS, request, _SILENT_LEADER)
+            return next((each.value or "" for each in response.results[0].configs), None)
+    return None
+
+
+async def _prepare_topic(runtime: ClientRuntime, name: str, served: str) -> None:
+    config = {_ENABLED: "true", "cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
+    await runtime.cluster.refresh([name])
+    await runtime.part(SideTopics).ensure(name, served, config, extra_bytes=REASON_BYTES)
+    described = await _describe(runtime.cluster, _TOPIC, name, [_ENABLED])
+    if [each.value for each in described] != ["true"]:
+        await _alter(runtime.cluster, _TOPIC, name, {_ENABLED: "true"})
+
+
+def _describing(kind: int, name: str, keys: list[str] | None) -> DescribeConfigsRequest:
+    return DescribeConfigsRequest([DescribeConfigsRequest.DescribeConfigsResource(kind, name, keys)])
+
+
+async def _describe(cluster: ClusterClient, kind: int, name: str, keys: list[str] | None = None) -> Any:
+    return (await _ask(cluster, ApiKey.DESCRIBE_CONFIGS, _describing(kind, name, keys), "results")).configs
+
+
+async def _alter(cluster: ClusterClient, kind: int, name: str, changes: Mapping[str, str]) -> None:
+    resource = IncrementalAlterConfigsRequest.AlterConfigsResource
+    configs = [resource.AlterableConfig(name=key, value=value) for key, value in changes.items()]
+    request = IncrementalAlterConfigsRequest([resource(kind, name, configs)])
+    try:
+        await _ask(cluster, ApiKey.INCREMENTAL_ALTER_CONFIGS, request, "responses")
+    except KafkaError as error:
+        if error.code not in (
+            ErrorCode.INVALID_CONFIG,
+            ErrorCode.INVALID_REQUEST,
+            ErrorCode.POLICY_VIOLATION,
+        ):
+            raise
+        raise SettingsError(f"The cluster refuses the settings of {name!r}: {error.message}") from None
+
+
+async def _ask(cluster: ClusterClient, key: ApiKey, request: object, field: str) -> Any:
+    """The result for a request's only resource. Retries until the caller's timeout."""
+    backoff = Backoff(cluster.options.retry)
+    while True:
+        cause: ErrorCode | OSError
+        try:
+            (result,) = getattr(await cluster.call_any(key, request, cluster.options.request_timeout), field)
+        except CONNECTION_FAILURES as failure:
+            cause = failure
+        else:
+            if (cause := ErrorCode.of(result.error_code)) is ErrorCode.NONE:
+                return result
+            if not cause.retriable:
+                raise KafkaError(cause, result.error_message or "")
+        cluster.events.retry(key, "a queue's settings", cause, backoff)
+        await backoff.pause()
+
+
+async def _await_leaders(cluster: ClusterClient, topic: str, group: str, values: Mapping[str, str]) -> None:
+    """Wait until the leaders know the settings. A leader that lags would start the group at `latest`."""
+    known = cluster.topics.get(topic)
+    leaders = {each.leader for each in known.partitions} if known else set()
+    request = _describing(_GROUP, group, list(values))
+
+    async def await_leader(broker: int) -> None:
+        backoff = Backoff(cluster.options.retry)
+        with suppress(*CONNECTION_FAILURES):  # also the timeout: another worker may have changed a value
+            async with asyncio.timeout(_SILENT_LEADER):
+                while True:
+                    (result,) = (await cluster.call(broker, ApiKey.DESCRIBE_CONFIGS, request)).results
+                    if {each.name: each.value or "" for each in result.configs} == values:
+                        return
+                    await backoff.pause()
+
+    await asyncio.gather(*map(await_leader, sorted(leaders & cluster.brokers.keys())))
