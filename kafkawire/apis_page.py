@@ -41,11 +41,10 @@ _NOT_SERVED = (
     ("67", "AllocateProducerIds", "producer id blocks (KIP-730); runs on node links"),
     ("70", "ControllerRegistration", "controller registration (KIP-919); runs on node links"),
     ("73", "AssignReplicasToDirs", "JBOD in KRaft (KIP-858)"),
-    ("76 to 79", "ShareGroupHeartbeat, ShareGroupDescribe, ShareFetch, ShareAcknowledge", "queues (KIP-932)"),
+    ("78, 79", "ShareFetch, ShareAcknowledge", "queues (KIP-932)"),
     ("82", "UpdateRaftVoter", "a voter's new address (KIP-853); runs on node links"),
-    ("83 to 87", "the five ShareGroupState requests", "queues (KIP-932)"),
+    ("83 to 87", "the five ShareGroupState requests", "share coordinator (KIP-932); runs on node links"),
     ("88, 89, 93", "the three StreamsGroup requests", "Streams rebalance protocol (KIP-1071)"),
-    ("90 to 92", "Describe, Alter and DeleteShareGroupOffsets", "queues (KIP-932)"),
 )
 _NOT_SERVED_HEAD = """
 ## Not served

@@ -21,6 +21,7 @@ KRAFT_VERSION: Final = "kraft.version"
 """Level 0 is a fixed quorum, level 1 a dynamic quorum (KIP-853)."""
 ELR_VERSION: Final = "eligible.leader.replicas.version"
 GROUP_VERSION: Final = "group.version"
+SHARE_VERSION: Final = "share.version"
 
 FOUNDING: Final = "cluster.founding"
 """Marks a new cluster that gets its level when every voter is known. Old nodes store any feature's name."""
@@ -71,7 +72,12 @@ DEFAULT_LEVELS: Final[Mapping[str, int]] = MappingProxyType({each.name: each.fin
 
 
 def level_of(image: MetadataImage, name: str) -> int:
-    """The finalized level of a feature; 0 if the feature is off."""
+    """The finalized level of a feature; 0 if the feature is off.
+
+    Share groups write records that 0.4.0 cannot read, so they begin with `cluster.version` 6.
+    """
+    if name == SHARE_VERSION and not allows(image, Level.QUEUES):
+        return 0
     return image.features.get(name, DEFAULT_LEVELS.get(name, 0))
 
 
@@ -97,6 +103,16 @@ def require(image: MetadataImage, level: Level, subject: str) -> None:
     raise KafkaError(
         ErrorCode.UNSUPPORTED_VERSION, f"{subject} needs {CLUSTER_VERSION} {level.value}. {remedy}"
     )
+
+
+def require_share_groups(image: MetadataImage) -> None:
+    """Raise KafkaError(UNSUPPORTED_VERSION) while share groups are off."""
+    if not level_of(image, SHARE_VERSION):
+        require(image, Level.QUEUES, "A share group")
+        raise KafkaError(
+            ErrorCode.UNSUPPORTED_VERSION,
+            f"{SHARE_VERSION} 0 turns share groups off. Run `kraft features upgrade {SHARE_VERSION}`.",
+        )
 
 
 def too_new(level: int) -> str:

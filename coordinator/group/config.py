@@ -27,5 +27,7 @@ class GroupConfig(msgspec.Struct, frozen=True):
     """Memory of all classic members of a broker, with metadata and assignments (no limit in Kafka)."""
     consumer: ConsumerGroupConfig = msgspec.field(default_factory=ConsumerGroupConfig)
     """Settings of KIP-848 groups."""
+    share_max_size: int = 200
+    """`group.share.max.size`."""
     takeover_grace: float = 0.0
     """Seconds for which an isolated predecessor may confirm heartbeats. Loaded sessions start that late."""

@@ -14,9 +14,9 @@
       member  id string · instance id string? · client id string · client host string ·
               rebalance timeout ms int32 · session timeout ms int32 · subscription bytes · assignment bytes
 
-A null value is a tombstone. Other key versions belong to KIP-848 groups and future group types. Source:
-Kafka's `OffsetCommitKey.json`, `OffsetCommitValue.json`, `GroupMetadataKey.json`, `GroupMetadataValue.json`,
-`GroupCoordinatorRecordHelpers`.
+A null value is a tombstone. Other key versions belong to KIP-848 groups, share groups and future types.
+Source: Kafka's `OffsetCommitKey.json`, `OffsetCommitValue.json`, `GroupMetadataKey.json`,
+`GroupMetadataValue.json`, `GroupCoordinatorRecordHelpers`.
 """
 
 from __future__ import annotations
@@ -36,6 +36,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 
 OFFSET_KEY: Final = 1
 GROUP_KEY: Final = 2
+SHARE_KEYS: Final = range(10, 16)
 
 MAX_STRING: Final = 32_767
 """Bytes of the longest text that a record can hold."""

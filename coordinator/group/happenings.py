@@ -9,6 +9,7 @@ import msgspec
 
 CLASSIC: Final = "classic"
 CONSUMER: Final = "consumer"
+SHARE: Final = "share"
 
 
 class Identified(Protocol):

@@ -1,12 +1,12 @@
 """The group coordinator of one partition of `__consumer_offsets` (Kafka's `GroupCoordinatorShard`).
 
-A shard holds groups of both protocols, and their offsets.
+A shard holds consumer groups of both protocols with their offsets, and share groups.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
@@ -41,6 +41,7 @@ from coordinator.group.consumer.config import TimingOf
 from coordinator.group.consumer.groups import ConsumerGroupWorld
 from coordinator.group.consumer.migration import Migration
 from coordinator.group.formats import (
+    SHARE_KEYS,
     GroupKey,
     OffsetKey,
     decode_group,
@@ -54,6 +55,10 @@ from coordinator.group.parts import BYTES_AT_ONCE
 from coordinator.group.topics import KnownTopics
 from kafkawire.errors import ErrorCode, KafkaError
 
+if TYPE_CHECKING:
+    from coordinator.group.share.groups import ShareGroups
+    from metadata.configs.share_settings import ShareSettings
+
 DEFAULT_ROOM: Final = 1_000_000
 """Somewhat less than the default of `max.message.bytes`."""
 
@@ -64,6 +69,7 @@ class GroupShard:
     `new_id` makes member ids unique, and the broker updates `topics`. `room` returns a decision's byte limit
     (see `size_of`). `timing` returns the times of a KIP-848 group, by default from `config`.
     `held` returns the bytes of the broker's classic members, by default of this shard alone.
+    `share_settings` returns the settings of a share group, by default Kafka's defaults.
     """
 
     def __init__(
@@ -74,6 +80,7 @@ class GroupShard:
         room: Callable[[], int] = lambda: DEFAULT_ROOM,
         timing: TimingOf | None = None,
         held: Callable[[], int] | None = None,
+        share_settings: Callable[[str], ShareSettings] | None = None,
     ) -> None:
         self.config = config
         self.classic = ClassicGroups(config, new_id, room)
@@ -89,6 +96,31 @@ class GroupShard:
         )
         self._sessions = self.classic.rebalancing.timers
         self._loading = True
+        self._topics = topics
+        self._share_settings = share_settings
+        self._shares: ShareGroups | None = None
+
+    # -- share groups -----------------------------------------------------------------------------
+
+    def shares(self) -> ShareGroups:
+        """The share groups. Their code is loaded at the first call."""
+        if self._shares is None:
+            from coordinator.group.share.groups import ShareGroups, ShareGroupWorld
+
+            size, settings = self.config.share_max_size, self._share_settings
+            self._shares = ShareGroups(ShareGroupWorld(self._topics, size, self._is_consumers, settings))
+        return self._shares
+
+    def is_share(self, group_id: str) -> bool:
+        """Whether a share group has this id."""
+        return self._shares is not None and group_id in self._shares.groups
+
+    def _is_consumers(self, group_id: str) -> bool:
+        return group_id in self.classic.groups or self.consumer.has(group_id) or self.offsets.has(group_id)
+
+    def _refuse_share(self, group_id: str, code: ErrorCode = ErrorCode.GROUP_ID_NOT_FOUND) -> None:
+        if self.is_share(group_id):
+            raise KafkaError(code, f"Group {group_id} is not a consumer group.")
 
     # -- Shard ------------------------------------------------------------------------------------
 
@@ -101,6 +133,8 @@ class GroupShard:
                 self._ensure(key.group_id)
         elif isinstance(key, GroupKey):
             self._replay_group(key.group_id, record.value)
+        elif key.version in SHARE_KEYS:
+            self.shares().replay(record)
         else:
             ended = self.consumer.replay(record)
             if ended is not None and self.offsets.has(ended):
@@ -116,7 +150,7 @@ class GroupShard:
             self.classic.written(group_id)
 
     def _ensure(self, group_id: str) -> None:
-        if not self.consumer.has(group_id):
+        if not self.consumer.has(group_id) and not self.is_share(group_id):
             self.classic.ensure(group_id)
 
     def replay_marker(self, marker: TransactionMarker) -> None:
@@ -129,17 +163,21 @@ class GroupShard:
         self._loading = False
         # Offsets alone create a classic group, even if the group's own records are of another type.
         for group_id in tuple(self.classic.groups):
-            if self.consumer.has(group_id):
+            if self.consumer.has(group_id) or self.is_share(group_id):
                 self.classic.forget(group_id)
         sessions_start = now + self.config.takeover_grace
         self.classic.loaded(sessions_start, now_ms)
         self.consumer.loaded(sessions_start)
         self._housekeeping.loaded(now)
+        if self._shares is not None:
+            self._shares.loaded(sessions_start)
 
     def next_deadline(self) -> float:
         """See `Shard`."""
         # Called after every request: comparisons are cheaper than `min`.
         earliest = self._sessions.earliest
+        if self._shares is not None:
+            earliest = min(earliest, self._shares.next_deadline())
         consumer, housekeeping = self.consumer.next_deadline(), self._housekeeping.next_deadline()
         if earliest <= consumer and earliest <= housekeeping:
             return earliest
@@ -149,6 +187,8 @@ class GroupShard:
         """See `Shard`."""
         yield from self.classic.tick(now, now_ms)
         yield from self.consumer.tick(now, now_ms, self._bytes_at_once())
+        if self._shares is not None:
+            yield from self._shares.tick(now)
         yield from self._housekeeping.tick(now, now_ms)
         yield from self.consumer.background.tick(now, now_ms)
 
@@ -156,11 +196,14 @@ class GroupShard:
         """See `Shard`."""
         self.classic.rebalancing.resumed(self.classic.groups, now)
         self.consumer.resumed(now)
+        if self._shares is not None:
+            self._shares.resumed(now)
 
     # -- members ----------------------------------------------------------------------------------
 
     def join(self, command: JoinGroup, now: float, now_ms: int) -> ShardDecision[JoinReply]:
         """See `ClassicGroups.join`."""
+        self._refuse_share(command.group_id, ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
         command = replace(command, client_id=storable(command.client_id))
         if not self.consumer.has(command.group_id) or self.consumer.is_empty(command.group_id):
             group = self.classic.groups.get(command.group_id)
@@ -200,6 +243,7 @@ class GroupShard:
         self, command: ConsumerHeartbeat, now: float, now_ms: int
     ) -> ShardDecision[ConsumerHeartbeatReply]:
         """See `Migration.heartbeat`."""
+        self._refuse_share(command.group_id)
         return self.migration.heartbeat(command, now, now_ms)
 
     def consumer_heartbeat_unwritten(
@@ -223,6 +267,7 @@ class GroupShard:
     def _check_commit(self, command: CommitOffsets, now: float) -> None:
         group = self.classic.groups.get(command.group_id)
         if group is None:
+            self._refuse_share(command.group_id)
             # A commit without membership creates an empty group.
             if command.generation >= 0:
                 raise KafkaError(
@@ -305,7 +350,11 @@ class GroupShard:
         if self.consumer.has(group_id):
             return self.consumer.describe(group_id)
         # Java's client shows this text even if no group of either type exists.
-        reason = "is not a consumer group" if group_id in self.classic.groups else "not found"
+        reason = (
+            "is not a consumer group"
+            if group_id in self.classic.groups or self.is_share(group_id)
+            else "not found"
+        )
         message = f"Group {group_id} {reason}."
         return DescribedConsumerGroup(group_id, error=ErrorCode.GROUP_ID_NOT_FOUND, message=message)
 
@@ -319,6 +368,8 @@ class GroupShard:
             for group in self.classic.groups.values()
         ]
         every += self.consumer.listed()
+        if self._shares is not None:
+            every += self._shares.listed()
         return [
             each
             for each in every
@@ -349,6 +400,8 @@ class GroupShard:
     def topics_deleted(self, topics: Collection[str]) -> None:
         """Schedule the removal of these topics' offsets for the next tick."""
         self._housekeeping.topics_deleted(topics)
+        if topics and self._shares is not None:
+            self._shares.topics_deleted()
 
     def _bytes_at_once(self) -> int:
         return min(BYTES_AT_ONCE, self.classic.room() // 2)

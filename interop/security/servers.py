@@ -47,6 +47,7 @@ _START_SECONDS = 120.0
 _SMALL = {
     "offsets.topic.num.partitions": "1",
     "transaction.state.log.num.partitions": "1",
+    "share.coordinator.state.topic.num.partitions": "1",
     "num.network.threads": "1",
     "log.cleaner.dedupe.buffer.size": "4000000",
     "log.index.size.max.bytes": "4096",

@@ -28,6 +28,7 @@ NEW_CLUSTER = {
     "cluster.version": NEWEST_LEVEL,
     "eligible.leader.replicas.version": 1,
     "group.version": 1,
+    "share.version": 2,
     "transaction.version": 2,
 }
 cli = CommandRunner()
@@ -85,7 +86,7 @@ async def test_lowered_levels_take_effect_and_outlast_a_restart(node: LocalClust
     await node.stop()
     await node.start(PATIENCE)
     lowered, epoch = levels(node)
-    assert lowered == {"cluster.version": NEWEST_LEVEL, "transaction.version": 1}
+    assert lowered == {"cluster.version": NEWEST_LEVEL, "share.version": 2, "transaction.version": 1}
     assert epoch > first_epoch
     assert await joining_error(node) == ErrorCode.UNSUPPORTED_VERSION
     assert await epoch_after_a_commit(node, "lowered") == 0

@@ -87,27 +87,30 @@ def encode(change: GroupChange) -> tuple[bytes, bytes | None]:
     """The record of a change: its key, and its value."""
     match change:
         case EpochChange(group_id, value):
-            return _key(_Key.GROUP_EPOCH, group_id), None if value is None else _epoch(value)
+            return encode_key(_Key.GROUP_EPOCH, group_id), None if value is None else _epoch(value)
         case PartitionMetadataChange(group_id):
             assert not change.present, "not written any more"
-            return _key(_Key.PARTITION_METADATA, group_id), None
+            return encode_key(_Key.PARTITION_METADATA, group_id), None
         case MemberChange(group_id, member_id, member):
-            return _key(_Key.MEMBER, group_id, member_id), None if member is None else _member(member)
+            return encode_key(_Key.MEMBER, group_id, member_id), None if member is None else _member(member)
         case TargetEpochChange(group_id, epoch):
             body = None if epoch is None else _FRONT + _INT32.pack(epoch) + _NO_TAGS
-            return _key(_Key.TARGET_EPOCH, group_id), body
+            return encode_key(_Key.TARGET_EPOCH, group_id), body
         case TargetChange(group_id, member_id, target):
-            body = None if target is None else _FRONT + _partitions(target) + _NO_TAGS
-            return _key(_Key.TARGET, group_id, member_id), body
+            body = None if target is None else _FRONT + encode_partitions(target) + _NO_TAGS
+            return encode_key(_Key.TARGET, group_id, member_id), body
         case ProgressChange(group_id, member_id, progress):
-            return _key(_Key.PROGRESS, group_id, member_id), None if progress is None else _progress(progress)
+            return encode_key(_Key.PROGRESS, group_id, member_id), None if progress is None else _progress(
+                progress
+            )
         case RegexChange(group_id, regex, resolved):
-            return _key(_Key.REGEX, group_id, regex), None if resolved is None else _resolved(resolved)
+            return encode_key(_Key.REGEX, group_id, regex), None if resolved is None else _resolved(resolved)
         case _:
             assert_never(change)
 
 
-def _key(version: int, *texts: str) -> bytes:
+def encode_key(version: int, *texts: str) -> bytes:
+    """A key of this version."""
     return _INT16.pack(version) + b"".join(map(plain_nullable, texts))
 
 
@@ -124,7 +127,7 @@ def _member(member: ConsumerMember) -> bytes:
         compact_nullable(member.rack_id),
         compact_nullable(member.client_id),
         compact_nullable(member.client_host),
-        _array(map(compact_nullable, member.topics), len(member.topics)),
+        compact_array(map(compact_nullable, member.topics), len(member.topics)),
         compact_nullable(member.regex),
         _INT32.pack(member.rebalance_timeout_ms),
         compact_nullable(member.assignor),
@@ -134,7 +137,7 @@ def _member(member: ConsumerMember) -> bytes:
 
 
 def _classic(classic: ClassicMember) -> bytes:
-    protocols = _array(
+    protocols = compact_array(
         (
             compact_nullable(each.name) + unsigned(len(each.metadata) + 1) + each.metadata + _NO_TAGS
             for each in classic.protocols
@@ -148,16 +151,16 @@ def _classic(classic: ClassicMember) -> bytes:
 
 def _progress(progress: Progress) -> bytes:
     front = _PROGRESS_FRONT.pack(0, progress.epoch, progress.previous_epoch, progress.state)
-    assigned = _partitions(progress.assigned, progress)
-    return front + assigned + _partitions(progress.revoking, progress) + _NO_TAGS
+    assigned = encode_partitions(progress.assigned, progress)
+    return front + assigned + encode_partitions(progress.revoking, progress) + _NO_TAGS
 
 
 def _resolved(resolved: Resolved) -> bytes:
-    topics = _array(map(compact_nullable, resolved.topics), len(resolved.topics))
+    topics = compact_array(map(compact_nullable, resolved.topics), len(resolved.topics))
     return _FRONT + topics + _INT64_PAIR.pack(resolved.version, resolved.timestamp_ms) + _NO_TAGS
 
 
-def _partitions(assignment: PartitionSet, progress: Progress = _NO_PROGRESS) -> bytes:
+def encode_partitions(assignment: PartitionSet, progress: Progress = _NO_PROGRESS) -> bytes:
     """Encode partitions with their assignment epochs. Topics that differ only by id are encoded once."""
     topics = by_topic(assignment)
     since, usual = progress.since, max(progress.epoch, 0)
@@ -169,22 +172,24 @@ def _partitions(assignment: PartitionSet, progress: Progress = _NO_PROGRESS) -> 
         if entry not in encoded:
             encoded[entry] = _entry(entry, usual)
         parts += topic_id, encoded[entry]
-    return _array(parts, len(topics))
+    return compact_array(parts, len(topics))
 
 
 def _entry(entry: _TopicEntry, usual_epoch: int) -> bytes:
     numbers, epochs = entry
     if set(epochs) <= {usual_epoch}:
-        return _int32s(numbers) + _NO_TAGS
-    body = _int32s(epochs)
-    return _int32s(numbers) + b"\x01\x00" + unsigned(len(body)) + body
+        return compact_int32s(numbers) + _NO_TAGS
+    body = compact_int32s(epochs)
+    return compact_int32s(numbers) + b"\x01\x00" + unsigned(len(body)) + body
 
 
-def _int32s(values: tuple[int, ...]) -> bytes:
+def compact_int32s(values: tuple[int, ...]) -> bytes:
+    """A compact array of numbers."""
     return unsigned(len(values) + 1) + struct.pack(f">{len(values)}i", *values)
 
 
-def _array(items: Iterable[bytes], count: int) -> bytes:
+def compact_array(items: Iterable[bytes], count: int) -> bytes:
+    """A compact array of `count` encoded items."""
     return unsigned(count + 1) + b"".join(items)
 
 
@@ -204,18 +209,18 @@ def _decode(key: bytes, value: bytes | None) -> GroupChange | None:
     version = reader.int16()
     match version:
         case _Key.GROUP_EPOCH:
-            return EpochChange(reader.string(), _tagged(value, _read_epoch))
+            return EpochChange(reader.string(), read_value(value, _read_epoch))
         case _Key.PARTITION_METADATA:
             return PartitionMetadataChange(reader.string(), value is not None)
         case _Key.MEMBER:
             group_id, member_id = reader.string(), reader.string()
             return MemberChange(
-                group_id, member_id, _tagged(value, lambda body: _read_member(body, member_id))
+                group_id, member_id, read_value(value, lambda body: _read_member(body, member_id))
             )
         case _Key.TARGET_EPOCH:
             return TargetEpochChange(reader.string(), _value(value, FieldReader.int32))
         case _Key.TARGET:
-            return TargetChange(reader.string(), reader.string(), _value(value, _read_partitions))
+            return TargetChange(reader.string(), reader.string(), _value(value, read_partitions))
         case _Key.PROGRESS:
             return ProgressChange(reader.string(), reader.string(), _value(value, _read_progress))
         case _Key.REGEX:
@@ -230,10 +235,10 @@ def _value(value: bytes | None, read: Callable[[FieldReader], T]) -> T | None:
         reader.tags()
         return found
 
-    return _tagged(value, read_whole)
+    return read_value(value, read_whole)
 
 
-def _tagged(value: bytes | None, read: Callable[[FieldReader], T]) -> T | None:
+def read_value(value: bytes | None, read: Callable[[FieldReader], T]) -> T | None:
     """Decode a value with `read`, which must also read the trailing tagged fields."""
     if value is None:
         return None
@@ -287,7 +292,7 @@ def _read_progress(reader: FieldReader) -> Progress:
     epoch, previous_epoch, state = reader.int32(), reader.int32(), reader.int8()
     known = MemberState(state) if state in _STATES else MemberState.UNKNOWN
     since: dict[TopicIdPartition, int] = {}
-    assigned, revoking = _read_partitions(reader, since), _read_partitions(reader, since)
+    assigned, revoking = read_partitions(reader, since), read_partitions(reader, since)
     usual = max(epoch, 0)
     if usual in since.values():
         since = {each: assigned_in for each, assigned_in in since.items() if assigned_in != usual}
@@ -299,7 +304,7 @@ def _read_resolved(reader: FieldReader) -> Resolved:
     return Resolved(topics, reader.int64(), reader.int64())
 
 
-def _read_partitions(reader: FieldReader, since: dict[TopicIdPartition, int] | None = None) -> PartitionSet:
+def read_partitions(reader: FieldReader, since: dict[TopicIdPartition, int] | None = None) -> PartitionSet:
     """Read partitions, and store their recorded assignment epochs in `since`."""
     found: list[TopicIdPartition] = []
     read_entry = reader.memoized(_read_entry if since is not None else _read_target_entry)

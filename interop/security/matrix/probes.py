@@ -193,6 +193,38 @@ def _groups() -> Iterator[Probe]:
     )
 
 
+def _share_groups() -> Iterator[Probe]:
+    def join(stage: Stage, group: str, roles: Sequence[str]) -> Fields:
+        """Kafka assigns partitions later than this broker, so the topics do not exist."""
+        names = [stage.topic(role) for role in roles]
+        return {"group_id": stage.group(group), "member_id": "member", "subscribed_topic_names": names}
+
+    def change(stage: Stage, group: str, **more: Any) -> Fields:
+        return {"group_id": stage.group(group), "topics": topics(stage, FOUR, "topic_name", **more)}
+
+    def offsets(stage: Stage, *, named: bool) -> Fields:
+        asked = topics(stage, FOUR, "topic_name", partitions=[0]) if named else None
+        return {"groups": [{"group_id": stage.group(f"{side}-queue"), "topics": asked} for side in BOTH]}
+
+    heartbeat, missing = partial(Probe, Key.SHARE_GROUP_HEARTBEAT), FOUR[1::2]
+    yield heartbeat("own group and topic", partial(join, group="own-share", roles=missing[:1]))
+    yield heartbeat("own group, a foreign topic", partial(join, group="own-share", roles=missing))
+    yield heartbeat("foreign group", partial(join, group="foreign-share", roles=missing[:1]))
+    roles = ("own-share", "foreign-share", *missing)
+    yield Probe(
+        Key.SHARE_GROUP_DESCRIBE,
+        "operations",
+        lambda s: {"group_ids": [s.group(role) for role in roles], **_OPERATIONS},
+    )
+    for side in BOTH:
+        alter = partial(change, group=f"{side}-queue", partitions=[{"start_offset": 0}])
+        yield Probe(Key.ALTER_SHARE_GROUP_OFFSETS, f"{side} group", alter)
+    yield Probe(Key.DESCRIBE_SHARE_GROUP_OFFSETS, "by name", partial(offsets, named=True))
+    yield Probe(Key.DESCRIBE_SHARE_GROUP_OFFSETS, "all topics", partial(offsets, named=False), (0,))
+    for side in BOTH:
+        yield Probe(Key.DELETE_SHARE_GROUP_OFFSETS, f"{side} group", partial(change, group=f"{side}-queue"))
+
+
 def _one_transaction(transaction: str, group: str) -> Iterator[Probe]:
     def named(stage: Stage) -> Fields:
         return {**stage.producers[transaction], "group_id": stage.group(group)}
@@ -446,7 +478,7 @@ def _afterwards() -> Iterator[Probe]:
 
 
 PROBES = (
-    *(*_listings(), *_cluster(), *_records(), *_groups(), *_transactions()),
+    *(*_listings(), *_cluster(), *_records(), *_groups(), *_share_groups(), *_transactions()),
     *(*_configs(), *_security(), *_tokens(), *_mistakes(), *_topics()),
 )
 

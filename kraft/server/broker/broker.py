@@ -22,6 +22,8 @@ from kraft.server.broker.coordination.groups import GroupCoordinator
 from kraft.server.broker.coordination.internal_topic_growth import InternalTopicGrowth
 from kraft.server.broker.coordination.internal_topics import InternalTopics
 from kraft.server.broker.coordination.producer_ids import ProducerIds
+from kraft.server.broker.coordination.share_wiring import ShareCoordination
+from kraft.server.broker.coordination.share_world import ShareWorld
 from kraft.server.broker.coordination.transaction_wiring import Transactions, TransactionWorld
 from kraft.server.broker.disks.directory_watch import DirectoryWatch
 from kraft.server.broker.disks.durability import Durability, DurabilitySettings
@@ -250,9 +252,11 @@ class _Coordination(msgspec.Struct, frozen=True):
     transactions: Transactions
     producer_ids: ProducerIds
     growth: InternalTopicGrowth
+    internal_topics: InternalTopics
+    sharing: ShareCoordination
 
 
-def _coordination(base: _Base, isolation: Isolation) -> _Coordination:
+def _coordination(base: _Base, isolation: Isolation, durability: Durability) -> _Coordination:
     node_id = base.identity.node_id
     groups = group_coordinator(
         base.configuration,
@@ -277,7 +281,21 @@ def _coordination(base: _Base, isolation: Isolation) -> _Coordination:
         base.on_failure,
     )
     growth = InternalTopicGrowth(node_id, base.configuration, base.metadata, base.controller)
-    return _Coordination(groups, Transactions(world), producer_ids, growth)
+    topics = InternalTopics(base.configuration, base.metadata, base.controller)
+    sharing = ShareWorld(
+        base.configuration,
+        base.clock,
+        base.metadata,
+        base.replicas,
+        groups,
+        topics,
+        base.neighbours.peer,
+        durability.sync,
+        base.on_failure,
+    )
+    return _Coordination(
+        groups, Transactions(world), producer_ids, growth, topics, ShareCoordination(sharing)
+    )
 
 
 class _Service(msgspec.Struct, frozen=True):
@@ -303,7 +321,8 @@ def _service(base: _Base, coordination: _Coordination, moves: LogMoves) -> _Serv
         log_moves=moves,
         stalls=base.stalls,
         suspected_leaders=SuspectedLeaders(base.neighbours, base.metadata),
-        internal_topics=InternalTopics(configuration, base.metadata, base.controller),
+        internal_topics=coordination.internal_topics,
+        share_coordination=coordination.sharing,
         groups=coordination.groups,
         transactions=coordination.transactions,
         turns=base.turns,
@@ -373,7 +392,7 @@ class BrokerServer:
         self._maintenance = _maintenance(base, self._replication.followers)
         self._membership = _membership(base, self._replication.fetch_server)
         self._directory_watch = _directory_watch(base, self._replication.changes, self._membership.lifecycle)
-        self._coordination = _coordination(base, self._membership.isolation)
+        self._coordination = _coordination(base, self._membership.isolation, self._maintenance.durability)
         self._feed = MetadataFeed(links.peers, self, self._leader_changed, links.follow)
         self._events = Events("broker")
         self._latest: MetadataImage | None = None
@@ -415,6 +434,7 @@ class BrokerServer:
         self.high_watermarks.register(own)
         own.handle(PING, self._membership.isolation.answer)
         self.transactions.register(own)
+        self._coordination.sharing.register(own)
         for method, handler in own.calls.items():
             handlers.handle(method, self._base.neighbours.registered_only(handler))
         handlers.handle_notify(NUDGE, self._replication.fetch_server.nudge)
@@ -455,6 +475,7 @@ class BrokerServer:
             group.create_task(self._report_sizes())
             group.create_task(self.groups.runtime.run())
             group.create_task(self.transactions.coordinator.run())
+            group.create_task(self._coordination.sharing.run())
             group.create_task(self.listeners.close_idle())
             await self._membership.lifecycle.unfenced.wait()
             self._maintenance.moves.resume()
@@ -495,6 +516,7 @@ class BrokerServer:
         self.context.rights.audit.flush()
         self.groups.runtime.close()
         self.transactions.coordinator.close()
+        self._coordination.sharing.close()
         await self._base.neighbours.close()
         await self._maintenance.durability.sync(each for each in self.replicas if each.log.end_offset)
         self._base.directories.close(self.replicas, self._registered_epoch)
@@ -524,6 +546,7 @@ class BrokerServer:
     def _roles_changed(self) -> None:
         self.groups.runtime.reconcile()
         self.transactions.coordinator.reconcile()
+        self._coordination.sharing.reconcile()
 
     def _publish(self, image: MetadataImage) -> None:
         """Publish an image to clients, handlers and coordinators."""
@@ -533,6 +556,7 @@ class BrokerServer:
         self.context.quotas.update(image.client_quotas)
         check_stored_acls(self.context.rights.control, delta)
         self.groups.metadata_changed(delta)
+        self._coordination.sharing.metadata_changed(delta)
         self._membership.full_disks.metadata_changed(delta)
         self._coordination.growth.metadata_changed(image)
         if image.configs is not delta.old.configs:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -11,6 +12,7 @@ from kraft.server.broker.access.rights import ClientRights
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.coordination.groups import GroupCoordinator
 from kraft.server.broker.coordination.internal_topics import InternalTopics
+from kraft.server.broker.coordination.share_wiring import ShareCoordination
 from kraft.server.broker.coordination.transaction_wiring import Transactions
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.log_moves import LogMoves
@@ -23,6 +25,9 @@ from kraft.server.broker.peers.suspected_leaders import SuspectedLeaders
 from kraft.server.broker.quotas.client_quotas import ClientQuotas
 from kraft.server.stepping.turns import Turns
 from replication.replicas import Replicas
+
+if TYPE_CHECKING:
+    from kraft.server.broker.coordination.share_state.access import ShareStates
 
 
 class AdminContext(msgspec.Struct, frozen=True):
@@ -48,8 +53,13 @@ class BrokerContext(AdminContext, frozen=True):
     suspected_leaders: SuspectedLeaders
     internal_topics: InternalTopics
     groups: GroupCoordinator
+    share_coordination: ShareCoordination
     transactions: Transactions
     traffic: BrokerTraffic
     quotas: ClientQuotas
     on_storage_failure: Callable[[BaseException], None]
     telemetry: ClientInstances = msgspec.field(default_factory=ClientInstances)
+
+    def share_states(self) -> ShareStates:
+        """The stored state of share partitions. Its code is loaded at the first call."""
+        return self.share_coordination.states()

@@ -12,7 +12,16 @@ from metadata.controller.commands.feature_commands import FeatureUpdate, UpdateF
 from metadata.controller.decision import Decision
 from metadata.controller.settings.cluster_version import ControllerSupport, older_nodes
 from metadata.image import MetadataImage
-from metadata.levels import CLUSTER_VERSION, FOUNDING, KRAFT_VERSION, SUPPORTED, Level, allows, level_of
+from metadata.levels import (
+    CLUSTER_VERSION,
+    FOUNDING,
+    KRAFT_VERSION,
+    SHARE_VERSION,
+    SUPPORTED,
+    Level,
+    allows,
+    level_of,
+)
 from metadata.records import FeatureLevelRecord
 from metadata.replay import rebuild
 
@@ -80,8 +89,8 @@ def _blocked(image: MetadataImage, update: FeatureUpdate, controllers: Controlle
             return f"The levels are {', '.join(str(each.value) for each in Level)}."
         if older := list(older_nodes(image, controllers, update.level)):
             return f"Upgrade these nodes first: {_listed(older)}."
-    elif not allows(image, Level.SELF_MANAGEMENT):
-        return f"The change needs {CLUSTER_VERSION} {Level.SELF_MANAGEMENT.value}. Raise that level first."
+    elif not allows(image, needed := Level.QUEUES if update.name == SHARE_VERSION else Level.SELF_MANAGEMENT):
+        return f"The change needs {CLUSTER_VERSION} {needed.value}. Raise that level first."
     absent = [f"controller {node_id}" for node_id, level in sorted(controllers.items()) if level is None]
     if absent and update.name in _NEVER_LOWERED:
         unknown = "release" if update.name == CLUSTER_VERSION else "directory id"

@@ -48,7 +48,7 @@ from metadata.controller.topics.topic_names import (
     check_name,
     check_not_internal,
 )
-from metadata.image import CONSUMER_OFFSETS, TRANSACTION_STATE, MetadataImage, TopicImage
+from metadata.image import CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE, MetadataImage, TopicImage
 from metadata.quotas.buckets import Buckets, TokenBucket, Windows
 from metadata.records import (
     ConfigRecord,
@@ -65,10 +65,18 @@ _COMPACTED: Final = {"cleanup.policy": "compact", "compression.type": "producer"
 INTERNAL_TOPIC_CONFIGS: Final = {
     CONSUMER_OFFSETS: _COMPACTED,
     TRANSACTION_STATE: _COMPACTED | {"unclean.leader.election.enable": "false"},
+    SHARE_GROUP_STATE: {
+        "cleanup.policy": "delete",
+        "compression.type": "producer",
+        "retention.ms": "-1",
+        "retention.bytes": "-1",
+        "unclean.leader.election.enable": "false",
+    },
 }
 """The defaults of internal topics, whoever creates them.
 
-Retention must not delete offsets, and an unclean election must not undo a transaction's outcome.
+Retention must not delete offsets, and an unclean election must not undo a transaction's outcome. The share
+coordinator prunes its own topic, whose updates compaction would destroy.
 """
 
 

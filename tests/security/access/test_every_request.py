@@ -145,7 +145,10 @@ def test_rights_on_a_group_and_a_transaction_open_no_topic(
     )
     insider, version, own = node.connect("insider"), api.max_version, f"own-{api.name}"
     offsets = [{"name": hidden.topic, "partitions": [{"committed_offset": 1}]}]
-    assert codes_of(node.admin.call(ApiKey.OFFSET_COMMIT, 8, group_id=own, topics=offsets)) == {0}
+    if api.subject == "share_groups":
+        assert codes_of(node.admin.call(ApiKey.ALTER_SHARE_GROUP_OFFSETS, 0, group_id=own)) == {0}
+    else:
+        assert codes_of(node.admin.call(ApiKey.OFFSET_COMMIT, 8, group_id=own, topics=offsets)) == {0}
     message = sample(request_class(api.key), Names(hidden.topic, hidden.topic_id, own, own))
     sent = encode_request(api.key, version, 1, message, "test")
     if api.key is not ApiKey.JOIN_GROUP and (b"hidden-t" in sent or hidden.topic_id.bytes in sent):

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import cache
 from itertools import count
-from typing import Final
+from typing import TYPE_CHECKING, Final
 from uuid import UUID, uuid5
 
 from coordinator.group.config import GroupConfig
@@ -22,6 +23,9 @@ from metadata.levels import GROUP_VERSION, level_of
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
+
+if TYPE_CHECKING:
+    from metadata.configs.share_settings import KnownShareSettings
 
 _TIMING_KEYS: Final = (
     "group.consumer.heartbeat.interval.ms",
@@ -65,7 +69,15 @@ def group_coordinator(
     )
     groups.topics.has_acls = bool(configuration.value("authorizer.class.name"))
     groups.group_version = lambda: level_of(metadata.image, GROUP_VERSION)
+    known = cache(lambda: _share_settings(configuration))
+    groups.share_settings = lambda group_id: known().of(metadata.image, group_id)
     return groups
+
+
+def _share_settings(configuration: BrokerConfiguration) -> KnownShareSettings:
+    from metadata.configs.share_settings import KnownShareSettings
+
+    return KnownShareSettings(configuration.group_layers)
 
 
 def led_partitions(replicas: Replicas, topic: str) -> list[LocalReplica]:
@@ -100,6 +112,7 @@ def group_config(configuration: BrokerConfiguration) -> GroupConfig:
             assignors=tuple(ASSIGNOR_NAMES[each] for each in assignors),
             migration_policy=policy,
         ),
+        share_max_size=number("group.share.max.size"),
         takeover_grace=isolation_timeout(configuration),
     )
 

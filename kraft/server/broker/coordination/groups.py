@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from coordinator.decision import ShardDecision, TransactionMarker
 from coordinator.group.commands import Heartbeat, ListedGroup
@@ -22,10 +22,21 @@ from kraft.server.broker.coordination.runtime import CoordinatorRuntime, Runtime
 from metadata.delta import MetadataDelta
 from metadata.image import CONSUMER_OFFSETS, TopicsImage
 
+if TYPE_CHECKING:
+    from metadata.configs.share_settings import ShareSettings
+
 R = TypeVar("R")
 
 
 _NO_PARTITION: Final = -1
+
+
+class ShareService(Protocol):
+    """The work on share groups that involves the share coordinator; see `ShareGroupService`."""
+
+    async def delete(self, group_id: str) -> None: ...
+
+    def work_off(self, group_id: str) -> object: ...
 
 
 class GroupCoordinator:
@@ -55,12 +66,16 @@ class GroupCoordinator:
         self._shards: dict[int, GroupShard] = {}
         self.group_version: Callable[[], int] = lambda: 1
         """Returns the cluster's level of `group.version`."""
+        self.share_settings: Callable[[str], ShareSettings] | None = None
+        self.share_service: Callable[[], ShareService] | None = None
 
     def _make_shard(self, index: int, epoch: int) -> GroupShard:
         del epoch
         self._deleted_meanwhile.pop(index, None)
         room = partial(self.runtime.room, index)
-        return GroupShard(self.config, self._new_id, self.topics, room, self._timing, self._held)
+        return GroupShard(
+            self.config, self._new_id, self.topics, room, self._timing, self._held, self.share_settings
+        )
 
     def _held(self) -> int:
         return sum(shard.classic.held.size for shard in self._shards.values())
@@ -126,6 +141,10 @@ class GroupCoordinator:
 
     async def delete(self, group_id: str) -> None:
         """Delete a group without members. Raises KafkaError as `GroupShard.delete`."""
+        shard = self.runtime.shard(self.partition_of(group_id))
+        if shard is not None and shard.is_share(group_id) and self.share_service is not None:
+            await self.share_service().delete(group_id)
+            return
         while not await self.submit(group_id, lambda shard, *now: shard.delete(group_id, *now)):
             pass
 
@@ -159,7 +178,10 @@ class GroupCoordinator:
         self._shards.pop(index, None)
 
     def committed(self, index: int, reply: Any) -> None:
-        """See `ShardObserver`; nothing to do."""
+        """See `ShardObserver`. The reply is the id of a share group that waits for the share coordinator."""
+        del index
+        if isinstance(reply, str) and self.share_service is not None:
+            self.share_service().work_off(reply)
 
 
 def _is_loading(observed: asyncio.Future[None]) -> bool:

@@ -13,14 +13,19 @@ from kraft.server.broker.peers.metadata_cache import MetadataCache
 from metadata.configs.topic_keys import MIN_SEGMENT_BYTES
 from metadata.controller.commands.all_commands import ConfigEntry, CreateTopics, CreateTopicsReply, NewTopic
 from metadata.controller.topics.topics import INTERNAL_TOPIC_CONFIGS
-from metadata.image import CONSUMER_OFFSETS, TRANSACTION_STATE, MetadataImage
+from metadata.image import CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE, MetadataImage
+from metadata.levels import Level, require
 from metadata.machines import count_machines
 from metadata.new_replicas import takes_new_replicas
 
 CREATION_TIMEOUT = 5.0
 """Seconds to wait for the topic and its leaders."""
 
-_PREFIXES = {CONSUMER_OFFSETS: "offsets.topic", TRANSACTION_STATE: "transaction.state.log"}
+_PREFIXES = {
+    CONSUMER_OFFSETS: "offsets.topic",
+    TRANSACTION_STATE: "transaction.state.log",
+    SHARE_GROUP_STATE: "share.coordinator.state.topic",
+}
 """The prefix of each internal topic's configuration keys."""
 
 
@@ -37,7 +42,7 @@ def wanted_topics(configuration: BrokerConfiguration) -> dict[str, Wanted]:
     return {
         name: Wanted(
             number(f"{prefix}.replication.factor"),
-            number(f"{prefix}.min.isr") if name == TRANSACTION_STATE else None,
+            number(f"{prefix}.min.isr") if name != CONSUMER_OFFSETS else None,
         )
         for name, prefix in _PREFIXES.items()
     }
@@ -59,9 +64,11 @@ class InternalTopics:
         return name in self._metadata.image.topics
 
     async def ensure(self, name: str) -> None:
-        """Create the topic unless it exists. Raises KafkaError(COORDINATOR_NOT_AVAILABLE)."""
+        """Create the topic unless it exists. Raises COORDINATOR_NOT_AVAILABLE, UNSUPPORTED_VERSION."""
         if self.exists(name):
             return
+        if name == SHARE_GROUP_STATE:
+            require(self._metadata.image, Level.QUEUES, name)
         task = self._creating.get(name)
         if task is None:
             task = self._creating[name] = asyncio.ensure_future(self._create(name))

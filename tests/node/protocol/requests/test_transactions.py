@@ -627,7 +627,12 @@ def new_client(connect: Callable[[], Any]) -> NewClient:
     return client
 
 
-FEATURES = {"eligible.leader.replicas.version": 1, "group.version": 1, "transaction.version": 2}
+FEATURES = {
+    "eligible.leader.replicas.version": 1,
+    "group.version": 1,
+    "share.version": 2,
+    "transaction.version": 2,
+}
 
 
 def test_transaction_version_2_is_advertised(wire: Any) -> None:

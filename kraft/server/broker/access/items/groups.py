@@ -58,14 +58,15 @@ async def subscription(
 ) -> ConsumerGroupHeartbeatResponse:
     """Need DESCRIBE on every subscribed name. The coordinator filters the matches of an expression."""
     if message.subscribed_topic_names and call.broker.groups.config.consumer.enabled:
-        denial = await call.finish(_first_hidden(call, message.subscribed_topic_names))
+        denial = await call.finish(first_hidden(call, message.subscribed_topic_names))
         if denial is not None:
             return ConsumerGroupHeartbeatResponse(error_code=denial.code, error_message=denial.message)
     response: ConsumerGroupHeartbeatResponse = await call.handle(message)
     return response
 
 
-def _first_hidden(call: Screening, topics: Iterable[str]) -> Steps[Denial | None]:
+def first_hidden(call: Screening, topics: Iterable[str]) -> Steps[Denial | None]:
+    """The denial of the first topic that the client may not describe."""
     for name in topics:
         if denial := call.check_topic(AclOperation.DESCRIBE, name):
             return denial
@@ -117,7 +118,7 @@ def _shown(call: Screening, group: _Consumers) -> Steps[_Consumers]:
         for assignment in (member.assignment, member.target_assignment)
         for each in assignment.topic_partitions
     )
-    if denial := (yield from _first_hidden(call, assigned)):
+    if denial := (yield from first_hidden(call, assigned)):
         return _Consumers(*denial, group.group_id)
     if group.authorized_operations != NOT_REQUESTED:
         group.authorized_operations = bits(call.operations(ResourceType.GROUP, group.group_id))

@@ -1,0 +1,71 @@
+"""Moves a share group's topics between initializing, initialized and deleting."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+
+from msgspec.structs import replace
+
+from coordinator.group.share.commands import StateWork
+from coordinator.group.share.group import StoredTopics, TopicPartitions
+from coordinator.group.topics import KnownTopic, KnownTopics
+from coordinator.share_state.values import UNSET
+
+
+def with_partitions(stored: StoredTopics, wanted: Iterable[tuple[KnownTopic, Iterable[int]]]) -> StoredTopics:
+    """Note the wanted partitions that have no state yet. A topic that is being deleted has to wait."""
+    initializing = dict(stored.initializing)
+    for topic, partitions in wanted:
+        missing = set(partitions).difference(_partitions(stored.initialized, topic.topic_id))
+        if missing and topic.topic_id not in stored.deleting:
+            missing.update(_partitions(initializing, topic.topic_id))
+            initializing[topic.topic_id] = TopicPartitions(topic.name, tuple(sorted(missing)))
+    return replace(stored, initializing=initializing)
+
+
+def without(stored: StoredTopics, topic_ids: Collection[bytes]) -> StoredTopics:
+    """Forget these topics."""
+    return StoredTopics(
+        {key: each for key, each in stored.initializing.items() if key not in topic_ids},
+        {key: each for key, each in stored.initialized.items() if key not in topic_ids},
+        {key: each for key, each in stored.deleting.items() if key not in topic_ids},
+    )
+
+
+def to_delete(stored: StoredTopics, names: Mapping[bytes, str]) -> StoredTopics:
+    """Note that the state of these topics must be deleted."""
+    return replace(without(stored, names), deleting={**stored.deleting, **names})
+
+
+def work_of(stored: StoredTopics, topics: KnownTopics) -> StateWork:
+    """The changes that are owed.
+
+    A partition that was added to a known topic starts at 0. Its first records would otherwise be skipped by
+    `latest` (KAFKA-20742).
+    """
+    initialize = {
+        topic_id: dict.fromkeys(each.partitions, 0 if topic_id in stored.initialized else UNSET)
+        for topic_id, each in stored.initializing.items()
+        if topics.has(each.name, topic_id)
+    }
+    deleted = topics.existing(stored.deleting.values())
+    delete = {each.topic_id: each.partitions for each in deleted if each.topic_id in stored.deleting}
+    return StateWork(initialize, delete)
+
+
+def after(stored: StoredTopics, done: StateWork) -> StoredTopics:
+    """Note the changes that the share coordinator has made."""
+    initializing, initialized = dict(stored.initializing), dict(stored.initialized)
+    for topic_id, offsets in done.initialize.items():
+        name, waiting = initializing.pop(topic_id, ("", ()))
+        if left := tuple(each for each in waiting if each not in offsets):
+            initializing[topic_id] = TopicPartitions(name, left)
+        if ready := offsets.keys() & waiting:
+            ready.update(_partitions(initialized, topic_id))
+            initialized[topic_id] = TopicPartitions(name, tuple(sorted(ready)))
+    deleting = {key: name for key, name in stored.deleting.items() if key not in done.delete}
+    return StoredTopics(initializing, initialized, deleting)
+
+
+def _partitions(topics: Mapping[bytes, TopicPartitions], topic_id: bytes) -> tuple[int, ...]:
+    return topics[topic_id].partitions if topic_id in topics else ()

@@ -1,0 +1,238 @@
+"""The share coordinator's core: epochs, merging, Kafka's records, and pruning."""
+
+from __future__ import annotations
+
+from uuid import UUID
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from coordinator.decision import FOREVER, LogRecord
+from coordinator.share_state import batches
+from coordinator.share_state.batches import merge, pack, unpack
+from coordinator.share_state.formats import key_of, name_of, placement_key
+from coordinator.share_state.shard import ShareStateConfig, ShareStateShard
+from coordinator.share_state.values import ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, UNSET, ShareKey
+from kafkawire.errors import ErrorCode, KafkaError
+from tests.example_counts import scaled
+
+TOPIC = UUID(int=1)
+A, B, C = (name_of(ShareKey("g", TOPIC, index)) for index in range(3))
+
+
+class Coordinator:
+    """A shard and its log, which is pruned as the shard says."""
+
+    def __init__(self, **config):
+        self.config = ShareStateConfig(**config)
+        self.topics = {TOPIC.bytes}
+        self.log, self.end, self.now = [], 0, 0.0
+        self.reload()
+
+    def reload(self):
+        self.shard = ShareStateShard(self.config, self.topics.__contains__)
+        for record in self.log:
+            self.shard.replay(record)
+        self.shard.loaded(*self.time)
+
+    @property
+    def time(self):
+        return self.now, int(self.now * 1000)
+
+    def apply(self, decision):
+        for each in decision.records:
+            self.log.append(LogRecord(each.key, each.value, offset=self.end))
+            self.end += 1
+            self.shard.replay(self.log[-1])
+        return decision.reply
+
+    def tick(self, seconds=0.0):
+        self.now += seconds
+        for decision in self.shard.tick(*self.time):
+            if decision is not None and (offset := self.apply(decision)) is not None:
+                self.log = [each for each in self.log if each.offset >= offset]
+
+    def reset(self, name, start):
+        self.apply(self.shard.reset(name, start, *self.time))
+
+    def read(self, name, leader_epoch=0):
+        *front, packed = self.apply(self.shard.read(name, leader_epoch, *self.time))
+        return (*front, unpack(packed))
+
+    def write(self, name, start, written=(), complete=0, leader_epoch=0, state_epoch=None):
+        state_epoch = self.shard.summary(name)[0] if state_epoch is None else state_epoch
+        change = state_epoch, leader_epoch, start, complete, pack(written)
+        self.apply(self.shard.write(name, change, *self.time))
+
+
+def refusal(act):
+    with pytest.raises(KafkaError) as refused:
+        act()
+    return refused.value.code
+
+
+def test_records_have_kafkas_bytes():
+    node = Coordinator()
+    node.now = 1.0
+    node.reset(A, UNSET)
+    node.write(A, 5, [(6, 7, ACKNOWLEDGED, 1)], complete=2, leader_epoch=3)
+    name = "0001 67" + TOPIC.hex + "00000000"
+    assert [(each.key, each.value) for each in node.log] == [
+        (
+            bytes.fromhex("0000" + name),
+            bytes.fromhex("0000" + "00000000" * 3 + "ff" * 8 + "00000000000003e8" * 2 + "01 00"),
+        ),
+        (
+            bytes.fromhex("0001" + name),
+            bytes.fromhex(
+                f"0000 00000000 00000003 {5:016x} 02 {6:016x} {7:016x} 02 0001 00 01 00 04 00000002"
+            ),
+        ),
+    ]
+
+
+def test_a_group_id_may_have_colons():
+    """KAFKA-20183."""
+    key = ShareKey("a:b:ü", TOPIC, 7)
+    assert key_of(name_of(key)) == key
+    assert placement_key(key) == "a:b:ü:AAAAAAAAAAAAAAAAAAAAAQ:7"
+
+
+@pytest.mark.parametrize("cut", [1, 18, 30, 40, 44])
+def test_a_cut_record_is_corrupt(cut):
+    node = Coordinator()
+    node.reset(A, 0)
+    node.write(A, 5, [(6, 7, ACKNOWLEDGED, 1)], complete=2)
+    key, value = node.log[-1].key, node.log[-1].value
+    assert refusal(lambda: node.shard.replay(LogRecord(key, value[:cut]))) is ErrorCode.CORRUPT_MESSAGE
+
+
+def test_a_read_fences_the_old_leader_also_after_a_load():
+    node = Coordinator()
+    assert refusal(lambda: node.read(A)) is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    node.reset(A, UNSET)
+    node.write(A, 40, leader_epoch=1)
+    assert node.read(A, leader_epoch=2)[1:3] == (2, 40)
+    node.reload()
+    assert refusal(lambda: node.write(A, 50, leader_epoch=1)) is ErrorCode.FENCED_LEADER_EPOCH
+    assert refusal(lambda: node.read(A, leader_epoch=1)) is ErrorCode.FENCED_LEADER_EPOCH
+
+
+def test_a_reset_raises_the_epoch_and_clears_the_count():
+    """KAFKA-20910, KAFKA-20034."""
+    node = Coordinator()
+    node.reset(A, 0)
+    old = node.read(A)[0]
+    node.write(A, 5, [(6, 7, ACKNOWLEDGED, 1)], complete=2)
+    node.reset(A, 0)
+    assert node.read(A)[2:] == (0, 0, [])
+    assert node.read(A)[0] > old
+    assert refusal(lambda: node.write(A, 9, state_epoch=old)) is ErrorCode.FENCED_STATE_EPOCH
+
+
+def test_a_state_that_is_made_again_fences_the_old_state():
+    node = Coordinator()
+    node.reset(A, 0)
+    old = node.read(A)[0]
+    node.apply(node.shard.delete(A, node.now))
+    node.tick(300)
+    node.reload()
+    node.apply(node.shard.initialize(A, 0, *node.time))
+    assert refusal(lambda: node.write(A, 9, state_epoch=old)) is ErrorCode.FENCED_STATE_EPOCH
+
+
+def test_late_commands_undo_nothing():
+    node = Coordinator()
+    node.reset(A, 0)
+    node.write(A, 5, [(6, 7, ACKNOWLEDGED, 2)], complete=2)
+    node.write(A, 3, [(4, 7, AVAILABLE, 1)], complete=9)
+    node.apply(node.shard.initialize(A, UNSET, *node.time))
+    assert node.read(A)[2:] == (5, 2, [(5, 5, AVAILABLE, 1), (6, 7, ACKNOWLEDGED, 2)])
+
+
+STATES = (AVAILABLE, ARCHIVING, ACKNOWLEDGED, ARCHIVED)
+BATCHES = st.lists(
+    st.builds(
+        lambda first, length, state, count: (first, first + length, state, count),
+        st.integers(0, 20),
+        st.integers(0, 8),
+        st.sampled_from(STATES),
+        st.integers(0, 3),
+    ),
+    max_size=6,
+)
+
+
+@settings(max_examples=scaled(100), deadline=None)
+@given(BATCHES, st.integers(-1, 20))
+def test_merging_is_the_best_state_of_each_offset(written, start):
+    best = {}
+    for first, last, state, count in written:
+        for offset in range(max(first, start), last + 1):
+            best[offset] = max(best.get(offset, ()), (min(STATES.index(state), 2), count, state))
+    found = [
+        (offset, state, count)
+        for first, last, state, count in merge(written, start)
+        for offset in range(first, last + 1)
+    ]
+    assert found == [(offset, state, count) for offset, (_, count, state) in sorted(best.items())]
+
+
+def test_many_finished_batches_are_joined(monkeypatch):
+    monkeypatch.setattr(batches, "MAX_DETAILED", 3)
+    finished = [(offset, offset, ACKNOWLEDGED, 1 + offset % 2) for offset in range(1, 9)]
+    assert merge([(0, 0, AVAILABLE, 1), *finished], 0) == [(0, 0, AVAILABLE, 1), (1, 8, ACKNOWLEDGED, 2)]
+
+
+@settings(max_examples=scaled(40), deadline=None)
+@given(
+    st.lists(
+        st.tuples(
+            st.sampled_from(["write"] * 6 + ["reset", "delete", "wait"]),
+            st.sampled_from([A, B, C]),
+            st.integers(0, 10),
+            BATCHES,
+        ),
+        max_size=40,
+    )
+)
+def test_a_pruned_log_loads_every_state(steps):
+    node, live = Coordinator(updates_per_snapshot=3, prune_records=2), set()
+    for kind, name, start, written in steps:
+        if kind == "delete":
+            node.apply(node.shard.delete(name, node.now))
+            live.discard(name)
+        elif kind == "reset" or name not in live:
+            node.reset(name, start)
+            live.add(name)
+        else:
+            node.write(name, start, written)
+        before = {each: node.read(each) for each in live}
+        node.tick(400 if kind == "wait" else 0)
+        node.reload()
+        assert len(node.shard) == len(live)
+        assert {each: node.read(each) for each in live} == before
+
+
+def test_an_idle_share_partition_does_not_hold_the_log_and_an_idle_shard_sleeps():
+    node = Coordinator(updates_per_snapshot=10, prune_records=50)
+    node.reset(A, 7)
+    node.reset(B, 0)
+    for start in range(1000):
+        node.write(B, start)
+        node.tick()
+        assert len(node.log) < 100
+    node.tick(300)
+    assert len(node.log) == 2
+    assert node.read(A)[2] == 7
+    assert node.shard.next_deadline() == FOREVER
+
+
+def test_a_deleted_topic_loses_its_state():
+    node = Coordinator()
+    node.reset(A, 0)
+    node.topics.clear()
+    node.reload()
+    node.tick()
+    assert len(node.shard) == 0
