@@ -37,22 +37,30 @@ class FollowerProgress(msgspec.Struct):
     """The log's purge count at the last fetch (see `missed_purges`)."""
     has_consumers: bool = False
     """The leader has sent a consumer to this follower."""
+    sent_offset: int = -1
+    """The end of the records that a stream has sent. They count for nothing until they are acknowledged."""
+    leader_end_at: float = 0.0
+    """The time of the fetch that set `leader_end_when_fetched`."""
 
     def fetched(self, offset: int, broker_epoch: int, leader_end: int, now: float) -> None:
         """Record a fetch at `offset`.
 
         A follower is caught up when it reaches the leader's log end, either the current end or the end at its
-        previous fetch (Kafka's `Replica.updateFetchStateOrThrow`).
+        previous fetch (Kafka's `Replica.updateFetchStateOrThrow`). On a stream many fetches come within a
+        round trip. The end to reach therefore stays while the records up to that end are in flight.
         """
-        self.keeps_pace = offset >= leader_end or 0 <= self.leader_end_when_fetched <= offset
-        if offset >= leader_end:
-            self.caught_up_at = now
-        elif self.keeps_pace:
-            self.caught_up_at = max(self.caught_up_at, self.fetched_at)
         self.end_offset = offset
         self.broker_epoch = broker_epoch
-        self.leader_end_when_fetched = leader_end
         self.fetched_at = now
+        if offset >= leader_end:
+            self.keeps_pace, self.caught_up_at = True, now
+        elif 0 <= self.leader_end_when_fetched <= offset:
+            self.keeps_pace, self.caught_up_at = True, max(self.caught_up_at, self.leader_end_at)
+        elif 0 <= self.leader_end_when_fetched <= self.sent_offset:
+            return
+        else:
+            self.keeps_pace = False
+        self.leader_end_when_fetched, self.leader_end_at = leader_end, now
 
 
 class LeaderRole:

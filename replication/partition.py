@@ -510,7 +510,8 @@ class LocalReplica:
 
     def follows(self, leader_id: int, epoch: int) -> bool:
         """Whether this replica still follows the given leader in the given epoch."""
-        return self.role == FollowerRole(leader_id, epoch)
+        role = self.role
+        return isinstance(role, FollowerRole) and role.epoch == epoch and role.leader_id == leader_id
 
     def check_readable(self, offset: int, last_epoch: int) -> None:
         """Check that this follower may serve a consumer at `offset` (KIP-392).

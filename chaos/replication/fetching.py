@@ -1,10 +1,14 @@
-"""Replica fetches between simulated brokers: `kraft.server.broker.peers.replica_fetches` without asyncio."""
+"""Replica fetches between simulated brokers: `kraft.server.broker.peers.replica_fetches` without asyncio.
+
+Most sessions are streams (see `streaming`). The others consist of calls, as with a broker before 0.5.0.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
 from chaos.replication.process import Process
+from chaos.replication.streaming import TIMEOUT, WAIT, ModelStream
 from chaos.simulation.virtual_time import Timer
 from kafkawire.errors import ErrorCode, KafkaError
 from logstore.disk.storage import StorageError
@@ -13,10 +17,11 @@ from metadata.image import MetadataImage
 from replication.fetches.fetch_messages import ReplicaFetch, ReplicaFetchReply
 from replication.fetches.fetcher import LeaderFetcher
 from replication.fetches.sessions import ReplicaSession, ReplicaSessions
+from replication.fetches.streams import ReplyStream
 
-WAIT = 0.3
-TIMEOUT = 0.5
 RETRY = 0.05
+STREAMS = 0.75
+"""The share of sessions that are streams."""
 
 Collected = tuple[ReplicaFetchReply, Sequence[LogSlice]]
 OnReply = Callable[[Collected | KafkaError], None]
@@ -25,18 +30,20 @@ OnReply = Callable[[Collected | KafkaError], None]
 class _Loop:
     """The fetches from one leader; `token` numbers them."""
 
-    __slots__ = ("backing_off", "fetcher", "timer", "token", "waiting")
+    __slots__ = ("backing_off", "fetcher", "has_session", "stream", "timer", "token", "waiting")
 
     def __init__(self, fetcher: LeaderFetcher) -> None:
         self.fetcher = fetcher
         self.token = 0
+        self.has_session = False
+        self.stream: ModelStream | None = None
         self.waiting = False
         self.backing_off = False
         self.timer: Timer | None = None
 
 
 class ModelFollowerLoops:
-    """Keeps one fetch in flight to each leader that this broker follows.
+    """Fetches from each leader that this broker follows.
 
     `server` looks up a live broker's fetch server.
     """
@@ -67,6 +74,11 @@ class ModelFollowerLoops:
             return
         process = self._process
         cluster = process.cluster
+        if not loop.has_session:
+            self._begin_session(loop)
+        if loop.stream is not None:
+            loop.stream.changed()
+            return
         size = cluster.settings.shape.fetch_bytes
         request = fetcher.next_request(process.broker_epoch, process.now, round(WAIT * 1000), size)
         loop.token += 1
@@ -75,6 +87,16 @@ class ModelFollowerLoops:
             process.now + WAIT + TIMEOUT, process.enter, self._failed, loop, loop.token
         )
         cluster.links.send(process.broker_id, fetcher.leader_id, self._arrive, loop, loop.token, request)
+
+    def _begin_session(self, loop: _Loop) -> None:
+        def ended() -> None:
+            loop.fetcher.reset()
+            self._back_off(loop)
+
+        loop.has_session = True
+        leader = self._server(loop.fetcher.leader_id)
+        if leader is not None and self._process.cluster.rng.random() < STREAMS:
+            loop.stream = ModelStream(self._process, loop.fetcher, leader.process, leader.new_stream(), ended)
 
     def _arrive(self, loop: _Loop, token: int, request: ReplicaFetch) -> None:
         """The request reaches the leader's machine."""
@@ -133,7 +155,7 @@ class ModelFollowerLoops:
             loop.timer.cancel()
 
     def _back_off(self, loop: _Loop) -> None:
-        loop.backing_off = True
+        loop.backing_off, loop.has_session, loop.stream = True, False, None
         self._process.later(RETRY, self._end_backoff, loop)
 
     def _end_backoff(self, loop: _Loop) -> None:
@@ -148,6 +170,10 @@ class ModelFetchServer:
         self.process = process
         self._sessions = ReplicaSessions(process.cluster.rng.getrandbits(30))
         self._waits: dict[int, _Wait] = {}
+
+    def new_stream(self) -> ReplyStream:
+        """The leader's core of a new stream."""
+        return ReplyStream(self._sessions, self.process.replicas.by_key)
 
     def fetch(self, request: ReplicaFetch, send_reply: OnReply) -> None:
         """Reply at once if there is data, otherwise when data arrives or the wait expires."""
@@ -221,7 +247,7 @@ class _Wait:
         if collected is None and may_wait:
             return
         self._done()
-        send_reply(collected or (ReplicaFetchReply(ErrorCode.NONE, self._session.session_id, ()), ()))
+        send_reply(collected or (self._session.empty_reply(), ()))
 
     def _done(self) -> None:
         self._send_reply = None

@@ -4,11 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from msgspec.structs import replace
+
 from chaos.simulation.planting import Mutant
 from chaos.simulation.scenario import Scenario
 from kafkawire.errors import ErrorCode, KafkaError
 from logstore.log import EpochEnd
+from logstore.steps import LogSteps
 from metadata.image import PartitionImage
+from replication.fetches.fetch_messages import FetchedPartition, ReplicaFetchReply
+from replication.fetches.fetcher import LeaderFetcher
+from replication.fetches.sessions import _Fetching
 from replication.follower import FollowerRole
 from replication.isr import CommittedIsr, IsrChange, PendingExpand, PendingShrink
 from replication.leader import BrokerEpochs, FollowerProgress, LeaderRole
@@ -18,6 +24,8 @@ from replication.settings import ReplicationSettings
 _update = LocalReplica.update
 _fetched_by = LocalReplica.fetched_by
 _configure = LocalReplica.configure
+_note_sent = _Fetching.note_sent
+_apply_steps = LeaderFetcher.apply_steps
 
 
 def _truncate_to_high_watermark(
@@ -164,6 +172,23 @@ def _keep_settings(self: LocalReplica, settings: ReplicationSettings) -> None:
         _configure(self, settings)
 
 
+def _sent_is_acknowledged(self: _Fetching, entry: FetchedPartition) -> None:
+    _note_sent(self, entry)
+    self.progress.end_offset = max(self.progress.end_offset, self.progress.sent_offset)
+
+
+def _apply_anywhere(
+    self: LeaderFetcher, reply: ReplicaFetchReply, payload: memoryview, now: float
+) -> LogSteps[None]:
+    entries = [replace(each, offset=-1, next_offset=-1) for each in reply.partitions]
+    for each in entries:
+        if each.key in self.partitions and each.key not in self._asked and not each.error:
+            self._ask(self.partitions[each.key], [], now, True)
+        if each.key in self._asked:
+            self._asked[each.key].offset = self.partitions[each.key].log.end_offset
+    return _apply_steps(self, replace(reply, partitions=entries, session_epoch=0), payload, now)
+
+
 _NO_FAULTS = dict.fromkeys(
     (
         "crash",
@@ -257,6 +282,14 @@ MUTANTS: Mapping[str, Mutant] = {
         "a leader shrinks its ISR before it knows the controller's min.insync.replicas (KIP-966)",
         ((LocalReplica, "isr_changed", _accept_any_reply),),
         MIN_ISR_CHANGES,
+    ),
+    "sent-counts-as-acknowledged": Mutant(
+        "a leader counts the records that a stream has in flight",
+        ((_Fetching, "note_sent", _sent_is_acknowledged),),
+    ),
+    "stale-replies-are-applied": Mutant(
+        "a follower appends the replies that were in flight when its log or leader epoch changed",
+        ((LeaderFetcher, "apply_steps", _apply_anywhere),),
     ),
     "deaf-to-min-isr": Mutant(
         "a leader ignores a raised min.insync.replicas (KIP-966)",

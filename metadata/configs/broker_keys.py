@@ -111,14 +111,15 @@ REPLICA_FETCHING: Final = (
         "replica.fetch.max.bytes",
         _INT,
         1_048_576,
-        "Maximum size of a reply to a follower's fetch. A larger batch is still sent.",
+        "Maximum size of one partition's records in a reply to a follower. A larger batch is still sent.",
         _NATURAL,
     ),
     broker_setting(
         "replica.fetch.response.max.bytes",
         _INT,
         10_485_760,
-        "Same as `replica.fetch.max.bytes`; the smaller value applies.",
+        "Maximum size of all replies in flight from a leader to a follower. Raise it for a line that holds "
+        "more in one round trip. A larger batch is still sent.",
         _NATURAL,
     ),
     broker_setting(

@@ -1,22 +1,33 @@
 """Replica fetch requests and replies. One exchange covers all partitions of a follower and a leader.
 
-The messages are CBOR lists. Records follow the reply as raw bytes, partition by partition, so they are copied
-between segment files without decoding.
+On a stream (see `streams`) the messages are MessagePack, which msgspec decodes and validates in one call. A
+broker before 0.5.0 knows only single calls, whose messages are CBOR lists without the fields of streams.
+Records follow the reply as raw bytes, partition by partition, so they are copied between segment files
+without decoding.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Annotated, Any, NamedTuple, TypeVar
+from struct import Struct
+from struct import error as StructError  # noqa: N812 - an exception class
+from typing import Annotated, Any, Final, TypeVar
 
 import msgspec
+from msgspec.structs import astuple
 
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 
 NEW_SESSION = 0
 MAX_PARTITIONS_PER_FETCH = 200_000
+MAX_REPLIES: Final = 128
+"""Replies that a stream may have in flight."""
 
+_ASKED_IN_A_CALL: Final = 6
+_FETCHED_IN_A_CALL: Final = 8
+"""The fields of `FetchFrom` and `FetchedPartition` that brokers before 0.5.0 know."""
+_HEAD_SIZE: Final = Struct(">I")
 
 M = TypeVar("M")
 
@@ -29,7 +40,18 @@ def decode_as(value: object, message_class: type[M]) -> M:
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"malformed {message_class.__name__}: {error}") from error
 
 
-class FetchFrom(NamedTuple):
+class FetchMode:
+    """The meanings of a fetch offset. Plain integers, because they are compared for every partition."""
+
+    ONCE: Final = 0
+    """Send records from this offset in one reply, and then wait for the next fetch offset."""
+    START: Final = 1
+    """Send records from this offset on, in as many replies as the stream takes."""
+    GO_ON: Final = 2
+    """Only an acknowledgement: go on behind the records that were sent since START."""
+
+
+class FetchFrom(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True, gc=False):
     """A partition that is new or changed since the session's last request.
 
     `last_epoch` is the epoch of the follower's last batch, -1 for an empty log. `log_start` is the follower's
@@ -42,13 +64,14 @@ class FetchFrom(NamedTuple):
     offset: int
     last_epoch: int
     log_start: int = -1
+    mode: int = FetchMode.ONCE
 
     @property
     def key(self) -> TopicIdPartition:
         return (self.topic_id, self.partition)
 
 
-class FetchedPartition(NamedTuple):
+class FetchedPartition(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True, gc=False):
     """The reply for one partition, with `size` bytes of records.
 
     `adjust_to` is -1 in the usual reply, after which the follower only appends. Otherwise it is the leader's
@@ -57,6 +80,8 @@ class FetchedPartition(NamedTuple):
         with an error                 the leader's log end, which OFFSET_OUT_OF_RANGE needs
         with `diverging_epoch` >= 0   that epoch's end, to truncate to
         else                          the end of the leader's purges, to adopt (see `missed_purges`)
+
+    The records were read from `offset` to before `next_offset`. Both are -1 in a refusal and in a call.
     """
 
     topic_id: bytes
@@ -67,6 +92,8 @@ class FetchedPartition(NamedTuple):
     size: Annotated[int, msgspec.Meta(ge=0)]
     diverging_epoch: int = -1
     adjust_to: int = -1
+    offset: int = -1
+    next_offset: int = -1
 
     @property
     def key(self) -> TopicIdPartition:
@@ -98,7 +125,7 @@ class ReplicaFetch(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
             self.session_epoch,
             self.wait_ms,
             self.max_bytes,
-            list(self.changed),
+            [astuple(each)[:_ASKED_IN_A_CALL] for each in self.changed],
             list(self.dropped),
         ]
         if self.full:
@@ -116,17 +143,64 @@ class ReplicaFetch(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
         return decode_as(value, cls)
 
 
+class StreamFetch(ReplicaFetch, frozen=True):
+    """A fetch on a stream. `max_bytes` bounds the records of all replies in flight."""
+
+    partition_bytes: int = 0
+    """The limit of one partition's records in a reply."""
+    max_replies: int = 1
+    """The limit of replies in flight."""
+    applied: int = 0
+    """Replies that the follower has applied since its last fetch."""
+
+
 class ReplicaFetchReply(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """The leader's reply; `error` concerns the whole session."""
+    """The leader's reply; `error` concerns the whole session.
+
+    `session_epoch` names the last fetch that the leader had received. It is 0 in a call.
+    """
 
     error: int
     session_id: int
     partitions: Sequence[FetchedPartition]
+    session_epoch: int = 0
 
     def to_wire(self) -> list[Any]:
-        return [self.error, self.session_id, list(self.partitions)]
+        return [self.error, self.session_id, [astuple(each)[:_FETCHED_IN_A_CALL] for each in self.partitions]]
 
     @classmethod
     def from_wire(cls, value: Any) -> ReplicaFetchReply:
         """Parse the reply; raises KafkaError INVALID_REQUEST if `value` is malformed."""
         return decode_as(value, cls)
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+encode_fetch: Final = _encode
+_decode_fetch: Final = msgspec.msgpack.Decoder(StreamFetch).decode
+_decode_reply: Final = msgspec.msgpack.Decoder(ReplicaFetchReply).decode
+
+
+def decode_fetch(data: memoryview) -> StreamFetch:
+    """Parse a stream's fetch; raises KafkaError INVALID_REQUEST if `data` is malformed."""
+    try:
+        request = _decode_fetch(data)
+    except msgspec.DecodeError as error:
+        raise KafkaError(ErrorCode.INVALID_REQUEST, f"malformed fetch: {error}") from error
+    if len(request.changed) + len(request.dropped) + len(request.full) > MAX_PARTITIONS_PER_FETCH:
+        raise KafkaError(ErrorCode.INVALID_REQUEST, "too many partitions in one replica fetch")
+    return request
+
+
+def encode_reply(reply: ReplicaFetchReply) -> bytes:
+    """The bytes of a stream's reply, up to its records."""
+    head = _encode(reply)
+    return _HEAD_SIZE.pack(len(head)) + head
+
+
+def decode_reply(data: memoryview) -> tuple[ReplicaFetchReply, memoryview]:
+    """A stream's reply and its records; raises KafkaError INVALID_REQUEST if `data` is malformed."""
+    try:
+        end = _HEAD_SIZE.size + _HEAD_SIZE.unpack_from(data)[0]
+        return _decode_reply(data[_HEAD_SIZE.size : end]), data[end:]
+    except (msgspec.DecodeError, StructError) as error:
+        raise KafkaError(ErrorCode.INVALID_REQUEST, f"malformed reply: {error}") from error

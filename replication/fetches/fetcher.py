@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from itertools import islice
+from math import inf
+from typing import TypeVar
 
+import msgspec
 from msgspec.structs import replace
 
 from kafkawire.aliases import TopicIdPartition
@@ -14,11 +17,14 @@ from logstore.disk.storage import StorageFullError
 from logstore.log import EpochEnd, OffsetsOutOfOrder
 from logstore.steps import LogSteps, run
 from replication.fetches.fetch_messages import (
+    MAX_REPLIES,
     NEW_SESSION,
     FetchedPartition,
     FetchFrom,
+    FetchMode,
     ReplicaFetch,
     ReplicaFetchReply,
+    StreamFetch,
 )
 from replication.fetches.throttles import THROTTLE_PAUSE, ByteBudget
 from replication.follower import FollowerRole
@@ -35,10 +41,31 @@ MAX_COMPARED = 8
 BATCHES_PER_STEP = 500
 _BYTES_FOR_ONE_STEP = BATCHES_PER_STEP * BATCH_OVERHEAD
 """So many bytes hold at most BATCHES_PER_STEP batches, however small the batches are."""
+LOCKSTEP_FOR = 2.0
+"""Seconds after a throttled replica's fetch in which a stream has one reply in flight. A pause would discard
+the other replies, whose bytes no budget has paid for."""
+
+_Fetch = TypeVar("_Fetch", bound=ReplicaFetch)
+
+
+class _Asked(msgspec.Struct):
+    """A partition that the leader's session has."""
+
+    leader_epoch: int
+    offset: int
+    """The offset at which the leader's next records begin. They are appended only if the log ends there."""
+    since: int
+    """The session epoch of the fetch that set the leader's position. Older replies are ignored."""
+    is_streamed: bool
+    """Whether the leader goes on without another fetch offset."""
 
 
 class LeaderFetcher:
-    """Builds fetch requests for `leader_id` and applies the replies. At most one request is in flight."""
+    """Builds fetch requests for `leader_id` and applies the replies.
+
+    A session consists either of calls (`next_request`), with one call in flight, or of the fetches of one
+    stream (`next_on_stream`). No request may be built while a reply is half applied.
+    """
 
     def __init__(
         self, leader_id: int, local_id: int, budget: ByteBudget, is_in_sync: Callable[[LocalReplica], bool]
@@ -60,8 +87,10 @@ class LeaderFetcher:
         """The partitions whose new fetch offset the next request reports."""
         self._to_compare: dict[TopicIdPartition, None] = {}
         self._dropped: dict[TopicIdPartition, None] = {}
-        self._asked: dict[TopicIdPartition, FetchFrom] = {}
-        """The latest request for each partition that the leader's session has."""
+        self._asked: dict[TopicIdPartition, _Asked] = {}
+        self._applied = 0
+        """Replies since the last request."""
+        self._lockstep_until = -inf
         self._retry_at: dict[TopicIdPartition, float] = {}
         self._retry_after: dict[TopicIdPartition, float] = {}
         self._unsynced: dict[TopicIdPartition, None] = {}
@@ -72,6 +101,11 @@ class LeaderFetcher:
     def has_changes(self) -> bool:
         """Whether the next request would differ from the request in flight."""
         return bool(self._changed or self._dropped or self._to_compare)
+
+    @property
+    def may_fetch(self) -> bool:
+        """Whether a stream takes another fetch. The second fetch needs the session id of the first reply."""
+        return self._session_id != NEW_SESSION or not self._session_epoch
 
     def follow(self, partition: LocalReplica) -> None:
         """Start fetching a partition, or restart under a new leader epoch."""
@@ -103,7 +137,7 @@ class LeaderFetcher:
         if not self._session_epoch:
             return  # no request was sent since the last reset
         self._session_id = NEW_SESSION
-        self._session_epoch = 0
+        self._session_epoch = self._applied = 0
         self._asked.clear()
         self._caught_up.clear()
         self._dropped.clear()
@@ -114,14 +148,54 @@ class LeaderFetcher:
         self._retry_at.clear()
 
     def next_request(self, broker_epoch: int, now: float, wait_ms: int, max_bytes: int) -> ReplicaFetch:
-        """Build the next request. Each fetch offset acknowledges all records below it.
+        """Build the next call's request. Each fetch offset acknowledges all records below it.
 
         The request names only the partitions in `_changed`: the leader's session remembers the others.
         """
-        for key in [key for key, at in self._retry_at.items() if at <= now]:
-            del self._retry_at[key]
-            if key not in self._unsynced:
-                self._changed[key] = None
+        changed, dropped, full = self._take_changes(now, on_stream=False)
+        return ReplicaFetch(
+            self.local_id,
+            broker_epoch,
+            self._session_id,
+            self._session_epoch,
+            self._wait_ms(wait_ms, now),
+            max_bytes,
+            changed,
+            dropped,
+            full,
+        )
+
+    def next_on_stream(
+        self, broker_epoch: int, now: float, wait_ms: int, max_bytes: int, partition_bytes: int
+    ) -> StreamFetch:
+        """Build a stream's next fetch, like `next_request`. Replies may be in flight."""
+        changed, dropped, full = self._take_changes(now, on_stream=True)
+        applied, self._applied = self._applied, 0
+        return StreamFetch(
+            self.local_id,
+            broker_epoch,
+            self._session_id,
+            self._session_epoch,
+            0 if self._session_id == NEW_SESSION else self._wait_ms(wait_ms, now),  # see `may_fetch`
+            max_bytes,
+            changed,
+            dropped,
+            full,
+            partition_bytes,
+            1 if now < self._lockstep_until else MAX_REPLIES,
+            applied,
+        )
+
+    def _take_changes(
+        self, now: float, *, on_stream: bool
+    ) -> tuple[list[FetchFrom], list[TopicIdPartition], Sequence[TopicIdPartition]]:
+        """Begin the next session epoch. Returns its changed, dropped and full partitions."""
+        self._session_epoch += 1
+        if self._retry_at:
+            for key in [key for key, at in self._retry_at.items() if at <= now]:
+                del self._retry_at[key]
+                if key not in self._unsynced:
+                    self._changed[key] = None
         if self._has_overdrawn:  # the last reply has exceeded the replication throttle
             self._has_overdrawn = False
             for key in tuple(self._asked):
@@ -135,31 +209,25 @@ class LeaderFetcher:
             if partition.needs_comparison:  # once after a restart
                 self._to_compare[key] = None
             elif partition.settings.follower_throttle is None or not self._pause_if_throttled(partition, now):
-                self._ask(partition, changed)
+                self._ask(partition, changed, now, on_stream)
         if self._to_compare:
             self.uncompared = [self.partitions[key] for key in _pop_first(self._to_compare, MAX_COMPARED)]
             for partition in self.uncompared:
-                self._ask(partition, changed)
-        dropped = [key for key in _pop_first(self._dropped) if key not in self._asked]
-        if self.has_changes:  # more changes than one request takes
-            wait_ms = 0
-        elif self._retry_at:  # the fetch must be back for the next retry
-            wait_ms = min(wait_ms, max(1, round((min(self._retry_at.values()) - now) * 1000)))
-        self._session_epoch += 1
-        full, self._full = self._full, []
-        return ReplicaFetch(
-            self.local_id,
-            broker_epoch,
-            self._session_id,
-            self._session_epoch,
-            wait_ms,
-            max_bytes,
-            changed,
-            dropped,
-            full or (),
+                self._ask(partition, changed, now, on_stream)
+        dropped = (
+            [key for key in _pop_first(self._dropped) if key not in self._asked] if self._dropped else []
         )
+        full, self._full = self._full, []
+        return changed, dropped, full or ()
 
-    def without_uncompared(self, request: ReplicaFetch, now: float) -> ReplicaFetch:
+    def _wait_ms(self, longest: int, now: float) -> int:
+        if self._changed or self._dropped or self._to_compare:  # more changes than one request takes
+            return 0
+        if self._retry_at:  # the fetch must be back for the next retry
+            return min(longest, max(1, round((min(self._retry_at.values()) - now) * 1000)))
+        return longest
+
+    def without_uncompared(self, request: _Fetch, now: float) -> _Fetch:
         """Remove the partitions that still need a comparison from the latest request, and back them off."""
         withheld = [replica.key for replica in self.uncompared if replica.needs_comparison]
         for key in withheld:
@@ -194,15 +262,41 @@ class LeaderFetcher:
             self._budget.spend(size, rate, now)
             self._has_overdrawn = self._budget.is_overdrawn(rate, now)
 
-    def _ask(self, partition: LocalReplica, changed: list[FetchFrom]) -> None:
-        """Add a fetch from the partition's log end to `changed`."""
-        if isinstance(partition.role, FollowerRole):
-            key, log = partition.key, partition.log
-            asked = FetchFrom(*key, partition.role.epoch, log.end_offset, log.latest_epoch, log.start_offset)
-            self._asked[key] = asked
-            changed.append(asked)
-            if partition.reports_full:
-                self._full.append(key)
+    def _ask(self, partition: LocalReplica, changed: list[FetchFrom], now: float, on_stream: bool) -> None:
+        """Add a fetch from the partition's log end to `changed`.
+
+        A replica that must sync before it acknowledges, or whose disk is full, takes one reply at a time.
+        """
+        role, settings = partition.role, partition.settings
+        if not isinstance(role, FollowerRole):
+            return
+        key, log = partition.key, partition.log
+        end, asked = log.end_offset, self._asked.get(key)
+        if not on_stream or settings.sync_before_acknowledging or partition.is_full:
+            mode = FetchMode.ONCE
+        elif (
+            asked is not None
+            and asked.is_streamed
+            and asked.offset == end
+            and asked.leader_epoch == role.epoch
+        ):
+            mode = FetchMode.GO_ON
+        else:
+            mode = FetchMode.START
+        if mode != FetchMode.GO_ON:
+            self._asked[key] = _Asked(role.epoch, end, self._session_epoch, mode == FetchMode.START)
+        changed.append(FetchFrom(*key, role.epoch, end, log.latest_epoch, log.start_offset, mode))
+        if partition.reports_full:
+            self._full.append(key)
+        rule = settings.follower_throttle
+        if rule is not None and rule.covers(partition.index) and not self._is_in_sync(partition):
+            self._lockstep_until = now + LOCKSTEP_FOR
+
+    def _give_up(self, key: TopicIdPartition) -> None:
+        """Ignore a partition's replies until it is asked for again. A streaming leader is told to stop."""
+        asked = self._asked.pop(key, None)
+        if asked is not None and asked.is_streamed:
+            self._dropped[key] = None
 
     def apply(self, reply: ReplicaFetchReply, payload: memoryview, now: float) -> None:
         """Apply a reply: append records, truncate diverged logs, back off rejected partitions.
@@ -216,10 +310,12 @@ class LeaderFetcher:
 
         `payload` has the records of all partitions, one after the other. A small reply never yields.
         """
-        if reply.error != ErrorCode.NONE:
+        if reply.error:
             self.reset()
             return
         self._session_id = reply.session_id
+        self._applied += 1
+        session_epoch = reply.session_epoch or self._session_epoch
         position = 0
         for fetched in reply.partitions:
             records = payload[position : position + fetched.size]
@@ -232,44 +328,51 @@ class LeaderFetcher:
             is_beyond_first_step = position > _BYTES_FOR_ONE_STEP
             if may_wait_for_disk or is_beyond_first_step:
                 yield None
+            key = (fetched.topic_id, fetched.partition)
+            asked = self._asked.get(key)
+            if asked is None or asked.since > session_epoch:
+                continue  # the entry answers an earlier fetch offset
+            if fetched.offset >= 0:
+                asked.offset = fetched.offset
             if fetched.size > _BYTES_FOR_ONE_STEP:
-                yield from self._apply_in_pieces(fetched, records, now)
+                yield from self._apply_in_pieces(key, asked, fetched, records, now)
             else:
-                self._apply_one(fetched, records, now)
+                self._apply_one(key, asked, fetched, records, now)
+            asked.offset = max(fetched.next_offset, asked.offset)
 
-    def _apply_in_pieces(self, fetched: FetchedPartition, records: memoryview, now: float) -> LogSteps[None]:
+    def _apply_in_pieces(
+        self, key: TopicIdPartition, asked: _Asked, fetched: FetchedPartition, records: memoryview, now: float
+    ) -> LogSteps[None]:
         """Apply one partition's records in pieces of BATCHES_PER_STEP batches, with a step for each."""
-        partition = self.partitions.get(fetched.key)
-        while partition is not None:
-            size = size_of_batches(records, BATCHES_PER_STEP)
-            if size >= len(records):
-                break  # the last piece
-            end_before = partition.log.end_offset
-            self._apply_one(fetched, records[:size], now)
-            if partition.log.end_offset <= end_before or fetched.key not in self._asked:
+        log = self.partitions[key].log
+        while (size := size_of_batches(records, BATCHES_PER_STEP)) < len(records):
+            end_before = log.end_offset
+            self._apply_one(key, asked, fetched, records[:size], now)
+            if log.end_offset <= end_before or key not in self._asked:
                 return  # the piece was ignored or has failed
             last = read_header(records, size_of_batches(records, BATCHES_PER_STEP - 1))
-            if partition.log.end_offset != last.next_offset:
+            if log.end_offset != last.next_offset:
                 return  # a batch of a later leader epoch ended the append; the next piece would leave a gap
-            # `_apply_one` takes only records that were asked for at the log end.
-            self._asked[fetched.key] = self._asked[fetched.key]._replace(offset=partition.log.end_offset)
+            asked.offset = log.end_offset
             records = records[size:]
             yield None
-        self._apply_one(fetched, records, now)
+            if self._asked.get(key) is not asked:
+                return  # the partition was dropped meanwhile
+        self._apply_one(key, asked, fetched, records, now)
 
-    def _apply_one(self, fetched: FetchedPartition, records: memoryview, now: float) -> None:
+    def _apply_one(
+        self, key: TopicIdPartition, asked: _Asked, fetched: FetchedPartition, records: memoryview, now: float
+    ) -> None:
         """Act on one partition's entry: recover from an error, truncate, or append the records."""
-        key = fetched.key
-        partition = self.partitions.get(key)
-        asked = self._asked.get(key)
-        if partition is None or asked is None or not partition.follows(self.leader_id, asked.leader_epoch):
+        partition = self.partitions[key]
+        if not partition.follows(self.leader_id, asked.leader_epoch):
             return  # the leader or its epoch has changed since the request
-        if fetched.error == ErrorCode.OFFSET_OUT_OF_RANGE:
+        if fetched.error:
             self._asked.pop(key)
-            self._recover_range(partition, fetched, now)
-        elif fetched.error != ErrorCode.NONE:
-            self._asked.pop(key)
-            self._retry_later(key, now)
+            if fetched.error == ErrorCode.OFFSET_OUT_OF_RANGE:
+                self._recover_range(partition, fetched, now)
+            else:
+                self._retry_later(key, now)
         elif fetched.diverging_epoch >= 0:
             self._asked.pop(key)
             partition.truncate_to_agreement(EpochEnd(fetched.diverging_epoch, fetched.adjust_to))
@@ -278,8 +381,10 @@ class LeaderFetcher:
             self._retry_after.pop(key, None)
             if partition.log.end_offset == asked.offset:
                 self._replicate(partition, fetched, records, now)
-            elif key not in self._unsynced:
-                self._changed[key] = None  # the log end has moved since the request, so ask again
+            else:
+                self._give_up(key)  # the records would not continue the log, so ask again
+                if key not in self._unsynced:
+                    self._changed[key] = None
 
     def _replicate(
         self, partition: LocalReplica, fetched: FetchedPartition, records: memoryview, now: float
@@ -298,14 +403,14 @@ class LeaderFetcher:
             return
         except (KafkaError, OffsetsOutOfOrder):
             # The batches are corrupt or do not continue the log. Only this partition retries.
-            self._asked.pop(partition.key)
+            self._give_up(partition.key)
             self._retry_later(partition.key, now)
             return
         if partition.settings.follower_throttle is not None:
             self._charge(partition, len(records), fetched.high_watermark, now)
         if len(records) and partition.log.end_offset == end_before:
             # All batches are from a later leader epoch; wait for the metadata.
-            self._asked.pop(partition.key)
+            self._give_up(partition.key)
             self._retry_later(partition.key, now)
             return
         if len(records) or partition.log.start_offset != start_before:
@@ -315,7 +420,7 @@ class LeaderFetcher:
     def _wait_for_room(self, partition: LocalReplica, fetched: FetchedPartition, now: float) -> None:
         """Back off after a write to a full disk. Some batches of the reply may be in the log."""
         partition.replicate(b"", fetched.high_watermark, fetched.log_start)  # a new log start frees space
-        self._asked.pop(partition.key)
+        self._give_up(partition.key)
         self._retry_later(partition.key, now)
         if partition.durable_end() < partition.log.end_offset:
             partition.outbox.want_sync(partition)
@@ -323,9 +428,14 @@ class LeaderFetcher:
 
     def _fetch_when_durable(self, partition: LocalReplica) -> None:
         # The next request acknowledges these records, so it waits for a required sync.
-        if partition.durable_end() < partition.log.end_offset:
+        if (
+            partition.settings.sync_before_acknowledging
+            and partition.durable_end() < partition.log.end_offset
+        ):
             self._unsynced[partition.key] = None
             self._changed.pop(partition.key, None)  # an earlier piece of the reply may have been synced
+            if (asked := self._asked.get(partition.key)) is not None and asked.is_streamed:
+                self._give_up(partition.key)  # the setting is new; further records would outrun every sync
         else:
             self._changed[partition.key] = None
 

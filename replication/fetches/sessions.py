@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 from itertools import chain, islice
+from math import inf
 
 import msgspec
 
@@ -19,11 +20,13 @@ from replication.fetches.fetch_messages import (
     NEW_SESSION,
     FetchedPartition,
     FetchFrom,
+    FetchMode,
     ReplicaFetch,
     ReplicaFetchReply,
+    StreamFetch,
 )
 from replication.fetches.throttles import THROTTLE_PAUSE, ByteBudget
-from replication.leader import LeaderRole
+from replication.leader import FollowerProgress, LeaderRole
 from replication.log_starts import record_log_start
 from replication.missed_purges import announced_purges
 from replication.partition import LocalReplica
@@ -36,24 +39,35 @@ MAX_MISFITS = 8
 """A reply counts as full after this many partitions whose next batch did not fit."""
 MAX_VERIFIED = 8 * MAX_VERIFIED_BATCHES
 """A reply counts as full after this many batches whose checksums the leader may have had to verify."""
+OFFSETS_EVERY = 0.05
+"""Seconds between the replies whose records take along the new high watermarks of other partitions."""
+_NO_ERROR = int(ErrorCode.NONE)  # looking up and encoding an enum member would cost every reply
 
 
 class _Fetching(msgspec.Struct):
     """A partition's last request from the follower, and the last values sent back."""
 
+    key: TopicIdPartition
     partition: LocalReplica
+    role: LeaderRole
+    progress: FollowerProgress
     asked: FetchFrom
+    offset: int
+    """The offset of the next read. On a stream it runs ahead of the acknowledged `asked.offset`."""
     sent_high_watermark: int = -1
     sent_log_start: int = -1
     in_flight: bool = False
-    """Records are in flight. No more are sent until the follower's fetch offset advances."""
+    """Records of a fetch in mode ONCE are in flight. No more are sent until the follower fetches again."""
     is_withheld: bool = False
     """The last read left out the records, because the follower's disk is full."""
 
     def note_sent(self, entry: FetchedPartition) -> None:
         self.sent_high_watermark = entry.high_watermark
         self.sent_log_start = entry.log_start
-        self.in_flight = entry.size > 0
+        if self.asked.mode == FetchMode.ONCE:
+            self.in_flight = entry.size > 0
+        else:
+            self.offset = self.progress.sent_offset = entry.next_offset
 
 
 class ReplicaSession:
@@ -62,12 +76,14 @@ class ReplicaSession:
     The session is among the `watchers` of each partition that the follower fetches, and so gets `notify`.
     """
 
-    def __init__(self, replica_id: int, session_id: int, budget: ByteBudget) -> None:
+    def __init__(self, replica_id: int, session_id: int, budget: ByteBudget, *, is_stream: bool) -> None:
+        self._is_stream = is_stream
         self.replica_id = replica_id
         self.session_id = session_id
         self.epoch = 0
         self.wake: Callable[[], None] | None = None
-        """Set while the follower's fetch waits (`_DelayedReply`). Makes that fetch try `collect` again."""
+        """Set while the follower waits for a reply. Makes the shell try `collect` again."""
+        self.is_closed = False
         self._fetching: dict[TopicIdPartition, _Fetching] = {}
         self._changed: dict[TopicIdPartition, None] = {}
         """The queue of partitions that may have news for the follower."""
@@ -75,17 +91,35 @@ class ReplicaSession:
         """Partitions in which the follower lacks committed records. No producer waits for them, so they queue
         apart from `_changed`."""
         self._backlog_first = False
-        self._refusals: list[FetchedPartition] = []
+        self._quiet: dict[TopicIdPartition, None] = {}
+        """Partitions whose only news may be offsets that can wait. They join `_changed` now and then."""
+        self._quiet_until = -inf
+        self._refusals: dict[TopicIdPartition, FetchedPartition] = {}
         """The errors and diverging epochs that the next reply carries."""
         self._budget = budget
         self._paused: dict[TopicIdPartition, None] = {}
         """Throttled partitions, which the first request after `_resume_at` queues again."""
         self._received_at = self._resume_at = 0.0
 
+    @property
+    def has_news(self) -> bool:
+        """Whether `collect` may have a reason to reply before the fetch's wait is over."""
+        return bool(self._changed or self._backlog or self._refusals)
+
     def notify(self, partition: LocalReplica) -> None:
         """Queue a partition that may have new records or a new role, and wake the waiting fetch."""
-        if partition.key not in self._backlog:
-            self._changed[partition.key] = None
+        key = partition.key
+        known = self._fetching.get(key)
+        if (
+            known is not None
+            and known.role is partition.role
+            and known.offset >= partition.log.end_offset
+            and not known.progress.has_consumers
+        ):
+            self._quiet[key] = None
+            return
+        if key not in self._backlog:
+            self._changed[key] = None
         if self.wake is not None:
             self.wake()
 
@@ -97,6 +131,8 @@ class ReplicaSession:
         self._fetching.clear()
         self._changed.clear()
         self._backlog.clear()
+        self._quiet.clear()
+        self.is_closed = True
 
     def receive(self, request: ReplicaFetch, lookup: Lookup, now: float) -> None:
         """Amend the session and take every new fetch offset as the follower's acknowledgement."""
@@ -121,9 +157,14 @@ class ReplicaSession:
         full: Collection[TopicIdPartition],
     ) -> None:
         """Pass one fetch offset to its partition, remember it, and queue the partition if it has news."""
-        key = asked.key
-        partition = lookup(key)
-        if partition is None:
+        key = (asked.topic_id, asked.partition)
+        partition, known = lookup(key), self._fetching.get(key)
+        goes_on = asked.mode == FetchMode.GO_ON
+        if goes_on and known is None:
+            return  # a refusal is on its way, after which the follower starts again
+        if self._refusals:
+            self._refusals.pop(key, None)  # it answers an earlier fetch offset
+        if partition is None or (goes_on and known is not None and known.partition is not partition):
             self._refuse(asked, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, None)
             return
         partition.note_disk(self.replica_id, key in full)
@@ -137,70 +178,56 @@ class ReplicaSession:
         if diverging is not None:
             self._ask_to_truncate(partition, key, diverging)
             return
-        record_log_start(partition, self.replica_id, asked.log_start)
-        known = self._fetching.get(key)
-        if (
-            known is not None
-            and known.partition is partition
-            and known.asked.leader_epoch == asked.leader_epoch
-        ):
-            known.asked = asked
-            known.in_flight = False
-        else:
+        if known is None or known.role is not partition.role:
             known = self._start_watching(partition, key, asked)
-        if 0 <= asked.log_start < partition.log.start_offset:
+        known.asked = asked
+        progress = known.progress = known.role.followers[self.replica_id]
+        if not goes_on:
+            known.offset, known.in_flight, progress.sent_offset = asked.offset, False, -1
+            if self._is_stream:  # the follower ignores the replies in flight
+                known.sent_high_watermark = known.sent_log_start = -1
+        if asked.log_start != progress.log_start:
+            record_log_start(partition, self.replica_id, asked.log_start)
+        if 0 <= asked.log_start < known.sent_log_start:
             known.sent_log_start = asked.log_start  # so that the leader's log start is sent again
         self._enqueue(key, known)
 
     def _start_watching(self, partition: LocalReplica, key: TopicIdPartition, asked: FetchFrom) -> _Fetching:
-        """Begin afresh with a partition: the follower may have ignored the replies of another epoch."""
+        """Begin afresh with a partition whose fetch offset the leader has accepted."""
         self._forget(key)
-        fetching = self._fetching[key] = _Fetching(partition, asked)
+        role = partition.leads()
+        progress = role.followers[self.replica_id]
+        fetching = self._fetching[key] = _Fetching(key, partition, role, progress, asked, asked.offset)
         partition.watchers[self] = None
         return fetching
 
     def _ask_to_truncate(self, partition: LocalReplica, key: TopicIdPartition, diverging: EpochEnd) -> None:
         """Have the next reply tell the follower where its log has diverged."""
-        self._refusals.append(
-            FetchedPartition(
-                *key,
-                ErrorCode.NONE,
-                partition.high_watermark,
-                partition.log.start_offset,
-                size=0,
-                diverging_epoch=diverging.epoch,
-                adjust_to=diverging.end_offset,
-            )
+        self._refusals[key] = FetchedPartition(
+            *key,
+            ErrorCode.NONE,
+            partition.high_watermark,
+            partition.log.start_offset,
+            size=0,
+            diverging_epoch=diverging.epoch,
+            adjust_to=diverging.end_offset,
         )
         self._forget(key)
 
     def _enqueue(self, key: TopicIdPartition, known: _Fetching) -> None:
-        """Queue a partition for the next replies if the follower lacks anything."""
-        partition, asked = known.partition, known.asked
-        if asked.offset < partition.high_watermark:
+        """Queue a partition for the next replies."""
+        partition = known.partition
+        if known.offset < partition.high_watermark:
             self._changed.pop(key, None)
             self._backlog[key] = None
-        elif key not in self._backlog and (
-            partition.log.end_offset > asked.offset
-            or partition.high_watermark != known.sent_high_watermark
-            or partition.log.start_offset != known.sent_log_start
-        ):
+        elif known.offset >= partition.log.end_offset and not known.progress.has_consumers:
+            self._quiet[key] = None
+        elif key not in self._backlog:
             self._changed[key] = None
 
     def _refuse(self, asked: FetchFrom, code: ErrorCode, partition: LocalReplica | None) -> None:
-        log = partition.log if partition is not None else None
-        self._refusals.append(
-            FetchedPartition(
-                asked.topic_id,
-                asked.partition,
-                code,
-                -1,
-                log.start_offset if log else -1,
-                0,
-                -1,
-                log.end_offset if log else -1,
-            )
-        )
+        start, end = (-1, -1) if partition is None else (partition.log.start_offset, partition.log.end_offset)
+        self._refusals[asked.key] = FetchedPartition(*asked.key, code, -1, start, 0, adjust_to=end)
         self._forget(asked.key)
 
     def _forget(self, key: TopicIdPartition) -> None:
@@ -219,6 +246,7 @@ class ReplicaSession:
     def _dequeue(self, key: TopicIdPartition) -> None:
         self._changed.pop(key, None)
         self._backlog.pop(key, None)
+        self._quiet.pop(key, None)
 
     def _next_keys(self) -> tuple[TopicIdPartition, ...]:
         """The partitions to read for one reply. The two queues take turns at going first."""
@@ -232,14 +260,26 @@ class ReplicaSession:
         )
         return tuple(islice(keys, MAX_PARTITIONS))
 
-    def collect(self, max_bytes: int, *, may_wait: bool) -> tuple[ReplicaFetchReply, list[LogSlice]] | None:
+    def empty_reply(self) -> ReplicaFetchReply:
+        """The reply for a fetch whose wait is over without any news."""
+        return ReplicaFetchReply(ErrorCode.NONE, self.session_id, (), self.epoch)
+
+    def collect(
+        self, max_bytes: int, partition_bytes: int | None = None, *, may_wait: bool
+    ) -> tuple[ReplicaFetchReply, list[LogSlice]] | None:
         """Build the reply and its slices of records, or return None if the fetch should go on waiting.
 
         With `may_wait`, a new high watermark alone is no reason to reply: the high watermark travels with the
         next records, or at the end of the fetch wait. Only a follower with consumers gets it at once.
         """
+        if not may_wait or self._received_at >= self._quiet_until:
+            self._quiet_until = self._received_at + OFFSETS_EVERY
+            self._changed.update((key, None) for key in self._quiet if key not in self._backlog)
+            self._quiet.clear()
         keys = self._next_keys()
-        read, slices = self._read_until_full(keys, max_bytes)
+        read, slices = self._read_until_full(
+            keys, max_bytes, max_bytes if partition_bytes is None else partition_bytes
+        )
         has_reason_to_reply = (
             slices
             or self._refusals
@@ -247,18 +287,27 @@ class ReplicaSession:
             or self._has_urgent_offsets(read, may_wait=may_wait)
         )
         if not has_reason_to_reply:
+            for fetching, _ in read:
+                self._dequeue(fetching.key)
+                self._quiet[fetching.key] = None
             return None
-        entries = self._refusals  # the reply begins with them
-        self._refusals = []
+        entries = [*self._refusals.values()]  # the reply begins with them
+        self._refusals.clear()
         for fetching, entry in read:
-            self._dequeue(entry.key)
+            self._dequeue(fetching.key)
             if entry.size or self._has_new_offsets(fetching, entry):
                 entries.append(entry)
                 fetching.note_sent(entry)
-        return ReplicaFetchReply(ErrorCode.NONE, self.session_id, entries), slices
+                if (
+                    entry.size
+                    and not fetching.in_flight
+                    and fetching.offset < fetching.partition.log.end_offset
+                ):
+                    self._enqueue(fetching.key, fetching)
+        return ReplicaFetchReply(_NO_ERROR, self.session_id, entries, self.epoch), slices
 
     def _read_until_full(
-        self, keys: Sequence[TopicIdPartition], max_bytes: int
+        self, keys: Sequence[TopicIdPartition], max_bytes: int, partition_bytes: int
     ) -> tuple[list[tuple[_Fetching, FetchedPartition]], list[LogSlice]]:
         """Read the partitions in order, up to `max_bytes` of records or one larger batch.
 
@@ -271,10 +320,14 @@ class ReplicaSession:
         for key in keys:
             if room <= 0 or misfits == MAX_MISFITS or verified >= MAX_VERIFIED:
                 break
-            if (fetching := self._ready_to_read(key)) is None:
+            fetching = self._fetching.get(key)
+            if fetching is None or fetching.in_flight:
+                self._dequeue(key)
+                continue
+            if fetching.partition.settings.leader_throttle is not None and self._pause_if_throttled(fetching):
                 continue
             try:
-                entry, records = self._read(fetching, room, at_least_one=not slices)
+                entry, records = self._read(fetching, min(room, partition_bytes), at_least_one=not slices)
             except KafkaError as error:
                 self._refuse(fetching.asked, error.code, fetching.partition)
                 continue
@@ -282,26 +335,15 @@ class ReplicaSession:
                 slices.append(records)
                 room -= records.size
                 if fetching.partition.log.integrity.unverified:  # batches that an earlier process wrote
-                    verified += min(records.next_offset - fetching.asked.offset, MAX_VERIFIED_BATCHES)
+                    verified += min(records.next_offset - fetching.offset, MAX_VERIFIED_BATCHES)
             elif slices and self._is_owed_records(fetching):  # the next batch is larger than the room
                 misfits += 1
                 continue
             read.append((fetching, entry))
         return read, slices
 
-    def _ready_to_read(self, key: TopicIdPartition) -> _Fetching | None:
-        """A queued partition; or None, and out of the queue, if it is forgotten, in flight or throttled."""
-        fetching = self._fetching.get(key)
-        if fetching is None or fetching.in_flight:
-            self._dequeue(key)
-            return None
-        if fetching.partition.settings.leader_throttle is not None and self._pause_if_throttled(fetching):
-            return None
-        return fetching
-
     def _is_owed_records(self, fetching: _Fetching) -> bool:
-        partition, offset = fetching.partition, fetching.asked.offset
-        return partition.log.end_offset > offset and not fetching.is_withheld
+        return fetching.partition.log.end_offset > fetching.offset and not fetching.is_withheld
 
     def _throttled_rate(self, fetching: _Fetching) -> int | None:
         """The rate that limits a follower, if it lacks committed records and is outside the ISR."""
@@ -318,43 +360,49 @@ class ReplicaSession:
             return False
         if not self._paused:
             self._resume_at = self._received_at + THROTTLE_PAUSE
-        self._paused[fetching.asked.key] = None
+        self._paused[fetching.key] = None
         self._note_pause(fetching.partition)
-        self._dequeue(fetching.asked.key)
+        self._dequeue(fetching.key)
         return True
 
     def _read(
         self, fetching: _Fetching, room: int, *, at_least_one: bool
     ) -> tuple[FetchedPartition, LogSlice]:
         """Read one partition's changes. Raises KafkaError if this broker has lost the leadership."""
-        partition = fetching.partition
-        asked = fetching.asked
-        leader = partition.leads()
-        partition.check_epoch(asked.leader_epoch)
-        purged_to = announced_purges(leader, partition.log, self.replica_id, asked.offset)  # usually -1
+        partition, leader, offset = fetching.partition, fetching.role, fetching.offset
+        if partition.role is not leader:
+            partition.leads()
+            raise KafkaError(ErrorCode.FENCED_LEADER_EPOCH)  # a role lasts for one epoch
+        purged_to = announced_purges(leader, partition.log, self.replica_id, offset)  # usually -1
         fetching.is_withheld = self.replica_id in leader.full and partition.withholds_records_from(
-            leader, self.replica_id, asked.offset
+            leader, self.replica_id, offset
         )
         if fetching.is_withheld:
             records, purged_to = EMPTY_SLICE, -1
         else:
-            records = partition.read_for_follower(asked.offset, room, at_least_one=at_least_one)
+            records = partition.read_for_follower(offset, room, at_least_one=at_least_one)
         if (
             partition.settings.leader_throttle is not None
             and (rate := self._throttled_rate(fetching)) is not None
         ):
             self._budget.spend(records.size, rate, self._received_at)
-        high_watermark, log_start = partition.high_watermark, partition.log.start_offset
         entry = FetchedPartition(
-            *asked.key, ErrorCode.NONE, high_watermark, log_start, records.size, adjust_to=purged_to
+            *fetching.key,
+            _NO_ERROR,
+            partition.high_watermark,
+            partition.log.start_offset,
+            records.size,
+            -1,
+            purged_to,
+            offset,
+            records.next_offset if records.size else offset,
         )
         return entry, records
 
     def _has_urgent_offsets(self, read: list[tuple[_Fetching, FetchedPartition]], *, may_wait: bool) -> bool:
         """Whether a new high watermark or log start is worth a reply without records."""
         for fetching, entry in read:
-            follower = fetching.partition.leads().followers.get(self.replica_id)
-            is_urgent = not may_wait or (follower and follower.has_consumers)
+            is_urgent = not may_wait or fetching.progress.has_consumers
             if is_urgent and self._has_new_offsets(fetching, entry):
                 return True
         return False
@@ -384,7 +432,8 @@ class ReplicaSessions:
         if request.session_id == NEW_SESSION:
             if session is not None:
                 self._end(session)
-            session = ReplicaSession(request.replica_id, self._next_id, self._budget)
+            is_stream = isinstance(request, StreamFetch)
+            session = ReplicaSession(request.replica_id, self._next_id, self._budget, is_stream=is_stream)
             self._next_id += 1
             self._sessions[request.replica_id] = session
         elif session is None or session.session_id != request.session_id:

@@ -47,7 +47,7 @@ def memory_file(directory: Path) -> Any:
     return MemoryFile()
 
 
-@pytest.mark.parametrize("bulk", [False, True], ids=["websocket", "bulk"])
+@pytest.mark.parametrize("bulk", [False, True], ids=["link", "bulk"])
 @pytest.mark.parametrize("make", [real_file, memory_file])
 async def test_slices_of_files_and_memory_arrive_in_order(
     loopback: Any, tmp_path: Path, make: Callable[[Path], Any], bulk: bool

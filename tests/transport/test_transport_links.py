@@ -13,7 +13,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.transport import CallResult, Limits, Link, PeerOptions, PeerTimeout, PeerUnavailable
 from logstore.disk.storage import StorageError
 
-BULK = pytest.mark.parametrize("bulk", [False, True], ids=["websocket", "bulk"])
+BULK = pytest.mark.parametrize("bulk", [False, True], ids=["link", "bulk"])
 
 
 @BULK

@@ -309,6 +309,7 @@ async def test_a_port_in_use_is_reported(loopback: Any) -> None:
         await loopback.server().start("127.0.0.1", port)
 
 
+@pytest.mark.usefixtures("websockets")
 async def test_a_ping_on_a_link_that_is_closing_loses_the_link_and_no_more(loopback: Any) -> None:
     """A resumed process finds a ping on a link that its own heartbeat has just timed out."""
     _, port = await echo_server(loopback)

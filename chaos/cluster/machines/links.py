@@ -1,7 +1,7 @@
 """The real inter-node transport over simulated connections.
 
-Only the WebSocket and its handshake are omitted. `kraft.server.transport` itself encodes messages, and
-multiplexes, answers, times out and cancels calls and streams.
+Only the frames and the handshake are omitted. `kraft.server.transport` itself encodes messages, and
+multiplexes, answers, times out and cancels calls, streams and channels.
 """
 
 from __future__ import annotations
@@ -23,6 +23,9 @@ from kraft.server.transport.outbox import SendQueue
 from kraft.server.transport.server.dispatcher import LinkDispatcher
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
+
+OLD_LINKS = 0.15
+"""The share of links without channels, as between 0.4.0 and a later release."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +119,9 @@ class SimulatedPeer(Peer):
         except (TimeoutError, OSError) as error:
             raise PeerUnavailable(f"{self._address[0]}: {str(error) or 'timed out'}") from error
         url = URL.build(scheme="http", host=self._address[0], port=self._address[1])
-        return SimulatedConnection(end, url, Identity(self._peer_id, "simulated"))
+        connection = SimulatedConnection(end, url, Identity(self._peer_id, "simulated"))
+        connection.has_channels = self._options.rng.random() >= OLD_LINKS
+        return connection
 
 
 class SimulatedServer:

@@ -67,6 +67,7 @@ from kraft.server.broker.peers.replica_changes import ReplicaChanges
 from kraft.server.broker.peers.replica_copies import COPY, CopyServer
 from kraft.server.broker.peers.replica_fetch_replies import FetchServer
 from kraft.server.broker.peers.replica_fetches import CHECKSUMS, FETCH, NUDGE, FetchSettings, FollowerLoops
+from kraft.server.broker.peers.replica_streams import STREAM
 from kraft.server.broker.peers.size_reports import report_sizes
 from kraft.server.broker.peers.suspected_leaders import SuspectedLeaders
 from kraft.server.broker.quotas.client_quotas import ClientQuotas
@@ -128,10 +129,8 @@ def _replication(
     configuration, clock, replicas = base.configuration, base.clock, base.replicas
     settings = FetchSettings(
         wait=configuration.seconds("replica.fetch.wait.max.ms"),
-        max_bytes=min(
-            configuration.number("replica.fetch.max.bytes"),
-            configuration.number("replica.fetch.response.max.bytes"),
-        ),
+        max_bytes=configuration.number("replica.fetch.response.max.bytes"),
+        partition_bytes=configuration.number("replica.fetch.max.bytes"),
         bulk_from=_bulk_from(),
     )
     return _Replication(
@@ -437,6 +436,8 @@ class BrokerServer:
         self._coordination.sharing.register(own)
         for method, handler in own.calls.items():
             handlers.handle(method, self._base.neighbours.registered_only(handler))
+        check = self._base.neighbours.check_registered
+        handlers.handle_channel(STREAM, partial(self._replication.fetch_server.stream, check))
         handlers.handle_notify(NUDGE, self._replication.fetch_server.nudge)
 
     @property

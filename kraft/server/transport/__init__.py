@@ -1,7 +1,7 @@
-"""Node-to-node calls, streams and notifications over one HTTP port (aiohttp, CBOR).
+"""Node-to-node calls, streams, channels and notifications over one HTTP port (aiohttp, CBOR).
 
 `Peer` is the client, `NodeServer` the server, and `Link` the server's view of a client. `handshake` describes
-authentication, `messages` the wire format.
+authentication, `frames` and `messages` the wire format.
 """
 
 from kraft.server.transport.client.client import Peer, PeerOptions

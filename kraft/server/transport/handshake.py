@@ -8,7 +8,7 @@ length.
        S → C                      [cluster id, S's node id, nonce S, S's incarnation]
     2. C → S  POST /kraft/proof   [nonce S, H(secret; "client", transcript)]
        S → C                      [session id, H(secret; "server", transcript, session id)]
-    3. C → S  GET /kraft/link     the upgrade to a WebSocket, signed as below
+    3. C → S  GET /kraft/link     the upgrade to a WebSocket or to plain frames, signed as below
        C → S  POST /rpc/<method>  a bulk call, signed as below
 
 The transcript is everything that both lines of step 1 say, as each side knows it, so ids and role are what
@@ -69,6 +69,11 @@ AUTHORIZATION: Final = re.compile(SCHEME + r"([0-9a-f]{32})\.([0-9]{1,18})\.([0-
 PROOF_HEADER: Final = "X-Kraft-Proof"
 RELEASE_HEADER: Final = "X-Kraft-Version"
 """The server's version in its response to step 2, for display only. Nodes of 0.1.0 send none."""
+FRAMES_HEADER: Final = "X-Kraft-Frames"
+"""The server's offer of `frames`, in its response to step 2. Nodes before 0.5.0 keep to the WebSocket."""
+FRAMES_QUERY: Final = "frames"
+"""The query parameter of step 3 by which the client accepts the offer."""
+FRAMES_VERSION: Final = "1"
 
 SAME_SECRET: Final = "Give all nodes the same cluster.secret."
 

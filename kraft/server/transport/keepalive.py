@@ -40,7 +40,7 @@ class Socket(Protocol):
 
 
 class ControlFrames(Protocol):
-    """The required part of a WebSocket."""
+    """The required part of a WebSocket or a `FramedSocket`."""
 
     async def ping(self) -> None: ...
     async def pong(self) -> None: ...

@@ -32,7 +32,7 @@ class Limits(msgspec.Struct, frozen=True):
     """The size of one part. Other messages may be sent between parts."""
 
     max_frame: int = 16 * MIB
-    """Limit of a WebSocket message or bulk request. Notifications and stream items must fit."""
+    """Limit of a frame, WebSocket message or bulk request. Notifications and stream items must fit."""
 
     outgoing_bytes: int = 64 * MIB
     """Limit of a link's queued bytes. Sending while the queue exceeds it closes the link."""
@@ -41,7 +41,7 @@ class Limits(msgspec.Struct, frozen=True):
     """Limit of a stream's unconsumed bytes; one item may exceed it. Each item counts 512 extra."""
 
     calls_per_link: int = 4096
-    """Maximum pending calls and streams of a peer on one link. Exceeding it closes the link."""
+    """Maximum pending calls, streams and channels of a peer on one link. Exceeding it closes the link."""
 
     bulk_connections: int = 4
     """HTTP connections that one peer opens to another for bulk calls, beside the link."""

@@ -4,26 +4,34 @@
     header  = [kind, id, name or status, value]
 
 The header holds the values that nodes act on. The payload holds record batches, which travel undecoded. A
-message is the body of one binary WebSocket message, or of one HTTP response to a bulk call.
+message is the body of one frame (see `frames`), of one binary WebSocket message, or of one HTTP response to a
+bulk call.
 
     kind     id       name or status   value                 from
     CALL     call     method           argument              client
     REPLY    call     error code       result, or message    server   + payload
     STREAM   stream   method           argument              client
     ITEM     stream   0                item                  server   + payload
-    END      stream   error code       None, or message      server
+    END      stream or channel   error code   None, or message   server
     CREDIT   stream   bytes consumed   None                  client
-    CANCEL   call or stream   0        None                  client
+    CANCEL   any      0                None                  client
     NOTIFY   0        method           argument              client
     PART     call     the total size   None                  both     + a part (see `parts`)
+    OPEN     channel  method           None                  client
 
-Calls and streams of one link share one space of ids, chosen by the client. An error code is Kafka's; 0 is
-success.
+An open channel carries bytes in both directions. Its messages have no CBOR, which would cost more than the
+rest of a small replica fetch. Only nodes that know `frames` know channels.
+
+    channel message = 0 (4 bytes) · id (8 bytes, big-endian) · data
+
+Calls, streams and channels of one link share one space of ids, chosen by the client. An error code is
+Kafka's; 0 is success.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from struct import Struct
 from typing import Any, Final, NamedTuple, Protocol
 
 import cbor2
@@ -35,6 +43,8 @@ from kraft.server.transport.limits import Limits
 
 LENGTH_SIZE: Final = 4
 ITEM_OVERHEAD: Final = 512
+CHANNEL_PREFIX_SIZE: Final = 12
+_CHANNEL_PREFIX: Final = Struct(">IQ")
 
 
 class Kind:
@@ -49,6 +59,7 @@ class Kind:
     CANCEL: Final = 6
     NOTIFY: Final = 7
     PART: Final = 8
+    OPEN: Final = 9
 
 
 class TooLargeError(KafkaError, ValueError):
@@ -129,6 +140,21 @@ def encode(
         return size.to_bytes(LENGTH_SIZE, "big") + header
     check_payload_size(name, sum(map(len, payload)), limits)
     return b"".join((size.to_bytes(LENGTH_SIZE, "big"), header, *payload))
+
+
+def channel_prefix(id_: int) -> bytes:
+    """The first bytes of each message of a channel. Raises ProtocolError for an id that does not fit."""
+    if not 0 <= id_ < 1 << 64:
+        raise ProtocolError("a channel's id is out of range")
+    return _CHANNEL_PREFIX.pack(0, id_)
+
+
+def channel_of(data: Buffer) -> int | None:
+    """The id of the channel that a message belongs to; None for a message with a CBOR header."""
+    if len(data) < CHANNEL_PREFIX_SIZE:
+        return None
+    header_size, id_ = _CHANNEL_PREFIX.unpack_from(data)
+    return None if header_size else id_
 
 
 def encode_value(name: str, value: Any, limits: Limits) -> bytes:

@@ -1,4 +1,4 @@
-"""A WebSocket's bounded send queue. Messages queue only while the socket is full."""
+"""A link's bounded way out, and its implementation for a WebSocket."""
 
 from __future__ import annotations
 
@@ -7,11 +7,28 @@ import functools
 import types
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator
-from typing import Any
+from typing import Any, Protocol
+
+
+class Outbox(Protocol):
+    """Sends a link's messages in order. Messages queue only while the socket is full."""
+
+    @property
+    def is_full(self) -> bool:
+        """Whether a further message would be queued."""
+
+    def post(self, *pieces: bytes) -> bool:
+        """Write or queue the pieces as one message. False if the link is closed or overflows."""
+
+    async def drained(self) -> None:
+        """Return when the outbox is not full, or is closed."""
+
+    def close(self) -> None:
+        """Take no more messages."""
 
 
 class SendQueue:
-    """Sends messages in order. `post` never waits.
+    """The `Outbox` of a WebSocket.
 
     `send` is the WebSocket's `send_bytes`, which writes first and then may wait for the socket. So the common
     case needs no task. If `send` waits, a task takes over and later messages queue. Posting with more than
@@ -34,10 +51,16 @@ class SendQueue:
         """Bytes that the socket has not taken yet."""
         return self._queued
 
-    def post(self, data: bytes) -> bool:
-        """Write or queue a message; False if the link is closed or overflows."""
+    @property
+    def is_full(self) -> bool:
+        """See `Outbox`."""
+        return self._draining is not None
+
+    def post(self, *pieces: bytes) -> bool:
+        """See `Outbox`."""
         if self._closed:
             return False
+        data = b"".join(pieces)
         if self._draining is None:
             return self._write(data)
         if self._queued > self._limit:

@@ -19,7 +19,7 @@ from kraft.server.transport import messages
 from kraft.server.transport.errors import ProtocolError
 from kraft.server.transport.limits import Limits
 from kraft.server.transport.messages import Attachment, Kind, LinkMessage, payload_size
-from kraft.server.transport.outbox import SendQueue
+from kraft.server.transport.outbox import Outbox
 
 
 class ShortFileError(Exception):
@@ -31,6 +31,8 @@ class Parts:
 
     def __init__(self, id_: int, head: bytes, payload: Sequence[Attachment], limits: Limits) -> None:
         self.id = id_
+        self.sent = asyncio.Event()
+        """Set when the outbox has the last part."""
         self._size = len(head) + payload_size(payload)
         self._limits = limits
         self._pieces = self._cut((head, *payload))
@@ -70,7 +72,7 @@ class PartsSender:
     `on_failure` receives the error if a message cannot be completed, and must close the link.
     """
 
-    def __init__(self, outbox: SendQueue, on_failure: Callable[[Exception], None]) -> None:
+    def __init__(self, outbox: Outbox, on_failure: Callable[[Exception], None]) -> None:
         self._outbox = outbox
         self._on_failure = on_failure
         self._waiting: OrderedDict[int, Parts] = OrderedDict()
@@ -102,6 +104,7 @@ class PartsSender:
                 data = parts.next()
                 if data is None:
                     del self._waiting[id_]
+                    parts.sent.set()
                     continue
                 self._waiting.move_to_end(id_)
                 if not self._outbox.post(data):

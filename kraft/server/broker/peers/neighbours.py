@@ -68,22 +68,26 @@ class Neighbours:
             self._close_link(broker_id)
 
     def registered_only(self, handler: CallHandler) -> CallHandler:
-        """Accept calls only from a broker's registered incarnation; raises KafkaError STALE_BROKER_EPOCH.
+        """Let `check_registered` precede each call of a handler."""
+
+        def handle(link: Link, value: Any) -> Awaitable[CallResult] | CallResult:
+            self.check_registered(link)
+            return handler(link, value)
+
+        return handle
+
+    def check_registered(self, link: Link) -> None:
+        """Accept only a broker's registered incarnation; raises KafkaError STALE_BROKER_EPOCH.
 
         A restored copy of the cluster has the same ids and secret, and at first dials the original's
         addresses. Its fetches would count as acknowledgements of the original's brokers. A restarted broker
         is also rejected until its registration arrives here, and retries.
         """
-
-        def handle(link: Link, value: Any) -> Awaitable[CallResult] | CallResult:
-            known = self._registered.get(link.peer_id)
-            if known is not None and link.peer_incarnation not in ("", known):
-                raise KafkaError(
-                    ErrorCode.STALE_BROKER_EPOCH, f"another process is registered as broker {link.peer_id}"
-                )
-            return handler(link, value)
-
-        return handle
+        known = self._registered.get(link.peer_id)
+        if known is not None and link.peer_incarnation not in ("", known):
+            raise KafkaError(
+                ErrorCode.STALE_BROKER_EPOCH, f"another process is registered as broker {link.peer_id}"
+            )
 
     def _close_link(self, broker_id: int) -> None:
         """Close the link to an unregistered broker. A new registration gets a new link."""

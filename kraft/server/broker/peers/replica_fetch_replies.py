@@ -1,4 +1,4 @@
-"""Serves replica fetches. Each follower has at most one waiting fetch."""
+"""Serves replica fetches: on a stream, or as calls for brokers before 0.5.0, with one waiting call each."""
 
 from __future__ import annotations
 
@@ -8,13 +8,16 @@ from typing import Any
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.clock import Clock
+from kraft.server.broker.peers.replica_streams import LeaderEnd
 from kraft.server.stepping.pace import in_turns
 from kraft.server.transport.messages import CallResult
+from kraft.server.transport.server.channel import ServedChannel
 from kraft.server.transport.server.link import Link
 from logstore.disk.storage import StorageError
 from logstore.log import LogSlice
 from replication.fetches.fetch_messages import ReplicaFetch, ReplicaFetchReply, decode_as
 from replication.fetches.sessions import ReplicaSession, ReplicaSessions
+from replication.fetches.streams import ReplyStream
 from replication.replicas import Replicas
 from replication.reused_epochs import ComparedBatch, leader_checksum
 
@@ -44,6 +47,16 @@ class FetchServer:
         self._nudged: dict[int, object] = {}
         """Session epoch of each follower's last nudge. A nudge can overtake a bulk fetch."""
 
+    def stream(self, check_registered: Callable[[Link], None], channel: ServedChannel) -> LeaderEnd:
+        """Handle `STREAM`. Registrations change, so `check_registered` is asked at each fetch."""
+
+        def admit(link: Link, now: float) -> None:
+            check_registered(link)
+            self._note_fetch(link, now)
+
+        stream = ReplyStream(self._sessions, self._replicas.up_to_date)
+        return LeaderEnd(channel, stream, self._clock, admit, self._on_storage_failure)
+
     def fetch(self, link: Link, value: Any) -> CallResult | asyncio.Future[CallResult]:
         """Handle `FETCH`: reply when there is something to send or the wait expires.
 
@@ -52,9 +65,8 @@ class FetchServer:
         request = ReplicaFetch.from_wire(value)
         if request.replica_id != link.peer_id:
             raise KafkaError(ErrorCode.INVALID_REQUEST, "a replica fetch in another node's name")
-        now = self.fetched_at[link.peer_id] = self._clock.monotonic()
-        if self._links.get(link.peer_id) is not link:
-            self._watch(link)
+        now = self._clock.monotonic()
+        self._note_fetch(link, now)
         session = self._sessions.receive(request, self._replicas.up_to_date, now)
         # A follower nudges a fetch that it wants back at once. The nudge may arrive before the fetch.
         is_nudged = self._nudged.pop(link.peer_id, None) == request.session_epoch
@@ -70,6 +82,12 @@ class FetchServer:
         wait = _DelayedReply(self, session, request)
         self._waits[request.replica_id] = wait
         return wait.future
+
+    def _note_fetch(self, link: Link, now: float) -> None:
+        follower = link.peer_id
+        self.fetched_at[follower] = now
+        if self._links.get(follower) is not link:
+            self._watch(link)
 
     def _watch(self, link: Link) -> None:
         """Count a follower as present for as long as this link is open."""
@@ -88,7 +106,7 @@ class FetchServer:
         self, session: ReplicaSession, max_bytes: int, *, may_wait: bool
     ) -> tuple[ReplicaFetchReply, list[LogSlice]] | None:
         """See `ReplicaSession.collect`. Raises KafkaError for a session that has ended, StorageError."""
-        if self._sessions.of(session.replica_id) is not session:
+        if session.is_closed:
             raise KafkaError(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
         try:
             return session.collect(max_bytes, may_wait=may_wait)
@@ -175,4 +193,4 @@ def _reply(reply: ReplicaFetchReply, slices: list[LogSlice]) -> CallResult:
 
 
 def _empty_reply(session: ReplicaSession) -> CallResult:
-    return CallResult(ReplicaFetchReply(ErrorCode.NONE, session.session_id, ()).to_wire())
+    return CallResult(session.empty_reply().to_wire())

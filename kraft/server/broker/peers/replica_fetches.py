@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
+from typing import TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -12,13 +14,13 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.peers.controller_channel import ControllerChannel
-from kraft.server.stepping.budgets import BACKGROUND_TURN
+from kraft.server.broker.peers.replica_streams import FollowerEnd, apply_in_turns
 from kraft.server.stepping.pace import in_turns
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerError
 from logstore.disk.storage import StorageError
 from logstore.log import EpochEnd
-from replication.fetches.fetch_messages import ReplicaFetchReply, decode_as
+from replication.fetches.fetch_messages import ReplicaFetch, ReplicaFetchReply, StreamFetch, decode_as
 from replication.fetches.fetcher import LeaderFetcher
 from replication.reused_epochs import NO_CHECKSUM, batch_to_compare, truncate_if_different
 
@@ -33,22 +35,26 @@ ERROR_BACKOFF = 1.0
 RETRY_BULK_AFTER = 300.0
 """Seconds to fetch over the link after a failed bulk fetch. New connections may fail while a link works."""
 
+_Fetch = TypeVar("_Fetch", bound=ReplicaFetch)
+
 
 class FetchSettings(msgspec.Struct, frozen=True):
     """Times in seconds, sizes in bytes. `wait` is replica.fetch.wait.max.ms.
 
-    After a reply of `bulk_from` bytes the follower is catching up. Its next fetch is a separate HTTP request,
-    served by `sendfile`. None disables bulk fetches.
+    `max_bytes` bounds the replies in flight, and `partition_bytes` one partition in a reply. A leader before
+    0.5.0 takes calls instead of a stream, and knows only one limit. After its reply of `bulk_from` bytes the
+    next call is a separate HTTP request, served by `sendfile`. None disables bulk fetches.
     """
 
     wait: float = 0.5
-    max_bytes: int = 1024 * 1024
+    max_bytes: int = 10 * 1024 * 1024
+    partition_bytes: int = 1024 * 1024
     timeout: float = 5.0
     bulk_from: int | None = None
 
 
 class FollowerLoops:
-    """Keeps one fetch in flight to each leader that some partition here follows."""
+    """Fetches from each leader that some partition here follows."""
 
     def __init__(
         self,
@@ -88,7 +94,7 @@ class FollowerLoops:
             peer.notify(NUDGE, session_epoch)
 
     async def _follow(self, fetcher: LeaderFetcher, wake: asyncio.Event) -> None:
-        """Repeat `_exchange` with one leader for ever. After any failure, start a new session."""
+        """Run `_stream`, or repeat `_exchange`, for ever. After any failure, start a new session."""
         leader_id = fetcher.leader_id
         catching_up, retry_bulk_at = False, self._clock.monotonic()
         while True:
@@ -100,9 +106,12 @@ class FollowerLoops:
                 fetcher.reset()
                 await asyncio.sleep(0.02)
                 continue
-            bulk = catching_up and self._clock.monotonic() >= retry_bulk_at
+            bulk = catching_up and not peer.has_channels and self._clock.monotonic() >= retry_bulk_at
             try:
-                catching_up = await self._exchange(fetcher, peer, bulk=bulk)
+                if peer.has_channels:
+                    await self._stream(fetcher, peer, wake)
+                else:
+                    catching_up = await self._exchange(fetcher, peer, bulk=bulk)
             except PeerError as error:
                 if bulk:
                     retry_bulk_at = self._clock.monotonic() + RETRY_BULK_AFTER
@@ -126,6 +135,20 @@ class FollowerLoops:
                 fetcher.reset()
                 await asyncio.sleep(ERROR_BACKOFF)
 
+    async def _stream(self, fetcher: LeaderFetcher, peer: Peer, wake: asyncio.Event) -> None:
+        """Fetch over a stream until the stream fails."""
+        settings, controller = self._settings, self._controller
+        wait_ms = round(settings.wait * 1000)
+
+        def next_fetch(now: float) -> StreamFetch:
+            return fetcher.next_on_stream(
+                controller.broker_epoch, now, wait_ms, settings.max_bytes, settings.partition_bytes
+            )
+
+        fetcher.reset()  # a stream has a session of its own
+        end = FollowerEnd(fetcher, wake, self._clock, next_fetch, partial(self._compared, fetcher, peer))
+        await end.run(peer, settings.wait + settings.timeout)
+
     async def _exchange(self, fetcher: LeaderFetcher, peer: Peer, *, bulk: bool) -> bool:
         """Send one fetch, and apply its reply. Returns whether the follower is catching up (`bulk_from`)."""
         settings = self._settings
@@ -133,12 +156,10 @@ class FollowerLoops:
             self._controller.broker_epoch,
             self._clock.monotonic(),
             round(settings.wait * 1000),
-            settings.max_bytes,
+            min(settings.max_bytes, settings.partition_bytes),
         )
         if fetcher.uncompared:  # only logs of an earlier process
-            await self._compare_logs(fetcher, peer)
-            request = fetcher.without_uncompared(request, self._clock.monotonic())
-            request = replace(request, wait_ms=0)  # a change during the comparison could not nudge
+            request = await self._compared(fetcher, peer, request)
         self._to_nudge[fetcher.leader_id] = request.session_epoch
         try:
             timeout = settings.wait + settings.timeout
@@ -147,12 +168,14 @@ class FollowerLoops:
             self._to_nudge.pop(fetcher.leader_id, None)
         payload = memoryview(result.payload)
         reply = ReplicaFetchReply.from_wire(result.value)
-        now = turn_began = self._clock.monotonic()
-        for _ in fetcher.apply_steps(reply, payload, now):  # `in_turns` would make every fetch costlier
-            if self._clock.monotonic() - turn_began >= BACKGROUND_TURN:
-                await asyncio.sleep(0)
-                turn_began = self._clock.monotonic()
+        await apply_in_turns(fetcher.apply_steps(reply, payload, self._clock.monotonic()), self._clock)
         return settings.bulk_from is not None and len(payload) >= settings.bulk_from
+
+    async def _compared(self, fetcher: LeaderFetcher, peer: Peer, request: _Fetch) -> _Fetch:
+        """Compare the request's uncompared logs. Returns the request without the logs that still differ."""
+        await self._compare_logs(fetcher, peer)
+        request = fetcher.without_uncompared(request, self._clock.monotonic())
+        return replace(request, wait_ms=0)  # a change during the comparison could not nudge
 
     async def _compare_logs(self, fetcher: LeaderFetcher, peer: Peer) -> None:
         """Compare the logs of an earlier process with the leader's, and truncate logs that differ."""

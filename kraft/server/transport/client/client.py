@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import random
 from collections import deque
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Mapping
 from typing import Any, Final, Self
 
 import aiohttp
@@ -16,7 +16,8 @@ from yarl import URL
 from kraft.process.events import Events
 from kraft.server.transport import bulk, handshake
 from kraft.server.transport.bug_log import BugLog
-from kraft.server.transport.client.connection import PeerConnection
+from kraft.server.transport.client.channel import Channel
+from kraft.server.transport.client.connection import FramedConnection, PeerConnection
 from kraft.server.transport.client.connector import AbortableConnector
 from kraft.server.transport.client.names import SharedLookupResolver
 from kraft.server.transport.client.tls_failures import PlainPeerError, tls_failure
@@ -126,6 +127,11 @@ class Peer:
         return isinstance(self._state, Up)
 
     @property
+    def has_channels(self) -> bool:
+        """Whether there is a link now, and the peer knows `open_channel`."""
+        return isinstance(self._state, Up) and self._state.connection.has_channels
+
+    @property
     def version(self) -> str | None:
         """The peer's version of kraft-node; None without a link, or if the peer states no version."""
         return self._version if self.connected else None
@@ -205,6 +211,16 @@ class Peer:
         async with contextlib.aclosing(self._connection().stream(method, value)) as items:
             async for item in items:
                 yield item
+
+    def open_channel(
+        self, method: str, received: Callable[[memoryview], None], failed: Callable[[Exception], None]
+    ) -> Channel:
+        """Open a channel, which carries bytes in both directions and in order. Raises PeerUnavailable.
+
+        `received` gets each message as it arrives, and may keep it. `failed` gets the handler's KafkaError,
+        or PeerUnavailable if the link is lost. The two ends must limit what they send each other.
+        """
+        return self._connection().open_channel(method, received, failed)
 
     def notify(self, method: str, value: Any) -> bool:
         """Send without waiting; False without a link. True does not guarantee delivery."""
@@ -368,38 +384,41 @@ class Peer:
         """Perform the handshake. Raises AuthenticationError, which names the mismatch."""
         first, *others = self._options.security.secrets(self._secret)
         try:
-            transcript, signer = await self._prove(http, connector, url, first)
+            transcript, signer, is_framed = await self._prove(http, connector, url, first)
         except _WrongSecretError:
             if not others:
                 raise
-            transcript, signer = await self._prove(http, connector, url, others[0])
+            transcript, signer, is_framed = await self._prove(http, connector, url, others[0])
         _, authorization = signer.sign(handshake.LINK_PATH, b"")
         limits = self._options.limits
+        query = {handshake.FRAMES_QUERY: handshake.FRAMES_VERSION} if is_framed else {}
         socket = await http.ws_connect(
-            url.with_path(handshake.LINK_PATH),
+            url.with_path(handshake.LINK_PATH).with_query(query),
             headers={"Authorization": authorization},
             max_msg_size=limits.frame_for(transcript.server.incarnation),
             **connector.tls,
         )
-        return PeerConnection(socket, http, connector, signer, url, limits, transcript.server)
+        connection = FramedConnection if is_framed else PeerConnection
+        return connection(socket, http, connector, signer, url, limits, transcript.server)
 
     async def _prove(
         self, http: aiohttp.ClientSession, connector: AbortableConnector, url: URL, secret: bytes
-    ) -> tuple[Transcript, Signer]:
+    ) -> tuple[Transcript, Signer, bool]:
+        """Steps 1 and 2 of the handshake. The last result says whether the server offers frames."""
         options = self._options
         identity = Identity(self._self_id, self._cluster_id, options.role, options.incarnation)
         steps = ClientHandshake(identity, secret, self._peer_id, peer_incarnation=self._incarnation)
         challenge, _ = await self._post(http, connector, url.with_path(handshake.HELLO_PATH), steps.hello())
         transcript, proof = steps.challenged(challenge)
-        accepted, version = await self._post(http, connector, url.with_path(handshake.PROOF_PATH), proof)
+        accepted, offers = await self._post(http, connector, url.with_path(handshake.PROOF_PATH), proof)
         signer = steps.accepted(transcript, accepted)
-        self._version = version
-        return transcript, signer
+        self._version = offers.get(handshake.RELEASE_HEADER)
+        return transcript, signer, offers.get(handshake.FRAMES_HEADER) == handshake.FRAMES_VERSION
 
     async def _post(
         self, http: aiohttp.ClientSession, connector: AbortableConnector, url: URL, body: bytes
-    ) -> tuple[bytes, str | None]:
-        """The response's body, and the version that the server states."""
+    ) -> tuple[bytes, Mapping[str, str]]:
+        """The response's body and headers."""
         async with http.post(url, data=body, allow_redirects=False, **connector.tls) as response:
             if response.status == 426:
                 raise AuthenticationError(
@@ -413,7 +432,7 @@ class Peer:
             if response.status != 200:
                 raise ProtocolError(f"{url.authority}: status {response.status} to the handshake")
             content = await bulk.read_at_most(response.content, self._options.limits.handshake_bytes)
-            return content, response.headers.get(handshake.RELEASE_HEADER)
+            return content, response.headers
 
 
 MakePeer = Callable[[int, tuple[str, int], Callable[[], None], Callable[[], None]], Peer]

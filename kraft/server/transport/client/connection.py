@@ -1,4 +1,4 @@
-"""The client's side of one established link: calls, streams and notifications until it is lost."""
+"""The client's side of one established link: calls, streams, channels and notifications."""
 
 from __future__ import annotations
 
@@ -12,16 +12,19 @@ from typing import Any
 import aiohttp
 from yarl import URL
 
+from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.transport import bulk, handshake, messages
+from kraft.server.transport.client.channel import Channel
 from kraft.server.transport.client.connector import AbortableConnector
 from kraft.server.transport.client.incoming import IncomingStream
 from kraft.server.transport.errors import PeerError, PeerTimeout, PeerUnavailable, ProtocolError
+from kraft.server.transport.frames import FramedSocket
 from kraft.server.transport.handshake import Identity, Signer
-from kraft.server.transport.keepalive import Keepalive
+from kraft.server.transport.keepalive import ControlFrames, Keepalive
 from kraft.server.transport.limits import Limits
-from kraft.server.transport.messages import CallReply, Kind, LinkMessage
-from kraft.server.transport.outbox import SendQueue
+from kraft.server.transport.messages import CHANNEL_PREFIX_SIZE, CallReply, Kind, LinkMessage
+from kraft.server.transport.outbox import Outbox, SendQueue
 from kraft.server.transport.parts import Parts, PartsSender, Reassembly
 
 GRACE = 0.2
@@ -38,6 +41,9 @@ def kafka_error(code: Any, message: Any) -> KafkaError:
 
 class PeerConnection:
     """A WebSocket with its pending calls and streams, and the HTTP connections for bulk calls."""
+
+    has_channels = False
+    """Whether the peer knows channels."""
 
     def __init__(
         self,
@@ -59,20 +65,24 @@ class PeerConnection:
         self._whole = limits.whole_for(peer.incarnation)
         self._loop = asyncio.get_running_loop()
         self._lost: asyncio.Future[PeerError] = self._loop.create_future()
-        self._outbox = SendQueue(socket.send_bytes, limits.outgoing_bytes, self._overflowed)
+        self._outbox, self._control_frames = self._open_outbox()
         self._next_id = 0
         self._calls: dict[int, asyncio.Future[CallReply]] = {}
         self._streams: dict[int, IncomingStream] = {}
+        self._channels: dict[int, Channel] = {}
         self._bulk_timeouts: list[asyncio.Timeout] = []
         self._reassembly = Reassembly(limits)
         self._parts = PartsSender(self._outbox, self._incomplete)
+
+    def _open_outbox(self) -> tuple[Outbox, ControlFrames]:
+        return SendQueue(self._socket.send_bytes, self._limits.outgoing_bytes, self._overflowed), self._socket
 
     async def run(self) -> PeerError:
         """Read until the link is lost, and return the reason. Fails all pending work and cleans up."""
         reading = self._loop.create_task(self._read())
         keepalive = Keepalive(
             lambda: self._socket.get_extra_info("socket"),
-            self._socket,
+            self._control_frames,
             self._fell_silent,
             self._limits.dead_after,
         )
@@ -134,6 +144,8 @@ class PeerConnection:
         streams, self._streams = self._streams, {}
         for stream in streams.values():
             stream.end(PeerUnavailable(reason))
+        while self._channels:
+            self._channels.popitem()[1].failed(PeerUnavailable(reason))
 
     async def _read(self) -> PeerError:
         while True:
@@ -150,7 +162,12 @@ class PeerConnection:
             except ProtocolError as error:
                 return error
 
-    def _received(self, data: bytes) -> None:
+    def _received(self, data: Buffer) -> None:
+        id_ = messages.channel_of(data)
+        if id_ is not None:
+            if (channel := self._channels.get(id_)) is not None:
+                channel.received(memoryview(data)[CHANNEL_PREFIX_SIZE:])
+            return
         message = messages.decode(data, self._limits)
         match message.kind:
             case Kind.REPLY:
@@ -165,6 +182,9 @@ class PeerConnection:
                 stream = self._streams.pop(message.id, None)
                 if stream is not None:
                     stream.end(None if message.name == 0 else kafka_error(message.name, message.value))
+                elif (channel := self._channels.pop(message.id, None)) is not None:
+                    self._reassembly.forget(message.id)
+                    channel.failed(kafka_error(message.name, message.value))
             case _:
                 raise ProtocolError(f"a server sends no message of kind {message.kind}")
 
@@ -174,10 +194,12 @@ class PeerConnection:
             _resolve(future, message)
 
     def _part(self, part: LinkMessage) -> None:
-        if part.id not in self._calls:
+        if part.id not in self._calls and part.id not in self._channels:
             return  # the caller has given up
         data = self._reassembly.take(part)
-        if data is not None:
+        if data is not None and messages.channel_of(data) == part.id:
+            self._received(data)
+        elif data is not None:
             message = messages.decode(data, self._limits)
             if message.kind != Kind.REPLY:
                 raise ProtocolError(f"a server sends no message of kind {message.kind} in parts")
@@ -193,7 +215,7 @@ class PeerConnection:
         return self._outbox.post(data)
 
     async def call(self, method: str, value: Any, timeout: float) -> CallReply:
-        """Make a call over the WebSocket. Raises PeerUnavailable, PeerTimeout, KafkaError."""
+        """Make a call over the link. Raises PeerUnavailable, PeerTimeout, KafkaError."""
         id_ = self._next_id
         self._next_id += 1
         data = messages.encode(Kind.CALL, id_, method, value, limits=self._limits)
@@ -249,6 +271,26 @@ class PeerConnection:
         finally:
             if self._streams.pop(id_, None) is not None:
                 self._post(Kind.CANCEL, id_, 0)
+
+    def open_channel(
+        self, method: str, received: Callable[[memoryview], None], failed: Callable[[Exception], None]
+    ) -> Channel:
+        """See `Peer.open_channel`."""
+        assert self.has_channels, "the peer would close the link"
+        id_ = self._next_id
+        self._next_id += 1
+        if not self._post(Kind.OPEN, id_, method):
+            raise PeerUnavailable(f"{self._url.authority}: the link is lost")
+
+        def close() -> None:
+            if self._channels.pop(id_, None) is not None:
+                self._give_up(id_)
+
+        has_progressed = functools.partial(self._reassembly.has_progressed, id_)
+        channel = self._channels[id_] = Channel(
+            messages.channel_prefix(id_), self._outbox, self._limits, received, failed, close, has_progressed
+        )
+        return channel
 
     async def bulk(self, method: str, value: Any, timeout: float) -> CallReply:
         """Make a call as a separate HTTP request.
@@ -314,6 +356,27 @@ class PeerConnection:
         if size > self._limits.max_message:
             raise ProtocolError(f"a reply of {size} bytes exceeds the limit of {self._limits.max_message}")
         return await bulk.read_exactly(response.content, size, on_progress)
+
+
+class FramedConnection(PeerConnection):
+    """A link whose connection carries `frames`. The WebSocket only remains to be closed."""
+
+    has_channels = True
+
+    def _open_outbox(self) -> tuple[Outbox, ControlFrames]:
+        transport, limits = self._connector.latest, self._limits
+        assert transport is not None, "the upgrade was the latest request"
+        max_frame = limits.frame_for(self.peer.incarnation)
+        self._frames = FramedSocket(transport, max_frame, limits.outgoing_bytes, self._overflowed)
+        self._frames.start(self._received, sends_first=True)
+        return self._frames, self._frames
+
+    async def _read(self) -> PeerError:
+        try:
+            await self._frames.ended()
+        except ProtocolError as error:
+            return error
+        return PeerUnavailable("the link was lost")
 
 
 def _reply_of(message: LinkMessage) -> CallReply:

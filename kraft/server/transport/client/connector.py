@@ -23,6 +23,8 @@ class AbortableConnector(aiohttp.TCPConnector):
         self._tls = tls
         self._to_itself = to_itself
         self._open: set[asyncio.Transport] = set()
+        self.latest: asyncio.Transport | None = None
+        """The connection of the latest request."""
 
     @property
     def tls(self) -> dict[str, Any]:
@@ -36,6 +38,7 @@ class AbortableConnector(aiohttp.TCPConnector):
         """A new or reused connection for one request."""
         connection = await super().connect(*arguments, **options)
         self._open = {transport for transport in self._open if not transport.is_closing()}
+        self.latest = connection.transport
         if connection.transport is not None:
             self._open.add(connection.transport)
         return connection

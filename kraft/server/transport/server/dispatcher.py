@@ -6,12 +6,14 @@ import asyncio
 import functools
 from typing import Any
 
+from kafkawire.aliases import Buffer
 from kraft.process.events import Events
 from kraft.server.transport import messages
 from kraft.server.transport.errors import ProtocolError
-from kraft.server.transport.messages import CallResult, Kind, LinkMessage
-from kraft.server.transport.outbox import SendQueue
+from kraft.server.transport.messages import CHANNEL_PREFIX_SIZE, CallResult, Kind, LinkMessage
+from kraft.server.transport.outbox import Outbox
 from kraft.server.transport.parts import Parts, PartsSender, Reassembly
+from kraft.server.transport.server.channel import ServedChannel
 from kraft.server.transport.server.handlers import CallOutcome, Handlers, StreamHandler, unknown_method
 from kraft.server.transport.server.link import Link
 
@@ -54,23 +56,35 @@ class Window:
 class LinkDispatcher:
     """Serves one peer's requests on its link.
 
-    No method waits. Replies of synchronous handlers are sent inside `received`, without a task. Longer calls
-    and streams end with the link.
+    No method waits. Replies of synchronous handlers are sent inside `received`, without a task. Longer calls,
+    streams and channels end with the link.
     """
 
-    def __init__(self, link: Link, handlers: Handlers, outbox: SendQueue) -> None:
+    def __init__(self, link: Link, handlers: Handlers, outbox: Outbox) -> None:
         self._link = link
         self._handlers = handlers
         self._outbox = outbox
         self._running: dict[int, asyncio.Future[Any]] = {}
         self._windows: dict[int, Window] = {}
+        self._channels: dict[int, ServedChannel] = {}
         self._whole = handlers.limits.whole_for(link.peer_incarnation)
         self._reassembly = Reassembly(handlers.limits)
         self._parts = PartsSender(outbox, self._incomplete)
         link.on_close(self._parts.close)
+        link.on_close(self._close_channels)
 
-    def received(self, data: bytes) -> None:
+    def received(self, data: Buffer) -> None:
         """Handle a message. Raises ProtocolError for a protocol violation."""
+        id_ = messages.channel_of(data)
+        if id_ is None:
+            self._dispatch(data)
+        elif (channel := self._channels.get(id_)) is not None and channel.receiver is not None:
+            try:
+                channel.receiver.received(memoryview(data)[CHANNEL_PREFIX_SIZE:])
+            except Exception as error:  # noqa: BLE001 - the root of the receiver
+                channel.fail(error)
+
+    def _dispatch(self, data: Buffer) -> None:
         message = messages.decode(data, self._handlers.limits)
         match message.kind:
             case Kind.CALL:
@@ -81,6 +95,8 @@ class LinkDispatcher:
                 self._notify(message)
             case Kind.STREAM:
                 self._stream(message)
+            case Kind.OPEN:
+                self._open(message)
             case Kind.CREDIT if isinstance(message.name, int):
                 window = self._windows.get(message.id)
                 if window is not None:
@@ -89,6 +105,8 @@ class LinkDispatcher:
                 self._windows.pop(message.id, None)
                 self._reassembly.forget(message.id)
                 self._parts.forget(message.id)
+                if (channel := self._channels.pop(message.id, None)) is not None:
+                    channel.close()
                 work = self._running.pop(message.id, None)
                 if work is not None:
                     work.cancel()
@@ -116,9 +134,9 @@ class LinkDispatcher:
             self._outbox.post(message)
 
     def _admit(self, id_: int) -> None:
-        if id_ in self._running:
+        if id_ in self._running or id_ in self._channels:
             raise ProtocolError(f"call {id_} is running already")
-        if len(self._running) >= self._handlers.limits.calls_per_link:
+        if len(self._running) + len(self._channels) >= self._handlers.limits.calls_per_link:
             raise ProtocolError(f"more than {self._handlers.limits.calls_per_link} calls at once")
 
     def _call(self, message: LinkMessage) -> None:
@@ -149,6 +167,32 @@ class LinkDispatcher:
             handler(self._link, message.value)
         except Exception as error:  # noqa: BLE001 - the root of the handler; a notification has no reply
             self._handlers.refusal(error)
+
+    def _open(self, message: LinkMessage) -> None:
+        self._admit(message.id)
+        handler = self._handlers.channels.get(message.name)
+        if handler is None:
+            self._send_reply(Kind.END, message.id, unknown_method(message.name))
+            return
+        fail = functools.partial(self._fail_channel, message.id)
+        channel = ServedChannel(
+            message.id, self._link, self._outbox, self._parts, self._handlers.limits, fail
+        )
+        self._channels[message.id] = channel
+        try:
+            channel.receiver = handler(channel)
+        except Exception as error:  # noqa: BLE001 - the root of the handler
+            fail(error)
+
+    def _fail_channel(self, id_: int, error: Exception) -> None:
+        refusal = self._handlers.refusal(error)
+        if (channel := self._channels.pop(id_, None)) is not None:
+            channel.close()
+            self._send_reply(Kind.END, id_, refusal)
+
+    def _close_channels(self) -> None:
+        while self._channels:
+            self._channels.popitem()[1].close()
 
     def _stream(self, message: LinkMessage) -> None:
         self._admit(message.id)

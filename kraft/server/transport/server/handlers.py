@@ -21,12 +21,14 @@ from kraft.server.transport import messages
 from kraft.server.transport.limits import Limits
 from kraft.server.transport.messages import Attachment, CallResult, Kind, payload_size
 from kraft.server.transport.parts import Parts
+from kraft.server.transport.server.channel import ChannelReceiver, ServedChannel
 from kraft.server.transport.server.link import Link
 from logstore.disk.storage import StorageError
 
 CallHandler = Callable[[Link, Any], Awaitable[CallResult] | CallResult]
 StreamHandler = Callable[[Link, Any], AsyncIterator[CallResult]]
 NotifyHandler = Callable[[Link, Any], None]
+ChannelHandler = Callable[[ServedChannel], ChannelReceiver]
 CallOutcome = CallResult | KafkaError
 
 MAX_ERROR_LENGTH = 4096
@@ -46,13 +48,14 @@ class Handlers(msgspec.Struct, frozen=True):
     calls: dict[str, CallHandler] = msgspec.field(default_factory=dict)
     streams: dict[str, StreamHandler] = msgspec.field(default_factory=dict)
     notifications: dict[str, NotifyHandler] = msgspec.field(default_factory=dict)
+    channels: dict[str, ChannelHandler] = msgspec.field(default_factory=dict)
     link_opened: list[Callable[[Link], None]] = msgspec.field(default_factory=list)
 
     def check_name(self, method: str) -> None:
         """Raise ValueError for a name that is taken or does not fit into a URL."""
         if not METHOD_NAME.fullmatch(method):
             raise ValueError(f"{method!r} is not a valid method name")
-        if method in self.calls or method in self.streams or method in self.notifications:
+        if any(method in each for each in (self.calls, self.streams, self.notifications, self.channels)):
             raise ValueError(f"{method!r} has a handler already")
 
     def handle(self, method: str, handler: CallHandler) -> None:
@@ -76,6 +79,11 @@ class Handlers(msgspec.Struct, frozen=True):
         """Register a handler for `Peer.notify`. Notifications and calls arrive in sending order."""
         self.check_name(method)
         self.notifications[method] = handler
+
+    def handle_channel(self, method: str, handler: ChannelHandler) -> None:
+        """Register a handler for `Peer.open_channel`, which makes the receiver of each new channel."""
+        self.check_name(method)
+        self.channels[method] = handler
 
     def begin(self, link: Link, method: Any, value: Any) -> CallOutcome | asyncio.Future[CallResult]:
         """Invoke a call's handler. Returns its immediate result, or a future."""

@@ -24,6 +24,7 @@ from kraft.server.transport import bulk, handshake
 from kraft.server.transport.binding import bind_host, start_listening
 from kraft.server.transport.bug_log import BugLog
 from kraft.server.transport.errors import AuthenticationError, ProtocolError
+from kraft.server.transport.frames import FramedSocket
 from kraft.server.transport.handshake import Identity, ServerHandshake
 from kraft.server.transport.keepalive import Keepalive
 from kraft.server.transport.limits import DEFAULT_LIMITS, Limits
@@ -42,6 +43,8 @@ from logstore.disk.storage import StorageError
 _BACKLOG = 128
 _MAX_URL_BYTES = 64 * 1024
 """Fits the console's cursor for a topic with thousands of partitions."""
+
+_OFFERS = {handshake.RELEASE_HEADER: __version__, handshake.FRAMES_HEADER: handshake.FRAMES_VERSION}
 
 _HttpHandler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -228,16 +231,16 @@ class NodeServer:
     async def _proof(self, request: web.Request) -> web.Response:
         body = await self._body(request, self._limits.handshake_bytes)
         accepted = self._handshake.prove(body, self._clock.monotonic())
-        return web.Response(body=accepted, headers={handshake.RELEASE_HEADER: __version__})
+        return web.Response(body=accepted, headers=_OFFERS)
 
     async def _link(self, request: web.Request) -> web.StreamResponse:
         session = self._handshake.open(request.headers.get("Authorization", ""), self._clock.monotonic())
         self._authenticated.add(request.protocol)
-        socket: web.WebSocketResponse = web.WebSocketResponse(
-            compress=False,
-            max_msg_size=self._limits.frame_for(session.client.incarnation),
-            timeout=1.0,
+        max_frame, max_queued = (
+            self._limits.frame_for(session.client.incarnation),
+            self._limits.outgoing_bytes,
         )
+        socket = web.WebSocketResponse(compress=False, max_msg_size=max_frame, timeout=1.0)
 
         def abort() -> None:
             if request.transport is not None:
@@ -245,18 +248,26 @@ class NodeServer:
 
         await socket.prepare(request)
         link = Link(session, abort)
-        outbox = SendQueue(socket.send_bytes, self._limits.outgoing_bytes, abort)
+        frames = None
+        if request.query.get(handshake.FRAMES_QUERY) == handshake.FRAMES_VERSION and request.transport:
+            frames = FramedSocket(request.transport, max_frame, max_queued, abort)
+        outbox = frames or SendQueue(socket.send_bytes, max_queued, abort)
         self._links[session.id] = link
         keepalive = Keepalive(
             lambda: None if request.transport is None else request.transport.get_extra_info("socket"),
-            socket,
+            frames or socket,
             abort,
             self._limits.dead_after,
         )
         try:
             for tell in self.handlers.link_opened:
                 tell(link)
-            await self._serve_link(socket, LinkDispatcher(link, self.handlers, outbox))
+            dispatcher = LinkDispatcher(link, self.handlers, outbox)
+            if frames is None:
+                await self._serve_link(socket, dispatcher)
+            else:
+                frames.start(dispatcher.received, sends_first=False)
+                await frames.ended()
         except ProtocolError as error:
             self.failures.add(error, request.remote)
         except Exception as error:  # noqa: BLE001 - the root of everything that comes over one link

@@ -1,0 +1,107 @@
+"""The leader's side of a fetch stream: the replies to one follower's fetches, sent ahead of those fetches.
+
+A follower that waited for each reply would copy one reply per round trip. On a stream the leader goes on from
+where its last reply ended, within a window that the follower's fetches state:
+
+1. Each fetch acknowledges records by its offsets, and counts the replies that the follower has applied.
+2. A reply is in flight until a fetch counts it. Records in flight are not acknowledged.
+3. Each fetch gets some reply within its wait. The follower answers each reply with a fetch.
+
+A stream has one session, and ends with that session. Fetches and replies arrive in order, or the stream ends.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from math import inf
+from typing import Final
+
+from kafkawire.errors import ErrorCode, KafkaError
+from logstore.log import LogSlice
+from replication.fetches.fetch_messages import MAX_REPLIES, NEW_SESSION, ReplicaFetchReply, StreamFetch
+from replication.fetches.sessions import Lookup, ReplicaSession, ReplicaSessions
+
+REPLY_BYTES: Final = 1 << 20
+"""Bytes of records in one reply. Larger replies cost more CPU for each byte, and hold the event loop."""
+SPACING: Final = 0.005
+"""Seconds for which new records wait for the fetch that answers the last reply. On a short line that fetch
+comes first, so records share replies under load. On a long line replies follow each other at this pace."""
+
+
+class ReplyStream:
+    """Decides when a follower gets a reply.
+
+    The shell calls `next_reply` after `receive`, when the session wakes it, and at `wake_at`.
+    """
+
+    def __init__(self, sessions: ReplicaSessions, lookup: Lookup) -> None:
+        self.session: ReplicaSession | None = None
+        self.wake_at = inf
+        """The time for the next call of `next_reply`, in monotonic seconds."""
+        self._sessions = sessions
+        self._lookup = lookup
+        self._request: StreamFetch | None = None
+        self._reply_by = inf
+        """The end of the wait of the fetches since the last reply."""
+        self._in_flight: deque[int] = deque()
+        """Bytes of records in each reply in flight, oldest first."""
+        self._bytes_in_flight = 0
+        self._spaced_until = -inf
+
+    def receive(self, request: StreamFetch, now: float) -> ReplicaSession:
+        """Take a fetch. Raises KafkaError, which ends the stream."""
+        session, in_flight = self.session, self._in_flight
+        if request.session_id != (NEW_SESSION if session is None else session.session_id):
+            raise KafkaError(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
+        if not 0 <= request.applied <= len(in_flight):
+            raise KafkaError(ErrorCode.INVALID_REQUEST, "a fetch counts replies that were not sent")
+        for _ in range(request.applied):
+            self._bytes_in_flight -= in_flight.popleft()
+        self._request = request
+        reply_by = now + request.wait_ms / 1000
+        self._reply_by = min(self._reply_by, reply_by)
+        session = self.session = self._sessions.receive(request, self._lookup, now)
+        return session
+
+    def next_reply(self, now: float) -> tuple[ReplicaFetchReply, list[LogSlice]] | None:
+        """The reply to send now, if any. Raises KafkaError if the session has ended, StorageError."""
+        session, request = self.session, self._request
+        if session is None or request is None:
+            return None
+        if session.is_closed:
+            raise KafkaError(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
+        self.wake_at = self._reply_by
+        may_wait = now < self._reply_by
+        if may_wait and not session.has_news:
+            return None
+        if self._in_flight:
+            if not self._has_room(request):
+                self.wake_at = inf  # a fetch will come for each reply in flight
+                return None
+            if may_wait and now < self._spaced_until:
+                self.wake_at = min(self._spaced_until, self._reply_by)
+                return None
+        room = min(request.max_bytes, REPLY_BYTES)
+        collected = session.collect(room, request.partition_bytes, may_wait=may_wait)
+        if collected is None:
+            if may_wait:
+                return None
+            collected = session.empty_reply(), []
+        size = 0
+        for records in collected[1]:
+            size += records.size
+        self._in_flight.append(size)
+        self._bytes_in_flight += size
+        self._reply_by = inf
+        if session.has_news:  # the reply was full
+            self._spaced_until = self.wake_at = now
+        else:
+            self._spaced_until, self.wake_at = now + SPACING, inf
+        return collected
+
+    def _has_room(self, request: StreamFetch) -> bool:
+        """Whether the window takes one more reply of the usual size."""
+        return (
+            len(self._in_flight) < min(request.max_replies, MAX_REPLIES)
+            and self._bytes_in_flight + REPLY_BYTES <= request.max_bytes
+        )

@@ -1,0 +1,268 @@
+"""Fetch streams: replies run ahead of the fetches within a window, and only fetches acknowledge."""
+
+from __future__ import annotations
+
+from collections import deque
+from math import inf
+
+import pytest
+from msgspec.structs import replace
+
+from kafkawire.errors import ErrorCode, KafkaError
+from replication.fetches.fetch_messages import (
+    MAX_REPLIES,
+    ReplicaFetchReply,
+    StreamFetch,
+    decode_fetch,
+    decode_reply,
+    encode_fetch,
+    encode_reply,
+)
+from replication.fetches.fetcher import FIRST_RETRY_AFTER
+from replication.fetches.streams import REPLY_BYTES, SPACING, ReplyStream
+from tests.replication.conftest import LAG, Bench
+
+LEADER, FOLLOWER = 1, 2
+WAIT = 0.5
+
+
+class Line:
+    """A stream between two brokers. Messages stay on the line until the test lets them arrive."""
+
+    def __init__(
+        self, partitions: int = 1, window: int = 10 << 20, partition_bytes: int = 1 << 20, **configs: object
+    ) -> None:
+        self.bench = bench = Bench(2)
+        bench.create(*[(LEADER, FOLLOWER)] * partitions, **configs)
+        self.limits = (window, partition_bytes)
+        self.fetcher = bench.brokers[FOLLOWER].replicas.fetchers[LEADER]
+        leader = bench.brokers[LEADER]
+        self.stream = ReplyStream(leader.sessions, leader.replicas.up_to_date)
+        self.fetches: deque[bytes] = deque()
+        self.replies: deque[bytes] = deque()
+        self.fetch()
+        self.round_trip()
+        self.serve()
+
+    def next_fetch(self) -> StreamFetch:
+        epoch = self.bench.brokers[FOLLOWER].epoch
+        return self.fetcher.next_on_stream(epoch, self.bench.now, round(WAIT * 1000), *self.limits)
+
+    def fetch(self) -> None:
+        self.fetches.append(encode_fetch(self.next_fetch()))
+
+    def reply(self) -> list[ReplicaFetchReply]:
+        """Send the replies that are due."""
+        sent = []
+        while (collected := self.stream.next_reply(self.bench.now)) is not None:
+            sent.append(collected[0])
+            self.replies.append(b"".join([encode_reply(sent[-1]), *(each.bytes() for each in collected[1])]))
+        return sent
+
+    def serve(self, count: int | None = None) -> None:
+        """Let fetches arrive."""
+        for _ in range(len(self.fetches) if count is None else count):
+            self.stream.receive(decode_fetch(memoryview(self.fetches.popleft())), self.bench.now)
+            self.reply()
+
+    def apply(self, count: int | None = None) -> None:
+        """Let replies arrive. Each gets a fetch."""
+        for _ in range(len(self.replies) if count is None else count):
+            self.fetcher.apply(*decode_reply(memoryview(self.replies.popleft())), self.bench.now)
+            self.fetch()
+
+    def round_trip(self, times: int = 1) -> None:
+        for _ in range(times):
+            self.serve()
+            self.apply()
+
+    def produce(self, times: int = 1) -> None:
+        """Append batches so slowly that each may get a reply of its own."""
+        for _ in range(times):
+            self.bench.now += SPACING
+            self.bench.produce(LEADER)
+            self.reply()
+
+    @property
+    def committed(self) -> int:
+        return self.bench.partition(LEADER).high_watermark
+
+    @property
+    def copied(self) -> list[int]:
+        return [offset for offset, _ in self.bench.log_of(FOLLOWER)]
+
+
+def test_replies_run_ahead_and_only_fetches_commit() -> None:
+    line = Line()
+    line.produce(3)
+    assert (len(line.replies), line.committed) == (3, 0)
+    line.apply()
+    assert (line.copied, line.committed) == ([0, 1, 2], 0)
+    for committed in (1, 2, 3):
+        line.serve(1)
+        assert line.committed == committed
+    assert not line.replies
+
+
+def test_records_in_quick_succession_share_a_reply() -> None:
+    line = Line()
+    line.produce()
+    for _ in range(3):
+        line.bench.produce(LEADER)
+        assert line.reply() == []
+    line.bench.now = line.stream.wake_at
+    assert [(each.offset, each.next_offset) for each in line.reply()[0].partitions] == [(1, 4)]
+
+
+def test_the_window_bounds_the_bytes_in_flight_and_a_limit_each_partition() -> None:
+    window, value = 3 * REPLY_BYTES, bytes(100_000)
+    line = Line(partitions=2, window=window, partition_bytes=250_000)
+    for index in [0, 1] * 20:
+        line.bench.produce(LEADER, value, index=index)
+    sent = line.reply()
+    assert {tuple(each.next_offset - each.offset for each in reply.partitions) for reply in sent} == {(2, 2)}
+    assert window - REPLY_BYTES < sum(map(len, line.replies)) <= window
+    assert line.stream.wake_at == inf
+    line.round_trip(3)
+    assert line.committed == 20
+
+
+def test_a_small_window_takes_one_reply_and_any_batch() -> None:
+    line = Line(window=0)
+    line.produce(3)
+    assert len(line.replies) == 1
+    line.round_trip(4)
+    assert line.committed == 3
+
+
+def test_the_replies_in_flight_are_counted() -> None:
+    line = Line()
+    line.produce(MAX_REPLIES + 5)
+    assert len(line.replies) == MAX_REPLIES
+
+
+def test_a_high_watermark_waits_for_the_end_of_the_fetch_wait() -> None:
+    line = Line()
+    line.produce()
+    line.round_trip(2)
+    assert (line.committed, line.bench.partition(FOLLOWER).high_watermark) == (1, 0)
+    assert line.stream.wake_at == line.bench.now + WAIT
+    line.bench.now += WAIT
+    line.reply()
+    line.apply()
+    assert line.bench.partition(FOLLOWER).high_watermark == 1
+
+
+def test_nothing_is_appended_behind_a_damaged_reply() -> None:
+    line = Line()
+    line.produce(3)
+    line.replies[1] = line.replies[1][:-1] + b"?"
+    line.apply()
+    line.serve()
+    assert (line.copied, line.committed) == ([0], 1)
+    line.produce()
+    assert not line.replies, "the leader was told to stop"
+    line.bench.now += FIRST_RETRY_AFTER
+    line.fetch()
+    line.round_trip(2)
+    assert (line.copied, line.committed) == ([0, 1, 2, 3], 4)
+
+
+@pytest.mark.parametrize("in_flight", [0, 2])
+def test_a_log_that_has_shrunk_gets_no_gap(in_flight: int) -> None:
+    line = Line()
+    line.produce(2 + in_flight)
+    line.apply(2)
+    line.bench.partition(FOLLOWER).log.truncate_to(1)
+    line.fetcher.follow(line.bench.partition(FOLLOWER))
+    line.apply()
+    line.fetch()
+    line.round_trip(2)
+    assert line.copied == list(range(2 + in_flight))
+
+
+def test_a_refusal_in_flight_does_not_hit_a_later_start() -> None:
+    line = Line()
+    follower = line.bench.partition(FOLLOWER)
+    follower.log.reset_to(7)
+    line.fetcher.follow(follower)
+    line.fetch()
+    line.serve()
+    assert len(line.replies) == 1
+    follower.log.reset_to(0)
+    line.fetcher.follow(follower)
+    line.fetch()
+    line.apply()
+    line.produce()
+    line.round_trip(2)
+    assert line.committed == 1, "without a backoff"
+
+
+def test_a_follower_that_must_sync_takes_one_reply_at_a_time() -> None:
+    line = Line()
+    line.produce(2)
+    line.bench.configure(flush_messages=1)
+    line.bench.hear()
+    line.round_trip(2)
+    for _ in range(3):
+        line.produce(2)
+        line.bench.sync(LEADER)
+        assert line.committed <= line.bench.partition(FOLLOWER).log.recovery_point
+        committed = line.committed
+        line.bench.sync(FOLLOWER)
+        line.fetch()
+        line.round_trip(2)
+        assert line.committed > committed
+
+
+def test_a_follower_on_a_long_line_stays_in_sync_under_constant_load() -> None:
+    line = Line()
+    line.produce(10)
+    for _ in range(30):
+        line.bench.now += WAIT / 2
+        line.produce()
+        line.apply(1)
+        line.serve(1)
+    progress = line.bench.leader(LEADER).followers[FOLLOWER]
+    assert len(line.replies) >= 10
+    assert progress.keeps_pace
+    assert line.bench.now - progress.caught_up_at < LAG * 0.6
+
+
+def test_a_throttled_follower_has_one_reply_in_flight() -> None:
+    rate = {"follower.replication.throttled.rate": "1000"}
+    bench = Bench(2, brokers=rate)
+    bench.create((LEADER, FOLLOWER), follower_replication_throttled_replicas="*")
+    fetcher = bench.brokers[FOLLOWER].replicas.fetchers[LEADER]
+    assert fetcher.next_on_stream(0, bench.now, 0, 1, 1).max_replies == MAX_REPLIES
+    bench.fence(FOLLOWER)
+    bench.hear()
+    fetcher.reset()
+    assert fetcher.next_on_stream(0, bench.now, 0, 1, 1).max_replies == 1
+
+
+def test_a_stream_ends_with_its_session() -> None:
+    line = Line()
+    line.fetcher.reset()
+    leader = line.bench.brokers[LEADER]
+    ReplyStream(leader.sessions, leader.replicas.up_to_date).receive(line.next_fetch(), line.bench.now)
+    with pytest.raises(KafkaError) as caught:
+        line.reply()
+    assert caught.value.code is ErrorCode.FETCH_SESSION_ID_NOT_FOUND
+
+
+@pytest.mark.parametrize("wrong", [{"applied": 1}, {"applied": -1}, {"session_id": 0}, {"session_epoch": 9}])
+def test_a_fetch_out_of_turn_is_refused(wrong: dict[str, int]) -> None:
+    line = Line()
+    with pytest.raises(KafkaError):
+        line.stream.receive(replace(line.next_fetch(), **wrong), line.bench.now)
+
+
+@pytest.mark.parametrize(
+    "data", [b"", b"\x00", b"\x00\x00\x00\x09\x90", b"\x00\x00\x00\x01\xc1", b"\x91\xc0"]
+)
+def test_malformed_bytes_are_refused(data: bytes) -> None:
+    for decode in (decode_fetch, decode_reply):
+        with pytest.raises(KafkaError) as caught:
+            decode(memoryview(data))
+        assert caught.value.code is ErrorCode.INVALID_REQUEST
