@@ -2,8 +2,8 @@
 
     python -m benchmarks.parts.transport [--seconds 2]
 
-Each loop first runs WebSocket calls with an immediate 1 KiB reply, 1 and 16 at a time. It then sends 1 MB
-from a cached file, over the WebSocket and as bulk calls. CPU is each process's user and system time.
+Each loop first runs calls over the link with an immediate 1 KiB reply, 1 and 16 at a time. It then sends 1 MB
+from a cached file, over the link and as bulk calls. CPU is each process's user and system time.
 """
 
 from __future__ import annotations

@@ -93,7 +93,7 @@ STALL_COOLDOWN = 10.0
 
 
 def _bulk_from() -> int | None:
-    """None on uvloop, where the WebSocket costs less CPU than a separate HTTP request with sendfile."""
+    """For leaders before 0.5.0. None on uvloop, where the WebSocket costs less CPU than sendfile by HTTP."""
     return 256 * 1024 if isinstance(asyncio.get_running_loop(), asyncio.BaseEventLoop) else None
 
 
