@@ -11,6 +11,7 @@ from kafkawire.codec.topic_arrays import write_topics
 from kafkawire.codec.varints import unsigned
 from kafkawire.frequent.endpoints import NodeEndpoint, encode_endpoints
 
+_SESSIONS = 7
 _FLEXIBLE = 12
 _NODE_ENDPOINTS = 16
 
@@ -126,6 +127,15 @@ def encode_fetch_response_in_steps(
     return parts.finish(correlation_id, throttle_ms, error_code, session_id, endpoints)
 
 
+def readdress(version: int, first_part: bytes, correlation_id: int, session_id: int) -> bytes:
+    """The first part of an encoded response, with another correlation id and session id."""
+    front = first_part[:4] + _INT32.pack(correlation_id)
+    if version < _SESSIONS:
+        return front + first_part[8:]
+    at = 15 if version >= _FLEXIBLE else 14  # behind the header, the throttle time and the error code
+    return front + first_part[8:at] + _INT32.pack(session_id) + first_part[at + 4 :]
+
+
 def _tags(diverging: tuple[int, int] | None, leader: tuple[int, int] | None) -> bytes:
     """The tagged fields of a partition."""
     tags = [] if diverging is None else [_DIVERGING.pack(0, 13, *diverging, 0)]
@@ -216,7 +226,7 @@ class _FrameParts:
             head += unsigned(self.topics + 1)
             has_endpoints = endpoints and self._version >= _NODE_ENDPOINTS
             self.out += encode_endpoints(endpoints) if has_endpoints else b"\x00"
-        elif self._version >= 7:
+        elif self._version >= _SESSIONS:
             head = _HEAD_7.pack(correlation_id, throttle_ms, error_code, session_id, self.topics)
         else:
             head = _HEAD_4.pack(correlation_id, throttle_ms, self.topics)

@@ -401,6 +401,21 @@ class ClientConnection(asyncio.BufferedProtocol):
             self._ready.extend(parts)
         self._process_later()
 
+    def send_at_once(self, slot: ResponseSlot, parts: Sequence[ResponsePart]) -> None:
+        """As `slot.send`, but write now. A connection with no further request then needs no turn."""
+        flow = self._flow
+        if flow.turn is not _IDLE:
+            slot.send(parts)
+            return
+        flow.turn = _RUNNING
+        try:
+            slot.send(parts)
+        finally:
+            flow.end_turn()
+        self._flush()
+        if self._frames.needs_accounting or not flow.is_reading:
+            self.process_soon()
+
     def _process_later(self) -> None:
         # A moving high watermark often completes several responses, which then share one write.
         if self._flow.turn is not _RUNNING:

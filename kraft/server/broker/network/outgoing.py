@@ -95,24 +95,12 @@ class Outgoing:
             ):
                 self._transport.write(first)
                 return
-            size = sum([len(each) if isinstance(each, bytes) else each.size for each in parts])
-            if size <= SENDFILE_FROM:
-                self._write_together(parts, size)
+            if (data := _read_if_small(parts)) is not None:
+                self._transport.write(data)
                 return
         self._queue.extend(parts)
         if self._watched < 0 and self._next_pass is None and not self._paused:
             self._send_queue()
-
-    def _write_together(self, parts: Sequence[ResponsePart], size: int) -> None:
-        try:
-            data = b"".join([each if isinstance(each, bytes) else each.bytes() for each in parts])
-        except StorageError:  # as in `_piece`
-            self.abort()
-            return
-        if len(data) < size:
-            self.abort()
-        else:
-            self._transport.write(data)
 
     def _send_queue(self) -> None:
         """Send until the socket is full or the connection's budget is spent."""
@@ -287,6 +275,24 @@ class Outgoing:
         if self.socket is not None:
             self.socket.detach()
             self.socket = None
+
+
+def joined_if_small(parts: Sequence[ResponsePart]) -> Sequence[ResponsePart]:
+    """A small response as one part, with its records read; any other response as it is."""
+    data = _read_if_small(parts)
+    return parts if data is None else [data]
+
+
+def _read_if_small(parts: Sequence[ResponsePart]) -> bytes | None:
+    """None for a large response, and for a slice that is gone, which `Outgoing._piece` then meets too."""
+    size = sum([len(each) if isinstance(each, bytes) else each.size for each in parts])
+    if size > SENDFILE_FROM:
+        return None
+    try:
+        data = b"".join([each if isinstance(each, bytes) else each.bytes() for each in parts])
+    except StorageError:
+        return None
+    return data if len(data) == size else None
 
 
 def _size(part: ResponsePart) -> int:

@@ -3,12 +3,13 @@
 Versions 4-18, by topic id from 13, with incremental sessions (KIP-227). Records go from the segment file to
 the socket without decoding. A fetch waits for `min_bytes`, at most for `max_wait_ms`. From version 11,
 in-sync followers serve consumers too. Replicas do not use this API: they fetch over the links between nodes.
+Equal fetches wait together (`fetch_crowds`), and many readers at the end of a partition rest (`fetch_rests`).
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from functools import partial
 from typing import cast
 
@@ -27,16 +28,19 @@ from kafkawire.messages import LONG_REQUEST
 from kafkawire.versions.follower_reads import knows_storage_errors, may_fetch_from_follower
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.records.client_reads import ClientReads, EarlyVersionReads, RackAwareReads
+from kraft.server.broker.handlers.records.fetch_crowds import Crowd, Crowds, JoinedFetch, SharedResponse
+from kraft.server.broker.handlers.records.fetch_rests import Rest, Rests
 from kraft.server.broker.handlers.records.fetch_sessions import (
     CLOSING_EPOCH,
     OPENING_EPOCH,
+    SESSIONLESS,
     ClientSession,
     ClientSessions,
     WantedPartitions,
     by_partition,
 )
 from kraft.server.broker.handlers.records.fetched import FetchResults
-from kraft.server.broker.handlers.records.guarded_reads import GuardedReads, ReplicaRefusals
+from kraft.server.broker.handlers.records.guarded_reads import GuardedReads, ReplicaRefusals, refusal
 from kraft.server.broker.handlers.records.leader_hints import endpoints_of_hints, hints_in_steps
 from kraft.server.broker.handlers.request_timeouts import MAX_TIMEOUT
 from kraft.server.broker.network.connection import ClientConnection
@@ -69,6 +73,10 @@ def _correlation(request: Request) -> _Correlation:
     return request.header.api_version, request.header.correlation_id
 
 
+def _max_wait(fetch: FetchRequest) -> float:
+    return min(fetch.max_wait_ms / 1000, MAX_TIMEOUT)
+
+
 class FetchHandler:
     """Handles Fetch requests."""
 
@@ -87,6 +95,8 @@ class FetchHandler:
         self.now = context.clock.monotonic
         self.read_turns = ReadTurns(self.now)
         self.waiting_partitions = 0
+        self.crowds = Crowds()
+        self._rests = Rests(self.now)
 
     def __call__(self, request: Request) -> Sequence[ResponsePart] | None:
         if len(request.body) >= LONG_REQUEST:
@@ -94,6 +104,11 @@ class FetchHandler:
             slot = request.connection.defer(hold=True)
             steps = self._open_in_steps(request, slot)
             continue_in_turns(self.turns, request.connection, steps, lambda proceed: proceed())
+            return None
+        # A fetch without a session is not even decoded if its bytes are those of a waiting fetch.
+        as_sent = (request.header.api_version, request.connection.session.fetch_limit, bytes(request.body))
+        crowd = self.crowds.joinable(as_sent)
+        if crowd is not None and self._joins(crowd, request, crowd.fetch, crowd.session, crowd.wanted):
             return None
         fetch = decode_fetch_request(request.version, request.body)
         try:
@@ -104,20 +119,132 @@ class FetchHandler:
             session.note_names(fetch.partitions, self._context.metadata.image.topics)
         if not request.connection.session.fetch_limit:
             return self.encode(request.connection, _correlation(request), [], 0, session.session_id)
-        fetched = self.fetched(request.connection, request.header, fetch, session)
         if session.size > MANY_PARTITIONS:
+            fetched = self.fetched(request.connection, request.header, fetch, session, session.wanted())
             _DelayedFetch(self, request, fetch, session, fetched).begin_in_steps(
                 request.connection.defer(hold=True)
             )
             return None
-        if not self.read_turns.read_now(partial(fetched.read, self.now)):
-            _DelayedFetch(self, request, fetch, session, fetched).continue_in_steps()
-            return None
-        if fetched.is_enough or fetch.max_wait_ms <= 0:
-            results = session.select_results(fetched.results)
-            return self.encode(request.connection, _correlation(request), results, 0, session.session_id)
-        _DelayedFetch(self, request, fetch, session, fetched).wait()
+        return self._handle_few(request, fetch, session, as_sent)
+
+    def _handle_few(
+        self, request: Request, fetch: FetchRequest, session: ClientSession, as_sent: Hashable
+    ) -> Sequence[ResponsePart] | None:
+        """Handle a fetch of few partitions: join a crowd, respond at once, or wait as the head of a crowd."""
+        connection, wanted = request.connection, session.wanted()
+        keys: list[Hashable] = []
+        if wanted and self._may_share(connection, fetch):
+            limits = (fetch.max_wait_ms, fetch.min_bytes, fetch.max_bytes, connection.session.fetch_limit)
+            keys.append((request.version, fetch.isolation_level, limits, frozenset(wanted)))
+            crowd = self.crowds.joinable(keys[0])
+            if crowd is not None and self._joins(crowd, request, fetch, session, wanted):
+                return None
+            if fetch.session_id == SESSIONLESS and fetch.session_epoch == CLOSING_EPOCH:
+                keys.append(as_sent)
+        fetched = self.fetched(connection, request.header, fetch, session, wanted)
+        rest = self._rests.of(connection) if keys else None
+        if rest is None:
+            if not self.read_turns.read_now(partial(fetched.read, self.now)):
+                _DelayedFetch(self, request, fetch, session, fetched).continue_in_steps()
+                return None
+            if fetched.is_enough or fetch.max_wait_ms <= 0:
+                self.note_served(fetched, (connection,))
+                results = session.select_results(fetched.results)
+                return self.encode(connection, _correlation(request), results, 0, session.session_id)
+        delayed = _DelayedFetch(self, request, fetch, session, fetched)
+        delayed.wait(keys)
+        if rest is not None:
+            delayed.rest(rest)
         return None
+
+    def _may_share(self, connection: ClientConnection, fetch: FetchRequest) -> bool:
+        """Whether the fetch may wait, and neither its results nor its wait depend on the client."""
+        return (
+            fetch.max_wait_ms > 0
+            and fetch.min_bytes > 0
+            and fetch.replica_id < 0
+            and not self._is_far(fetch)
+            and not connection.session.listed_partitions
+        )
+
+    def _is_far(self, fetch: FetchRequest) -> bool:
+        """Whether a follower in the client's rack may serve the client."""
+        return self._selects_by_rack and fetch.rack_id not in ("", self._rack)
+
+    def _joins(
+        self,
+        crowd: Crowd,
+        request: Request,
+        fetch: FetchRequest,
+        session: ClientSession,
+        wanted: Sequence[FetchPartition],
+    ) -> bool:
+        """Add a fetch to its crowd, unless the client needs results or a wait of its own."""
+        connection = request.connection
+        if connection.session.listed_partitions or not self._may_read(request, session, wanted):
+            return False
+        slot = connection.defer(hold=True)
+        slot.when_lost = partial(crowd.joined.pop, connection, None)
+        deadline = asyncio.get_running_loop().time() + _max_wait(fetch)
+        asker = Request(connection, request.header, _NO_BODY)
+        crowd.joined[connection] = JoinedFetch(asker, fetch, session, wanted, slot, deadline)
+        if (rest := self._rests.of(connection)) is not None:
+            crowd.head.rest(rest)
+        return True
+
+    def _may_read(self, request: Request, session: ClientSession, wanted: Sequence[FetchPartition]) -> bool:
+        if (rights := self._rights) is not None:
+            for part in wanted:
+                if refusal(rights, request, part, session.names.get(part.topic)) is not None:
+                    return False
+        return True
+
+    def note_served(self, fetched: FetchResults, connections: Iterable[ClientConnection]) -> None:
+        """Count the connections that get these results towards a rest."""
+        if (partition := fetched.tailed_partition()) is not None:
+            self._rests.served(partition, connections)
+
+    def share(self, crowd: Crowd, head: JoinedFetch, fetched: FetchResults) -> None:
+        """Respond to a closed crowd with the results of its head."""
+        self.note_served(fetched, (head.request.connection, *crowd.joined))
+        response = SharedResponse(head.request.version, fetched.results, self._count)
+        self._send_copy(response, head)
+        send = partial(self._send_copies, response, crowd)
+        if not self.read_turns.read_now(send):
+            self.read_turns.read_later(send)
+
+    def _send_copies(self, response: SharedResponse, crowd: Crowd, until: float) -> bool:
+        """See `TimedRead`."""
+        while crowd.joined:
+            self._send_copy(response, crowd.joined.popitem(last=False)[1])
+            if self.now() > until:
+                break
+        return not crowd.joined
+
+    def _send_copy(self, response: SharedResponse, joined: JoinedFetch) -> None:
+        request = joined.request
+        try:
+            if self._may_read(request, joined.session, joined.wanted):
+                parts = response.copy(request.header.correlation_id, joined.session, joined.wanted)
+                request.connection.send_at_once(joined.slot, parts)
+            else:
+                self._read_alone(joined, None)
+        except Exception as error:  # noqa: BLE001 - the root of a deferred request
+            close_after(request.connection, error)
+
+    def replace_head(self, crowd: Crowd) -> None:
+        """Let the oldest joined fetch read for a crowd whose head has ended without records to share."""
+        if crowd.joined:
+            self._read_alone(crowd.joined.popitem(last=False)[1], crowd)
+        else:
+            self.crowds.close(crowd)
+
+    def _read_alone(self, joined: JoinedFetch, crowd: Crowd | None) -> None:
+        request = joined.request
+        fetched = self.fetched(
+            request.connection, request.header, joined.fetch, joined.session, joined.wanted
+        )
+        _DelayedFetch(self, request, joined.fetch, joined.session, fetched).take_over(joined, crowd)
 
     def _open(
         self, request: Request, fetch: FetchRequest, wanted: WantedPartitions | None = None
@@ -147,18 +274,23 @@ class FetchHandler:
         if not request.connection.session.fetch_limit:
             empty = self.encode(request.connection, _correlation(request), [], 0, session.session_id)
             return partial(slot.send, empty)
-        fetched = self.fetched(request.connection, request.header, fetch, session)
+        fetched = self.fetched(request.connection, request.header, fetch, session, session.wanted())
         delayed = _DelayedFetch(self, request, fetch, session, fetched)
         return partial(delayed.begin_in_steps, slot)
 
     def fetched(
-        self, connection: ClientConnection, header: RequestHeader, fetch: FetchRequest, session: ClientSession
+        self,
+        connection: ClientConnection,
+        header: RequestHeader,
+        fetch: FetchRequest,
+        session: ClientSession,
+        wanted: Sequence[FetchPartition],
     ) -> FetchResults:
         """Create the request's empty results."""
         reads = self._reads
         if not may_fetch_from_follower(header.api_version):
             reads = self._leader_reads if knows_storage_errors(header.api_version) else self._early_reads
-        if self._selects_by_rack and fetch.rack_id and fetch.rack_id != self._rack:
+        if self._is_far(fetch):
             reads = RackAwareReads(self._context, fetch.rack_id, connection.session.listener)
         max_bytes = min(self._max_bytes, connection.session.fetch_limit)
         if self._rights is not None or fetch.replica_id >= 0:
@@ -166,8 +298,8 @@ class FetchHandler:
             asker = Request(connection, header, _NO_BODY)
             guard = ReplicaRefusals if fetch.replica_id >= 0 else GuardedReads
             guarded = guard(reads, self._context.rights, asker)
-            return FetchResults(guarded, fetch, session.wanted(), session.names, max_bytes)
-        return FetchResults(reads, fetch, session.wanted(), session.names, max_bytes)
+            return FetchResults(guarded, fetch, wanted, session.names, max_bytes)
+        return FetchResults(reads, fetch, wanted, session.names, max_bytes)
 
     def partition(self, part: FetchPartition) -> LocalReplica | None:
         """The local replica to watch; None if this broker has no replica."""
@@ -239,7 +371,10 @@ class _DelayedFetch:
         self._began = 0.0
         self._counted = 0
         """This request's share of the handler's `waiting_partitions`."""
+        self._crowd: Crowd | None = None
+        """The crowd whose head this fetch is."""
         self._scheduled = False
+        """Whether `_try_complete` will be called: in the next pass, or at the end of a rest."""
         self._is_reading = False
         self._is_expired = False
 
@@ -259,16 +394,39 @@ class _DelayedFetch:
         yield from clear_in_steps(self.fetched.results)
         return parts
 
-    def wait(self) -> None:
-        """Respond when `min_bytes` are available or the wait expires."""
-        self._defer(self._connection.defer(hold=True))
+    def wait(self, keys: Sequence[Hashable] = ()) -> None:
+        """Respond when `min_bytes` are available or the wait expires. Fetches with one of `keys` may join."""
+        self._watch_all(self._connection.defer(hold=True))
+        self._timer = self._loop.call_later(self._longest_wait(), self._expire)
+        if keys:
+            self._crowd = Crowd(keys, self, self._fetch, self._session)
+            self._handler.crowds.open(self._crowd)
+
+    def take_over(self, joined: JoinedFetch, crowd: Crowd | None) -> None:
+        """Read for a fetch that had joined a crowd, and go on with its wait, as the head of `crowd`."""
+        self._watch_all(joined.slot)
+        if (left := joined.deadline - self._began) > 0:
+            self._timer = self._loop.call_later(left, self._expire)
+        else:
+            self._is_expired = True
+        if crowd is not None:
+            self._crowd, crowd.head = crowd, self
+        self._read_later()
+
+    def rest(self, rest: Rest) -> None:
+        """Put off reading until the rest is over, or until the wait expires."""
+        if not self._scheduled:
+            self._scheduled = True
+            rest.append(self._try_complete)
+
+    def _watch_all(self, slot: ResponseSlot) -> None:
+        self._defer(slot)
         for index, part in enumerate(self.fetched.wanted):
             self._watch(index, part)
-        self._timer = self._loop.call_later(self._longest_wait(), self._expire)
 
     def _defer(self, slot: ResponseSlot) -> None:
         self._slot = slot
-        self._slot.when_lost = self._stop
+        self._slot.when_lost = self._leave
         self._began = self._loop.time()
 
     def _watch(self, index: int, part: FetchPartition) -> None:
@@ -332,7 +490,7 @@ class _DelayedFetch:
         partitions wait for that response, and may have records.
         """
         listed = self._connection.session.listed_partitions
-        wait = min(self._fetch.max_wait_ms / 1000, MAX_TIMEOUT)
+        wait = _max_wait(self._fetch)
         if listed:
             if not listed.issubset(partition.key for partition in self._watched):
                 wait = min(wait, FIRST_FETCH_MAX_WAIT)
@@ -362,6 +520,8 @@ class _DelayedFetch:
         if self._slot is None:
             return True
         try:
+            if not self.fetched.results:
+                self._changed.clear()  # the first read sees all changes
             if not (self.fetched.read(self._handler.now, until) and self._read_changed_until(until)):
                 return False
             self._is_reading = False
@@ -388,15 +548,37 @@ class _DelayedFetch:
         if self._loop.time() - self._began > MAX_RESULT_AGE:
             self._began = self._loop.time()
             self._is_expired = True
-            self.fetched = self._handler.fetched(self._connection, self._header, self._fetch, self._session)
+            self.fetched = self._handler.fetched(
+                self._connection, self._header, self._fetch, self._session, self.fetched.wanted
+            )
             self._read(self._read_all())
             return
         slot = self._stop()
         assert slot is not None
-        if len(self.fetched.results) > MANY_PARTITIONS:
+        crowd, fetched = self._crowd, self.fetched
+        if len(fetched.results) > MANY_PARTITIONS:
             continue_in_turns(self._handler.turns, self._connection, self._encode_in_steps(), slot.send)
+        elif crowd is not None and crowd.joined and fetched.is_enough and not fetched.is_urgent:
+            self._crowd = None
+            self._handler.crowds.close(crowd)
+            request = Request(self._connection, self._header, _NO_BODY)
+            head = JoinedFetch(request, self._fetch, self._session, fetched.wanted, slot, self._began)
+            self._handler.share(crowd, head, fetched)
         else:
-            slot.send(self.encode())
+            try:
+                self._connection.send_at_once(slot, self.encode())
+            finally:
+                self._leave_crowd()
+            self._handler.note_served(fetched, (self._connection,))
+
+    def _leave(self) -> None:
+        self._stop()
+        self._leave_crowd()
+
+    def _leave_crowd(self) -> None:
+        crowd, self._crowd = self._crowd, None
+        if crowd is not None:
+            self._handler.replace_head(crowd)
 
     def _stop(self) -> ResponseSlot | None:
         """Stop waiting, because the response is due or the client has left."""

@@ -38,10 +38,10 @@ class FetchResults:
         "_names",
         "_read_committed",
         "_reads",
-        "_size",
         "_total_found",
         "is_urgent",
         "results",
+        "size",
         "wanted",
     )
 
@@ -65,13 +65,24 @@ class FetchResults:
         self._found: list[int] = []
         """The bytes that each partition counts towards `min_bytes`."""
         self._total_found = 0
-        self._size = 0
+        self.size = 0
         """Bytes of all records in `results`."""
 
     @property
     def is_enough(self) -> bool:
         """Whether to respond: enough bytes are found, a result is urgent, or nothing is wanted."""
         return self._total_found >= self._min_bytes or self.is_urgent or not self.wanted
+
+    def tailed_partition(self) -> tuple[TopicRef, int] | None:
+        """The lowest partition with records, if the results have all records that the client may read."""
+        if not self.size or any(map(self._leaves_records, self.wanted, self.results)):
+            return None
+        return min([result[:2] for result in self.results if result.records.size])
+
+    def _leaves_records(self, part: FetchPartition, result: FetchResult) -> bool:
+        records: LogSlice = result.records  # type: ignore[assignment] # `ClientReads` returns slices
+        end = result.last_stable_offset if self._read_committed else result.high_watermark
+        return (records.next_offset if records.size else part.fetch_offset) < end
 
     def read(self, now: Callable[[], float], until: float) -> bool:
         """Read every partition that has no result yet, within the request's and the broker's bounds.
@@ -98,27 +109,25 @@ class FetchResults:
 
     def read_again(self, index: int) -> None:
         """Read the changed partition with this index again."""
-        self._size -= self.results[index].records.size
+        self.size -= self.results[index].records.size
         self._total_found -= self._found[index]
         self.results[index], self._found[index] = self._read_partition(self.wanted[index])
 
     def _read_partition(self, part: FetchPartition) -> tuple[FetchResult, int]:
-        room = self._max_bytes - self._size
+        room = self._max_bytes - self.size
         result = self._reads.read(
             part,
             self._names.get(part.topic),
             room,
             read_committed=self._read_committed,
-            at_least_one=self._size == 0,
+            at_least_one=self.size == 0,
         )
-        records: LogSlice = result.records  # type: ignore[assignment] # `ClientReads` returns slices
-        size = found = records.size
-        end = result.last_stable_offset if self._read_committed else result.high_watermark
-        if (records.next_offset if size else part.fetch_offset) < end:
+        size = found = result.records.size
+        if self._leaves_records(part, result):
             # Batches are not split, so a partition with more data counts as filled up to its limit.
             found = max(size, min(part.max_bytes, room))
         if not size and is_urgent(result):
             self.is_urgent = True
-        self._size += size
+        self.size += size
         self._total_found += found
         return result, found

@@ -13,6 +13,17 @@ from logstore.log import EMPTY_SLICE
 _READ = AclOperation.READ
 
 
+def refusal(
+    rights: ClientRights, request: Request, part: FetchPartition, name: str | None
+) -> ErrorCode | None:
+    """The error code if the client may not read the partition. `name` is the session's name of the topic."""
+    if name is None:
+        return rights.topic_refusal(request, _READ, part.topic)
+    # The session remembers the name, also after the topic's deletion.
+    is_allowed = rights.allows(request, _READ, ResourceType.TOPIC, name)
+    return None if is_allowed else ErrorCode.TOPIC_AUTHORIZATION_FAILED
+
+
 class GuardedReads:
     """The reads of one request."""
 
@@ -33,12 +44,7 @@ class GuardedReads:
         at_least_one: bool,
     ) -> FetchResult:
         """See `ClientReads`. A refusal names no leader, so it is the same whether or not the topic exists."""
-        if name is None:
-            code = self._rights.topic_refusal(self._request, _READ, part.topic)
-        else:  # the session remembers the name, also after the topic's deletion
-            is_allowed = self._rights.allows(self._request, _READ, ResourceType.TOPIC, name)
-            code = None if is_allowed else ErrorCode.TOPIC_AUTHORIZATION_FAILED
-        if code is not None:
+        if (code := refusal(self._rights, self._request, part, name)) is not None:
             return _refused(part, code)
         return self._reads.read(
             part, name, max_bytes, read_committed=read_committed, at_least_one=at_least_one
