@@ -22,6 +22,7 @@ from benchmarks.bench import Bench
 from benchmarks.figures import Figure, text_table
 from benchmarks.page import markdown_tables
 from benchmarks.profiles import Profiles
+from interop.targets import Unavailable
 
 MEASURED = (
     "throughput",
@@ -31,6 +32,7 @@ MEASURED = (
     "replicated",
     "replication_cost",
     "tailing",
+    "long_line",
     "tls",
     "failover",
     "paused_leader",
@@ -46,6 +48,7 @@ MEASURED = (
     "loop_holds",
     "clients",
     "arrow",
+    "beside_kafka",
 )
 ADMIN = (
     "record_filter",
@@ -63,6 +66,11 @@ def arguments() -> argparse.Namespace:
     """The command line."""
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description=__doc__.partition("\n")[0])
     parser.add_argument("names", nargs="*", metavar="NAME", help=f"what to measure: {', '.join(NAMES)}")
+    parser.add_argument(
+        "--beside-kafka",
+        action="store_true",
+        help="one table of ratios to Apache Kafka, in about 7 minutes; needs Java 17 and Maven",
+    )
     parser.add_argument("--quick", action="store_true", help="fewer records and rounds; rougher figures")
     parser.add_argument("--json", type=Path, metavar="FILE", help="also write the figures to this file")
     parser.add_argument("--markdown", action="store_true", help="print the tables of docs/benchmarks.md")
@@ -83,6 +91,8 @@ def arguments() -> argparse.Namespace:
     chosen = parser.parse_args()
     if unknown := set(chosen.names) - set(NAMES):
         parser.error(f"unknown: {', '.join(sorted(unknown))}; there are {', '.join(NAMES)}")
+    if chosen.beside_kafka and "beside_kafka" not in chosen.names:
+        chosen.names.append("beside_kafka")
     return chosen
 
 
@@ -93,7 +103,7 @@ async def run(bench: Bench, names: list[str], figures: list[Figure]) -> None:
         print(f"{name}: {(inspect.getdoc(module) or '').splitlines()[0]}", flush=True)
         try:
             figures += [dataclasses.replace(each, benchmark=name) for each in await module.measure(bench)]
-        except baseline.MissingError as error:
+        except (baseline.MissingError, Unavailable) as error:
             bench.say(f"left out: {error}")
 
 
@@ -118,6 +128,7 @@ def main() -> int:
     table = markdown_tables if chosen.markdown else text_table
     if chosen.from_json:
         figures, described = saved(chosen.from_json)
+        figures = [figure for figure in figures if not chosen.names or figure.benchmark in chosen.names]
         print(f"{table(figures)}\n\nMachine: {described}.")
         return 0
     # An installed node has cached bytecode, so compilation must not count as startup time.

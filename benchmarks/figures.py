@@ -59,11 +59,13 @@ def ratio(
     unit: str,
     bound: float | None = None,
     note: str = "",
+    *,
+    at_least: bool = False,
 ) -> Figure:
     """The median of the rounds' ratios. The note begins with the median of each side, in `unit`."""
     value = statistics.median(each / theirs for each, theirs in zip(own, other, strict=True))
     sides = f"{shown(statistics.median(own))} against {shown(statistics.median(other))} {unit}"
-    return Figure(name, value, "times", bound, f"{sides}; {note}" if note else sides)
+    return Figure(name, value, "times", bound, f"{sides}; {note}" if note else sides, at_least)
 
 
 HEADINGS = ("figure", "measured", "bound", "", "how")

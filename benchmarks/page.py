@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from benchmarks.figures import Figure, shown
 
 SUBJECTS = {
+    "Beside Apache Kafka": ("beside_kafka",),
     "Throughput and latency": (
         "throughput",
         "small_requests",
@@ -14,6 +15,7 @@ SUBJECTS = {
         "replicated",
         "replication_cost",
         "tailing",
+        "long_line",
         "tls",
     ),
     "All cores of a machine": ("processes",),
@@ -39,10 +41,22 @@ def markdown_tables(figures: Sequence[Figure]) -> str:
     parts = []
     for subject, benchmarks in SUBJECTS.items():
         if own := [figure for name in benchmarks for figure in figures if figure.benchmark == name]:
-            head, *rows = _comparisons(own) if any(figure.beside for figure in own) else _bounds(own)
+            head, *rows = _rows(own)
             rule = ["---", *["---:"] * (len(head) - 1)]
             parts += [f"### {subject}", "\n".join(f"| {' | '.join(row)} |" for row in (head, rule, *rows))]
     return "\n\n".join(parts)
+
+
+def _rows(figures: Sequence[Figure]) -> Iterator[_Row]:
+    if figures[0].benchmark == "beside_kafka":
+        return _ratios(figures)
+    return _comparisons(figures) if any(figure.beside for figure in figures) else _bounds(figures)
+
+
+def _ratios(figures: Sequence[Figure]) -> Iterator[_Row]:
+    yield "figure; less is better", "kraft-node against Kafka", "ratio", "bound"
+    for figure in figures:
+        yield figure.name, figure.note, shown(figure.value), _bound(figure)
 
 
 def _bounds(figures: Sequence[Figure]) -> Iterator[_Row]:

@@ -48,7 +48,7 @@ async def broker(
         ready = b"] started"
     else:
         ready = b"Kafka Server started"
-        await _format(jars, properties, directory)
+        await format_storage(jars, properties, new_cluster_id())
     command = java(jars, "kafka.Kafka", str(properties), options=[*_HEAP, *options])
     async with serving(command, directory / "server.log", ready):
         yield
@@ -99,13 +99,17 @@ def single_broker_settings(data: Path) -> dict[str, str]:
     }
 
 
-async def _format(jars: Path, properties: Path, directory: Path) -> None:
-    """Format the data directory. Raises StartError."""
-    cluster_id = base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=")
+def new_cluster_id() -> str:
+    """A random cluster id in Kafka's notation."""
+    return base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=")
+
+
+async def format_storage(jars: Path, properties: Path, cluster_id: str) -> None:
+    """Format the data directory of a node. Raises StartError."""
     tool = ["format", f"--cluster-id={cluster_id}", "--config", str(properties)]
     process = await asyncio.create_subprocess_exec(
         *java(jars, "kafka.tools.StorageTool", *tool, options=["-Xmx256m", *SHORT_LIVED]),
-        cwd=directory,
+        cwd=properties.parent,
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,

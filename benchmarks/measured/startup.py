@@ -68,7 +68,7 @@ async def _starts(bench: Bench, nodes: int, name: str, bound: float) -> list[Fig
             async with LocalCluster(plan) as cluster:
                 await cluster.start()
                 ready = time.perf_counter() - started
-                await asyncio.to_thread(_first_record, plan.bootstrap, nodes)
+                await asyncio.to_thread(first_record, plan.bootstrap, nodes)
                 times.append((ready, time.perf_counter() - started))
                 bench.say(f"{nodes}+{nodes}: ready in {ready:.2f} s, acknowledged in {times[-1][1]:.2f} s")
                 if number == count - 1:
@@ -94,7 +94,7 @@ async def _idle_memory(cluster: LocalCluster) -> dict[str, tuple[float, float]]:
     return {name: (memory.rss / 1e6, memory.pss / 1e6) for name, memory in found.items()}
 
 
-def _first_record(bootstrap: str, replicas: int) -> None:
+def first_record(bootstrap: str, replicas: int) -> None:
     """Create a topic and produce one record to it."""
     admin = AdminClient(quiet(bootstrap))
     deadline = time.monotonic() + TIMEOUT

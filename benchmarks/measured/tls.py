@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 import socket
 import ssl
 import statistics
@@ -33,6 +32,7 @@ from confluent_kafka.admin import (
 from cryptography.hazmat.primitives import serialization
 
 from benchmarks import clients
+from benchmarks.baseline import CACHE
 from benchmarks.bench import Bench
 from benchmarks.clients import ClientFailedError, Load
 from benchmarks.figures import Figure, percentile
@@ -49,7 +49,6 @@ WARMING_BATCHES = (16_384, 1_000_000, 1_000_000, 1_000_000)
 WARMING_REQUESTS = 3000
 """The most requests in one such round."""
 USER = "storm"
-_CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "kraft-node"
 _API_VERSIONS = bytes.fromhex("0000000a 0012 0000 00000007 0000")
 
 
@@ -69,7 +68,7 @@ class Broker(NamedTuple):
 async def measure(bench: Bench) -> Sequence[Figure]:
     """Measure both brokers; without Java, only ours."""
     with bench.directory() as directory:
-        authority = _write_certificates(directory)
+        authority = write_certificates(directory)
         async with contextlib.AsyncExitStack() as stack:
             brokers = [await stack.enter_async_context(_ours(directory))]
             try:
@@ -82,7 +81,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
 # -- the brokers ----------------------------------------------------------------------------------
 
 
-def _write_certificates(directory: Path) -> Path:
+def write_certificates(directory: Path) -> Path:
     """Write the key store, and return the authority's file."""
     authority = trustme.CA()
     issued = authority.issue_cert(HOST, key_type=trustme.KeyType.RSA)
@@ -127,7 +126,7 @@ async def _ours(directory: Path) -> AsyncIterator[Broker]:
 @contextlib.asynccontextmanager
 async def _apache(directory: Path) -> AsyncIterator[Broker]:
     home, (ports, settings) = directory / "apache", _settings(directory)
-    jars = await asyncio.to_thread(apache_kafka.download, _CACHE)
+    jars = await asyncio.to_thread(apache_kafka.download, CACHE)
     before = _children()
     # The heap and the collector of Kafka's start script.
     async with apache_kafka.broker(

@@ -5,12 +5,13 @@ from __future__ import annotations
 import json
 import re
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from benchmarks.__main__ import NAMES, main
-from benchmarks.figures import Figure
+from benchmarks.figures import Figure, ratio
 from benchmarks.page import SUBJECTS
 from tests.docs.snippets import ROOT
 
@@ -57,3 +58,22 @@ def test_saved_figures_are_printed_by_subject_and_a_later_run_wins(
     monkeypatch.setattr(sys, "argv", arguments)
     assert main() == 0
     assert capsys.readouterr().out == TABLES
+
+
+def test_the_run_beside_kafka_is_one_table_of_ratios(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    compared = ratio("single records: CPU", [30, 20, 90], [50, 50, 50], "% of a core", 0.5)
+    figures = [replace(compared, benchmark="beside_kafka"), Figure("killed", 0.2, "s", benchmark="failover")]
+    saved = {"machine": "two cores", "quick": False, "figures": [each.as_json() for each in figures]}
+    (tmp_path / "saved").write_text(json.dumps(saved))
+    arguments = ["benchmarks", "--beside-kafka", "--markdown", "--from-json", str(tmp_path / "saved")]
+    monkeypatch.setattr(sys, "argv", arguments)
+    assert main() == 0
+    assert [line for line in capsys.readouterr().out.splitlines() if line] == [
+        "### Beside Apache Kafka",
+        "| figure; less is better | kraft-node against Kafka | ratio | bound |",
+        "| --- | ---: | ---: | ---: |",
+        "| single records: CPU | 30 against 50 % of a core | 0.6 | ≤ 0.5, **missed** |",
+        "Machine: two cores.",
+    ]

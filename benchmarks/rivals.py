@@ -1,0 +1,133 @@
+"""Runs a cluster of kraft-node or of Apache Kafka from the same properties, with default settings."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import subprocess
+import sys
+import time
+from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from benchmarks import clients
+from benchmarks.loads import Client
+from benchmarks.measured.startup import first_record
+from interop import apache_kafka
+from interop.jvm import java, tail
+from kraft.launch.children import StartError, reserve_port
+from kraft.launch.local_cluster import HOST
+from kraft.process.parent_exit import die_with_parent
+
+JVM_OPTIONS = (
+    "-Xmx1G",
+    "-Xms1G",
+    "-server",
+    "-XX:+UseG1GC",
+    "-XX:MaxGCPauseMillis=20",
+    "-XX:InitiatingHeapOccupancyPercent=35",
+    "-XX:+ExplicitGCInvokesConcurrent",
+    "-XX:MaxInlineLevel=15",
+    "-Djava.awt.headless=true",
+)
+"""The defaults of Kafka's `kafka-server-start.sh` and `kafka-run-class.sh`."""
+START_TIMEOUT = 180.0
+_LISTENERS = ("PLAINTEXT", "SSL", "CONTROLLER")
+
+
+@dataclass(frozen=True, slots=True)
+class Rival:
+    """A running cluster. `started_in` is the seconds from its processes' start to the first record."""
+
+    title: str
+    processes: Mapping[int, subprocess.Popen[bytes]]
+    bootstrap: str
+    tls: Client
+    started_in: float
+
+    @property
+    def pids(self) -> dict[str, int]:
+        """The process ids, by the names of the nodes."""
+        return {f"{self.title}-{node_id}": process.pid for node_id, process in self.processes.items()}
+
+    def client(self, *, is_encrypted: bool) -> Client:
+        """The settings with which a client reaches one of the listeners."""
+        return self.tls if is_encrypted else clients.quiet(self.bootstrap)
+
+
+@contextlib.asynccontextmanager
+async def running(directory: Path, nodes: int, authority: Path, jars: Path | None) -> AsyncIterator[Rival]:
+    """Run nodes with both roles: Apache Kafka from `jars`, else kraft-node. Raises StartError.
+
+    `authority` is the file that `write_certificates` has returned.
+    """
+    ports = {1 + index: {name: reserve_port() for name in _LISTENERS} for index in range(nodes)}
+    title = "kraft-node" if jars is None else "kafka"
+    homes = {node_id: directory / f"{title}-{node_id}" for node_id in ports}
+    cluster_id, commands = apache_kafka.new_cluster_id(), {}
+    for node_id, home in homes.items():
+        settings = _settings(node_id, ports, home, authority.with_name("broker.pem"))
+        if jars is None:
+            file = apache_kafka.write_properties(
+                home, settings | {"cluster.secret": "only for this benchmark"}
+            )
+            commands[node_id] = [sys.executable, "-P", "-m", "kraft", "run", "--config", str(file)]
+        else:
+            file = apache_kafka.write_properties(home, settings)
+            await apache_kafka.format_storage(jars, file, cluster_id)
+            commands[node_id] = java(jars, "kafka.Kafka", str(file), options=JVM_OPTIONS)
+    plain, secured = (",".join(f"{HOST}:{own[name]}" for own in ports.values()) for name in _LISTENERS[:2])
+    tls = {**clients.quiet(secured), "security.protocol": "SSL", "ssl.ca.location": str(authority)}
+    with contextlib.ExitStack() as stack:
+        began, processes = time.perf_counter(), {}
+        for node_id, home in homes.items():
+            processes[node_id] = stack.enter_context(_spawn(commands[node_id], home / "node.log"))
+            stack.callback(processes[node_id].kill)
+        ready = b"node.ready" if jars is None else b"Kafka Server started"
+        for node_id, home in homes.items():
+            await _wait_for(ready, home / "node.log", processes[node_id])
+        await asyncio.to_thread(first_record, plain, nodes)
+        yield Rival(title, processes, plain, tls, time.perf_counter() - began)
+
+
+def _settings(node_id: int, ports: Mapping[int, Mapping[str, int]], home: Path, keys: Path) -> dict[str, str]:
+    return {
+        "process.roles": "broker,controller",
+        "node.id": str(node_id),
+        "controller.quorum.voters": ",".join(
+            f"{each}@{HOST}:{own['CONTROLLER']}" for each, own in ports.items()
+        ),
+        "controller.listener.names": "CONTROLLER",
+        "listeners": ",".join(f"{name}://{HOST}:{port}" for name, port in ports[node_id].items()),
+        "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL",
+        "log.dirs": str(home / "data"),
+        "offsets.topic.replication.factor": str(len(ports)),
+        "ssl.keystore.type": "PEM",
+        "ssl.keystore.location": str(keys),
+    }
+
+
+def _spawn(command: Sequence[str], log: Path) -> subprocess.Popen[bytes]:
+    parent = os.getpid()
+    with log.open("wb") as output:
+        return subprocess.Popen(
+            command,
+            cwd=log.parent,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            env={
+                name: value for name, value in os.environ.items() if not name.startswith(("KRAFT_", "KAFKA_"))
+            },
+            preexec_fn=lambda: die_with_parent(parent),  # noqa: PLW1509 - one system call, without locks
+        )
+
+
+async def _wait_for(text: bytes, log: Path, process: subprocess.Popen[bytes]) -> None:
+    deadline = time.monotonic() + START_TIMEOUT
+    while text not in (output := await asyncio.to_thread(log.read_bytes)):
+        if process.poll() is not None or time.monotonic() > deadline:
+            raise StartError(f"{log.parent.name} did not start: {tail(output)}")
+        await asyncio.sleep(0.02)
