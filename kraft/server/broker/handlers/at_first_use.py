@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from functools import cached_property
 from importlib import import_module
-from typing import Any
 
 from kafkawire.codec.declarations import Message
 from kraft.server.broker.network.dispatch import Eventually, MessageHandler, Request
@@ -26,5 +25,5 @@ class AtFirstUse:
         handler: MessageHandler = getattr(created, self._method)
         return handler
 
-    def __call__(self, request: Request, message: Any) -> Eventually[Message]:
+    def __call__(self, request: Request, message: Message) -> Eventually[Message]:
         return self.handler(request, message)

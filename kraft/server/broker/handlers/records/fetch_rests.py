@@ -18,7 +18,7 @@ from collections.abc import Callable, Hashable, Iterable
 from typing import Final
 
 RESTS_FROM: Final = 5
-WINDOW: Final = 0.002
+WINDOW: Final = 0.005
 REST_PER_READER: Final = 0.0003
 SHORTEST_REST: Final = 0.002
 LONGEST_REST: Final = 0.005
