@@ -133,7 +133,7 @@ class ShareGroupService:
             await self._groups.submit(group_id, lambda shard, *_: shard.shares().delete(group_id))
 
     async def _delete_state(self, group_id: str, topic_ids: Collection[bytes] | None) -> set[bytes]:
-        found = await self._groups.submit(
+        found: set[bytes] = await self._groups.submit(
             group_id, lambda shard, *_: shard.shares().begin_deletion(group_id, topic_ids)
         )
         await self._settle(group_id)
