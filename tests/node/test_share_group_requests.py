@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
+import subprocess
+import sys
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
@@ -13,12 +14,12 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.records import build_batch
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
+from tests.admin.support import PATIENCE, until
 from tests.forked_nodes import forked_cluster
 from tests.node.protocol.conftest import Wire
 
 pytestmark = pytest.mark.cluster
 
-PATIENCE = 60.0
 STATE = "__share_group_state"
 JOIN = {"group_id": "g", "member_id": "a", "subscribed_topic_names": ["jobs"]}
 SMALL = {"offsets.topic.num.partitions": "1", "share.coordinator.state.topic.num.partitions": "3"}
@@ -37,12 +38,13 @@ class Admin:
             return wire.call(key, version, **values)
 
     async def until(self, holds: Any, key: ApiKey, version: int, **values: Any) -> Any:
-        async with asyncio.timeout(PATIENCE):
-            while True:
-                with suppress(OSError, EOFError):
-                    if holds(response := self.call(key, version, **values)):
-                        return response
-                await asyncio.sleep(0.05)
+        async def attempt() -> Any:
+            with suppress(OSError, EOFError):
+                if holds(response := self.call(key, version, **values)):
+                    return response
+            return None
+
+        return await until(attempt)
 
     async def create(self, partitions: int, replicas: int) -> None:
         topic = {"name": "jobs", "num_partitions": partitions, "replication_factor": replicas}
@@ -152,6 +154,20 @@ def refuses_other_uses(admin: Admin) -> None:
         admin.call(ApiKey.ALTER_SHARE_GROUP_OFFSETS, 0, group_id="g").error_code == ErrorCode.NON_EMPTY_GROUP
     )
     assert admin.call(ApiKey.METADATA, 9, topics=[{"name": STATE}]).topics[0].is_internal
+
+
+def test_a_node_without_share_groups_loads_none_of_their_code() -> None:
+    script = "import sys, kraft.server.node; print(*sys.modules)"
+    loaded = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout
+    assert "kraft.server.broker.broker" in loaded.split()
+    for part in (
+        "group.share",
+        "share_state",
+        "share_settings",
+        "protocol.share_groups",
+        "items.share_groups",
+    ):
+        assert part not in loaded
 
 
 async def test_start_offsets_outlive_a_coordinator(tmp_path: Path) -> None:

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS
+from metadata.configs.share_keys import SHARE_LIMITS
 
 pytestmark = pytest.mark.xdist_group("sources")  # only one worker parses the repository
 
@@ -227,6 +228,8 @@ def test_a_key_of_a_node_that_nothing_asks_for_says_so() -> None:
         if name not in table
     )
     behind_topics = {synonym.name for key in TOPIC_KEYS.values() for synonym in key.synonyms}
+    # Share groups read these node keys through the tables of their own keys.
+    behind_topics |= {f"group.{name}" for name in SHARE_LIMITS}.union(*SHARE_LIMITS.values())
     internal = tuple(f"{prefix}." for prefix in ("offsets.topic", "transaction.state.log"))
     silent = {
         name
