@@ -1,14 +1,12 @@
-"""Requests about share groups and their offsets. A handler is imported with its first request."""
+"""Requests about share groups and their offsets."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import cache
-from importlib import import_module
-from typing import Any
 
 from kafkawire.apis import APIS, ApiKey
 from kraft.server.broker.context import BrokerContext
+from kraft.server.broker.handlers.at_first_use import AtFirstUse
 from kraft.server.broker.network.dispatch import MessageHandler
 
 _KEYS = (
@@ -22,15 +20,6 @@ _KEYS = (
 
 def message_handlers(context: BrokerContext) -> Mapping[ApiKey, MessageHandler]:
     """Requests that are decoded as messages."""
-    return {key: _on_first_use(context, key) for key in _KEYS}
-
-
-def _on_first_use(context: BrokerContext, key: ApiKey) -> MessageHandler:
-    @cache
-    def handler() -> Any:
-        return getattr(import_module(f"{__name__}.{key.name.lower()}"), f"{APIS[key].name}Handler")(context)
-
-    def handle(*arguments: Any) -> Any:
-        return handler()(*arguments)
-
-    return handle
+    return {
+        key: AtFirstUse(f"share_groups.{key.name.lower()}:{APIS[key].name}Handler", context) for key in _KEYS
+    }
