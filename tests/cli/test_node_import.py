@@ -47,6 +47,10 @@ def test_a_node_loads_no_certificate_authorities(given: dict[str, str]) -> None:
 
 
 NOT_WHILE_IDLE = (
+    "coordinator.group.share",
+    "coordinator.share_state",
+    "metadata.configs.share_settings",
+    "kafkawire.protocol.share_groups",
     # libraries of other features
     "cryptography",
     "jwt",

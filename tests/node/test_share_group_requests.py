@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
@@ -154,20 +152,6 @@ def refuses_other_uses(admin: Admin) -> None:
         admin.call(ApiKey.ALTER_SHARE_GROUP_OFFSETS, 0, group_id="g").error_code == ErrorCode.NON_EMPTY_GROUP
     )
     assert admin.call(ApiKey.METADATA, 9, topics=[{"name": STATE}]).topics[0].is_internal
-
-
-def test_a_node_without_share_groups_loads_none_of_their_code() -> None:
-    script = "import sys, kraft.server.node; print(*sys.modules)"
-    loaded = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout
-    assert "kraft.server.broker.broker" in loaded.split()
-    for part in (
-        "group.share",
-        "share_state",
-        "share_settings",
-        "protocol.share_groups",
-        "items.share_groups",
-    ):
-        assert part not in loaded
 
 
 async def test_start_offsets_outlive_a_coordinator(tmp_path: Path) -> None:
