@@ -1,0 +1,143 @@
+"""Three nodes with both roles and thousands of partitions, all with records, to be stopped and started."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from benchmarks.clients import ClientFailedError
+from benchmarks.parts.wire import Wire
+from kafkawire.aliases import PartitionName
+from kafkawire.apis import ApiKey
+from kafkawire.frequent.produce_client import decode_produce_response, encode_produce_request
+from kafkawire.produce import ProducePartition, ProduceRequest
+from kafkawire.protocol.cluster.metadata import MetadataRequest, MetadataResponse
+from kafkawire.protocol.topics.create_topics import CreateTopicsRequest
+from kafkawire.records import build_batch
+from kraft.launch.children import reserve_port
+from kraft.launch.local_cluster import HOST, ClusterPlan, LocalCluster, NodePlan
+
+NODES = 3
+PARTITIONS_PER_TOPIC = 100
+TOPICS_PER_CREATION = 20
+PARTITIONS_PER_REQUEST = 1000
+TIMEOUT = 180.0
+PAUSE = 0.1
+"""Seconds before a client asks again, as `retry.backoff.ms`."""
+CREATE_VERSION = 5
+METADATA_VERSION = 9
+PRODUCE_VERSION = 9
+
+_Partition = MetadataResponse.MetadataResponseTopic.MetadataResponsePartition
+
+
+def plan(directory: Path) -> ClusterPlan:
+    """Three nodes with both roles."""
+    ids = range(1, NODES + 1)
+    nodes = (NodePlan(each, "controller,broker", reserve_port(HOST), reserve_port(HOST)) for each in ids)
+    return ClusterPlan(tuple(nodes), directory)
+
+
+class WideCluster:
+    """A cluster of `plan`, with `partitions` partitions on every node. Coroutines return their seconds."""
+
+    def __init__(self, cluster: LocalCluster, partitions: int) -> None:
+        self.cluster = cluster
+        self._ports = {node.node_id: node.kafka_port or 0 for node in cluster.plan.nodes}
+        self._topics = [f"wide-{number}" for number in range(partitions // PARTITIONS_PER_TOPIC)]
+        self._all = [(topic, index) for topic in self._topics for index in range(PARTITIONS_PER_TOPIC)]
+
+    async def stop(self, node_ids: Collection[int]) -> float:
+        """Send SIGTERM to these nodes at once, and wait for their processes to end."""
+        began = time.perf_counter()
+        statuses = await asyncio.gather(*(self.cluster.processes[each].terminate(TIMEOUT) for each in node_ids))
+        if any(statuses):
+            raise ClientFailedError(f"the nodes ended with the statuses {statuses}")
+        return time.perf_counter() - began
+
+    async def start(self, node_ids: Collection[int]) -> float:
+        """Start these nodes at once, and wait until they accept clients."""
+        began = time.perf_counter()
+        await asyncio.gather(*(self.cluster.processes[each].start(TIMEOUT) for each in node_ids))
+        return time.perf_counter() - began
+
+    async def create(self) -> float:
+        """Create the topics."""
+        return await asyncio.to_thread(self._create)
+
+    async def write(self) -> float:
+        """Write a record to every partition, with `acks=all`."""
+        return await asyncio.to_thread(self._write)
+
+    async def settle(self) -> float:
+        """Wait until every partition has all its replicas in sync."""
+        return await asyncio.to_thread(self._settle)
+
+    def _create(self) -> float:
+        began = time.perf_counter()
+        for first in range(0, len(self._topics), TOPICS_PER_CREATION):
+            topics = [
+                CreateTopicsRequest.CreatableTopic(
+                    name=name, num_partitions=PARTITIONS_PER_TOPIC, replication_factor=NODES
+                )
+                for name in self._topics[first : first + TOPICS_PER_CREATION]
+            ]
+            with Wire(HOST, self._ports[1]) as wire:
+                request = CreateTopicsRequest(topics=topics, timeout_ms=50_000)
+                wire.call(ApiKey.CREATE_TOPICS, CREATE_VERSION, request)  # `write` notices a missing topic
+        return time.perf_counter() - began
+
+    def _write(self) -> float:
+        began, left = time.perf_counter(), set(self._all)
+        with ThreadPoolExecutor(NODES) as threads:
+            while True:
+                by_port: dict[int, list[PartitionName]] = defaultdict(list)
+                for name, partition in self._partitions({topic for topic, _ in left}):
+                    if name in left and partition.leader_id >= 0:
+                        by_port[self._ports[partition.leader_id]].append(name)
+                left.difference_update(*threads.map(_acknowledged, by_port, by_port.values()))
+                if not left:
+                    return time.perf_counter() - began
+                _pause(began, f"{len(left)} partitions take no record", PAUSE)
+
+    def _settle(self) -> float:
+        began, left = time.perf_counter(), set(self._all)
+        while True:
+            known = self._partitions({topic for topic, _ in left})
+            left -= {name for name, partition in known if len(partition.isr_nodes) == NODES}
+            if not left:
+                return time.perf_counter() - began
+            _pause(began, f"{len(left)} partitions are not in sync", 5 * PAUSE)
+
+    def _partitions(self, topics: Collection[str]) -> Iterator[tuple[PartitionName, _Partition]]:
+        asked = [MetadataRequest.MetadataRequestTopic(name=name) for name in sorted(topics)]
+        with Wire(HOST, self._ports[1]) as wire:
+            request = MetadataRequest(topics=asked, allow_auto_topic_creation=False)
+            response = wire.call(ApiKey.METADATA, METADATA_VERSION, request)
+        return (
+            ((topic.name, each.partition_index), each) for topic in response.topics for each in topic.partitions
+        )
+
+
+def _acknowledged(port: int, partitions: Sequence[PartitionName]) -> list[PartitionName]:
+    """Write a record to each partition; returns the partitions that took it."""
+    batch = memoryview(build_batch([(round(time.time() * 1000), None, bytes(100))]))
+    taken: list[PartitionName] = []
+    with Wire(HOST, port) as wire:
+        for first in range(0, len(partitions), PARTITIONS_PER_REQUEST):
+            some = partitions[first : first + PARTITIONS_PER_REQUEST]
+            request = ProduceRequest(None, -1, 30_000, [ProducePartition(*name, batch) for name in some])
+            wire.socket.sendall(encode_produce_request(PRODUCE_VERSION, 1, request, "benchmark"))
+            results = decode_produce_response(PRODUCE_VERSION, memoryview(wire.receive())).results
+            taken += [(str(each.topic), each.partition) for each in results if not each.error_code]
+    return taken
+
+
+def _pause(began: float, problem: str, seconds: float) -> None:
+    if time.perf_counter() - began > TIMEOUT:
+        raise ClientFailedError(problem)
+    time.sleep(seconds)
