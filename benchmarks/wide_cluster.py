@@ -54,7 +54,9 @@ class WideCluster:
     async def stop(self, node_ids: Collection[int]) -> float:
         """Send SIGTERM to these nodes at once, and wait for their processes to end."""
         began = time.perf_counter()
-        statuses = await asyncio.gather(*(self.cluster.processes[each].terminate(TIMEOUT) for each in node_ids))
+        statuses = await asyncio.gather(
+            *(self.cluster.processes[each].terminate(TIMEOUT) for each in node_ids)
+        )
         if any(statuses):
             raise ClientFailedError(f"the nodes ended with the statuses {statuses}")
         return time.perf_counter() - began
@@ -119,7 +121,9 @@ class WideCluster:
             request = MetadataRequest(topics=asked, allow_auto_topic_creation=False)
             response = wire.call(ApiKey.METADATA, METADATA_VERSION, request)
         return (
-            ((topic.name, each.partition_index), each) for topic in response.topics for each in topic.partitions
+            ((topic.name, each.partition_index), each)
+            for topic in response.topics
+            for each in topic.partitions
         )
 
 

@@ -25,7 +25,7 @@ from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import note_batch, restore_producers
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
 from logstore.recovery.recovery import LoadedLog
-from logstore.segments.segment import Segment
+from logstore.segments.segment import LastBatch, Segment
 from logstore.segments.segments import Segments
 from logstore.validation import StampedBatch
 
@@ -49,9 +49,11 @@ class LogContent:
         "epochs_unsaved",
         "failure",
         "now_ms",
+        "prepared",
         "producers",
         "purges",
         "replacements",
+        "restored_batch",
         "rewrites",
         "rewriting",
         "segments",
@@ -98,6 +100,20 @@ class LogContent:
         """Whether a replacement segment is being written. Only one is written at a time."""
         self.rewrites = 0
         """The number of finished and abandoned replacements, which may have rewritten transaction indexes."""
+        self.prepared: tuple[int, ...] | None = None
+        """The `version` for which the files are ready for a summary (see `logstore.recovery.summary`)."""
+        self.restored_batch: LastBatch | None = None
+        """The last batch at the start, if the log was opened from a summary."""
+
+    @property
+    def version(self) -> tuple[int, ...]:
+        """A value that changes with the active segment and with the producers' state."""
+        return self.end_offset, self.truncations, self.rewrites, self.segments.active.base_offset
+
+    @property
+    def needs_sync(self) -> bool:
+        """See `Log.needs_sync`."""
+        return self.end_offset > 0 and not self.durability.is_synced(self.end_offset)
 
     @property
     def purged_to(self) -> int:
@@ -150,7 +166,8 @@ class LogContent:
         segment = self.segments.active
         try:
             # Write to the open descriptor directly. A call of `SegmentFile.write_at` would cost every append.
-            (segment.file.held or segment.file.descriptor()).file.write_at(segment.size, data)
+            held = segment.file.held or segment.file.descriptor()
+            held.file.write_at(segment.size, data)
         except StorageError as error:
             try:
                 segment.undo_write()
@@ -244,7 +261,7 @@ class LogContent:
         """Replace leader epochs that the batches contradict."""
         self.epochs = epochs
         epochs.truncate_start(self.start_offset)
-        self.epochs_unsaved = self.durability.epochs_changed = True
+        self.epochs_unsaved = self.durability.epochs_changed = self.durability.names_changed = True
 
     def files_to_sync(self) -> list[Syncable]:
         """See `Log.files_to_sync`."""

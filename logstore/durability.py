@@ -39,6 +39,10 @@ class LogSyncState:
         """Whether a closed segment has unsynced data."""
         return bool(self.unsynced) or segments.active.base_offset > self.recovery_point
 
+    def is_synced(self, end_offset: int) -> bool:
+        """Whether the records, and all files that a recovery needs, are durable."""
+        return self.recovery_point >= end_offset and not (self.names_changed or self.unsynced or self._syncs)
+
     def files(self, segments: Segments, end_offset: int) -> list[Syncable]:
         """The files to sync so that all records below `end_offset` are durable; raises StorageError.
 

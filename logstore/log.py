@@ -32,6 +32,7 @@ from logstore.producers.producers import NO_EPOCH, ProducerState, ProducerStates
 from logstore.producers.replay import control_of
 from logstore.recovery.integrity import Integrity
 from logstore.recovery.recovery import LoadedLog, LogLoader
+from logstore.recovery.summary import LogSummary, prepare, restore, summarize
 from logstore.retention import delete_expired_segments
 from logstore.segments.deletion import ExpiredFile
 from logstore.segments.slices import EMPTY_SLICE, LogSlice
@@ -105,6 +106,26 @@ class Log:
         if log_start > content.end_offset:
             content.reset(log_start)
         content.start_offset = max(log_start, content.start_offset)
+        return cls(directory, content, loaded)
+
+    @classmethod
+    def from_summary(
+        cls, storage: Storage, directory: str, config: LogConfig, summary: LogSummary, now_ms: int, start: int
+    ) -> Log | None:
+        """Open a log that `close_with_summary` has closed, at the log start offset `start`.
+
+        None if a file has changed since. Raises StorageError.
+        """
+        end = summary.end_offset
+        loaded = restore(storage, directory, config, summary, now_ms) if start <= end else None
+        if loaded is None:
+            return None
+        content = LogContent(storage, directory, config, loaded, recovery_point=end, now_ms=now_ms)
+        content.start_offset = max(start, content.start_offset)
+        content.prepared, content.restored_batch = content.version, summary.last_batch
+        if end:  # an empty log was not synced
+            content.durability.names_changed = False
+            content.durability.epochs_changed = summary.epochs_unsaved
         return cls(directory, content, loaded)
 
     # Properties.
@@ -301,6 +322,7 @@ class Log:
         content.check_usable()
         if content.purged_to > content.end_offset:  # an unfinished copy was elected
             content.purges.store(content.end_offset)
+            content.durability.names_changed = True
         content.assign_epoch(epoch, content.end_offset)
 
     # Reading.
@@ -331,6 +353,14 @@ class Log:
         if self.integrity.unverified and (found.size or at_least_one):
             return self.integrity.confirm(found, offset)
         return found
+
+    def known_checksum(self, offset: int) -> int | None:
+        """The checksum of the uncompacted batch that ends with `offset`, if it is known without a read."""
+        content = self._content
+        last = content.restored_batch
+        if last is None or last.next_offset != offset + 1 or content.truncations or content.replacements:
+            return None
+        return last.checksum if offset >= content.start_offset else None
 
     def epoch_at(self, offset: int) -> int:
         """The leader epoch in which `offset` was or will be written, -1 if it is not known."""
@@ -464,6 +494,11 @@ class Log:
         """Whether a closed segment has unsynced data."""
         return self._content.durability.has_unsynced_closed_segments(self._content.segments)
 
+    @property
+    def needs_sync(self) -> bool:
+        """Whether a clean stop must sync the log."""
+        return self._content.needs_sync
+
     def files_to_sync(self) -> list[Syncable]:
         """The files to sync so that all current records are durable; raises StorageError."""
         return self._content.files_to_sync()
@@ -483,6 +518,19 @@ class Log:
     def retire(self) -> None:
         """Open no more segment files, since the directory is about to be renamed. Open files stay usable."""
         self._content.segments.files.is_retired = True
+
+    def prepare_summary(self) -> None:
+        """Prepare `close_with_summary`. Call it before the last sync. Raises StorageError."""
+        prepare(self._content)
+
+    def close_with_summary(self) -> LogSummary | None:
+        """Close the log cleanly. A log that has changed since `prepare_summary` gets no summary.
+
+        Raises StorageError.
+        """
+        summary = None if self.integrity.has_findings else summarize(self._content)
+        self.close(clean=summary is None)
+        return summary
 
     def close(self, *, clean: bool = True) -> None:
         """Save state for a fast restart, unless the log has failed, and close every file.

@@ -75,6 +75,8 @@ def truncate_if_different(follower: LocalReplica, batch: ComparedBatch, checksum
 
 
 def _checksum(log: Log, offset: int) -> int:
+    if (known := log.known_checksum(offset)) is not None:
+        return known
     try:
         data = log.read(offset, 1, up_to=log.end_offset).bytes()
         header = read_header(data)

@@ -300,7 +300,8 @@ class BrokerProcess:
             self.later(timeout, self._stop)
 
     def _stop(self) -> None:
-        self._syncs.finish([partition for partition in self.replicas if partition.log.end_offset])
+        self.directories.prepare_summaries(self.replicas)
+        self._syncs.finish([partition for partition in self.replicas if partition.log.needs_sync])
         self.cluster.invariants.observe(self.replicas, after_power_cut=self.after_power_cut)
         self.directories.close(self.replicas, self.broker_epoch)
         self.machine.stopped(self)

@@ -7,12 +7,13 @@ may end inside a write, or random 512-byte sectors. `kill` models a killed proce
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from enum import Enum, auto
 from typing import Protocol
+from zlib import crc32
 
 from kafkawire.aliases import Buffer
-from logstore.disk.storage import MakeRoom, StorageError, StorageFullError
+from logstore.disk.storage import File, MakeRoom, Stamp, StorageError, StorageFullError
 
 SECTOR = 512
 
@@ -68,14 +69,17 @@ class _Change:
 class _Inode:
     """The content of a file, apart from its name: a removed or renamed file lives on in its open handles."""
 
-    __slots__ = ("changes", "content", "named")
+    __slots__ = ("changes", "content", "edits", "named", "number")
 
-    def __init__(self) -> None:
+    def __init__(self, number: int) -> None:
+        self.number = number
+        self.edits = 0
         self.content = bytearray()
         self.named = True
         self.changes: list[_Change] = []
 
     def write(self, position: int, data: bytes) -> None:
+        self.edits += 1
         size = len(self.content)
         end = position + len(data)
         before = bytes(self.content[position:end])
@@ -90,6 +94,7 @@ class _Inode:
             if size > old:
                 self.write(old, bytes(size - old))
             return
+        self.edits += 1
         self.changes.append(_Change(size, bytes(self.content[size:]), b"", old, size))
         del self.content[size:]
 
@@ -203,6 +208,7 @@ class MemoryStorage:
         self._files: dict[str, _Inode] = {}
         self._directories: dict[str, set[str]] = {"": set()}
         self._used = 0
+        self._inodes = 0
         self._failing_writes = 0
         self._failing_syncs = 0
         self._failing_reads = 0
@@ -303,12 +309,20 @@ class MemoryStorage:
             parent, name = _split(path)
             if parent not in self._directories:
                 raise FileNotFoundError(path)
-            inode = self._files[path] = _Inode()
+            self._inodes += 1
+            inode = self._files[path] = _Inode(self._inodes)
             self._directories[parent].add(name)
         return MemoryFile(self, path, inode)
 
     def exists(self, path: str) -> bool:
         return path in self._files or path in self._directories
+
+    def stamp(self, path: str) -> Stamp | None:
+        """See `Storage`. A directory's stamp depends on its names only."""
+        if (inode := self._files.get(path)) is not None:
+            return inode.number, len(inode.content), inode.edits
+        names = self._directories.get(path)
+        return None if names is None else (0, len(names), crc32("/".join(sorted(names)).encode()))
 
     def list(self, directory: str) -> Sequence[str]:
         return sorted(self._directories.get(directory, ()))
@@ -382,6 +396,14 @@ class MemoryStorage:
 
     def sync_directory(self, directory: str) -> None:
         """Do nothing: directory entries are durable at once here."""
+
+    def sync_volume(self, directory: str) -> Callable[[File], bool] | None:
+        """See `Storage`. Only the files below `directory` are synced."""
+        for path, inode in tuple(self._files.items()):
+            if inode.changes and path.startswith(f"{directory}/"):
+                self.sync(path, inode)
+        self.sync_directory(directory)
+        return lambda file: file.path.startswith(f"{directory}/")
 
     def space(self, directory: str) -> tuple[int, int]:
         del directory  # all directories share one volume

@@ -15,13 +15,16 @@ from typing import Final, Protocol, TypeVar
 
 from kafkawire.aliases import Buffer
 from logstore.disk.data_sync import sync_data
-from logstore.disk.write_back import PIECE, write_back
+from logstore.disk.write_back import PIECE, check_written, write_back
 
 T = TypeVar("T")
 
 BLOCK: Final = 4096
 """Bytes that most file systems allocate at a time."""
 _NO_SPACE: Final = (errno.ENOSPC, errno.EDQUOT)
+
+Stamp = tuple[int, int, int]
+"""The inode, the size and the time of the last change of a file or directory. No copy has the same stamp."""
 
 MakeRoom = Callable[[str, int], bool]
 """Frees space for that many bytes of the file at a path, and returns whether it did. Any thread may call."""
@@ -87,6 +90,9 @@ class Storage(Protocol):
 
     def exists(self, path: str) -> bool: ...
 
+    def stamp(self, path: str) -> Stamp | None:
+        """None if the path is missing or unreadable. Writes change a stamp; bit rot does not."""
+
     def list(self, directory: str) -> Sequence[str]:
         """Names in `directory`, sorted; empty if the directory is missing."""
 
@@ -115,6 +121,12 @@ class Storage(Protocol):
     def sync_directory(self, directory: str) -> None:
         """Make a directory's entries durable. A missing directory is ignored."""
 
+    def sync_volume(self, directory: str) -> Callable[[File], bool] | None:
+        """Sync all files and names of the directory's volume at once; None if the volume cannot.
+
+        The result tells whether the sync has covered a file, and raises StorageError for a failed write.
+        """
+
     def space(self, directory: str) -> tuple[int, int]:
         """Total and usable bytes of the directory's volume; -1 where that is not known."""
 
@@ -139,6 +151,11 @@ def _failed_sync(error: OSError, path: str) -> StorageError:
 def descriptors_are_scarce(newest: int) -> bool:
     """Whether half of the process's descriptors are in use. The system gives out the lowest free number."""
     return 0 < os.sysconf("SC_OPEN_MAX") <= 2 * newest
+
+
+def logs_have_their_share(newest: int) -> bool:
+    """Whether five eighths of the descriptors are in use. Clients are admitted up to six eighths."""
+    return 0 < 5 * os.sysconf("SC_OPEN_MAX") <= 8 * newest
 
 
 class LocalFile:
@@ -239,6 +256,13 @@ class LocalStorage:
     def exists(self, path: str) -> bool:
         return os.path.exists(path)
 
+    def stamp(self, path: str) -> Stamp | None:
+        try:
+            status = os.stat(path)
+        except OSError:
+            return None
+        return status.st_ino, status.st_size, status.st_ctime_ns
+
     def list(self, directory: str) -> Sequence[str]:
         try:
             return sorted(os.listdir(directory))
@@ -318,6 +342,12 @@ class LocalStorage:
         except OSError as error:
             raise _failed_sync(error, directory) from error
 
+    def sync_volume(self, directory: str) -> Callable[[File], bool] | None:
+        from logstore.disk.volume_sync import sync_file_system
+
+        device = sync_file_system(directory)
+        return None if device is None else partial(_is_written_to, device)
+
     def space(self, directory: str) -> tuple[int, int]:
         try:
             status = os.statvfs(directory)
@@ -336,6 +366,13 @@ class LocalStorage:
                 os.close(descriptor)
         except OSError as error:
             raise _storage_error(error, path) from error
+
+
+def _is_written_to(device: int, file: File) -> bool:
+    try:
+        return os.fstat(file.fileno()).st_dev == device and check_written(file.fileno())
+    except OSError as error:
+        raise _failed_sync(error, file.path) from error
 
 
 def _write_all(descriptor: int, position: int, data: Buffer) -> None:

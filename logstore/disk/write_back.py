@@ -14,7 +14,9 @@ from typing import Final
 PIECE: Final = 8 << 20
 """Bytes of one range, which an ordinary disk writes in a tenth of a second."""
 
+_WAIT_BEFORE: Final = 1
 _WAIT_BEFORE_WRITE_AND_WAIT_AFTER: Final = 7
+_WHOLE_FILE: Final = ctypes.c_int64(0)
 _NOT_FOR_THIS_FILE: Final = (errno.ENOSYS, errno.EINVAL, errno.ESPIPE, errno.EOPNOTSUPP)
 
 _sync_file_range = getattr(ctypes.CDLL(None, use_errno=True), "sync_file_range", None)
@@ -33,3 +35,15 @@ def write_back(descriptor: int, position: int) -> None:
     code = ctypes.get_errno()
     if code not in _NOT_FOR_THIS_FILE:
         raise OSError(code, os.strerror(code))
+
+
+def check_written(descriptor: int) -> bool:
+    """Raise OSError if the kernel has failed to write any of the file's pages. False if unsupported."""
+    if _sync_file_range is None:
+        return False
+    if _sync_file_range(descriptor, _WHOLE_FILE, _WHOLE_FILE, _WAIT_BEFORE) == 0:
+        return True
+    code = ctypes.get_errno()
+    if code not in _NOT_FOR_THIS_FILE:
+        raise OSError(code, os.strerror(code))
+    return False

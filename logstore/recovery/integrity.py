@@ -97,6 +97,11 @@ class Integrity:
             span.segment.base_offset not in self.damaged for span in self.unverified.values()
         )
 
+    @property
+    def has_findings(self) -> bool:
+        """Whether a batch or the leader epochs are known to be corrupt."""
+        return bool(self.damaged) or self._epochs_refuted
+
     def forget(self, segments: Iterable[Segment]) -> None:
         """Drop the state of deleted segments."""
         for segment in segments:

@@ -37,6 +37,8 @@ class DeletedSegments:
 
     def __init__(self, storage: Storage) -> None:
         self._storage = storage
+        self.was_used = False
+        """Whether this process has deleted a segment of the log."""
         # (time of the first check in ms, None until then; the file)
         self._waiting: list[tuple[int | None, File]] = []
 
@@ -49,6 +51,7 @@ class DeletedSegments:
         The log file goes first: the other files are then orphans, which the next start removes. The producer
         snapshot is kept for a segment that replaces this segment.
         """
+        self.was_used = True
         # Readers open the file by its name, and an earlier segment of this offset may still have readers.
         path, number = segment.path(LOG + DELETED), 0
         while self._storage.exists(path):

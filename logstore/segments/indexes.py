@@ -87,10 +87,26 @@ class Indexes:
         if offsets is None or times is None:
             raise CorruptIndexError("an index is missing")
         indexes = cls(base_offset, interval)
-        indexes.offsets = OffsetIndex.decode(base_offset, offsets, size)
-        indexes.times = TimeIndex.decode(base_offset, times, next_offset)
-        indexes.max_timestamp, indexes.max_timestamp_offset = indexes.times.last
+        indexes.decode(base_offset, (offsets, times), size=size, next_offset=next_offset)
         return indexes
+
+    def encode(self) -> tuple[bytes, bytes]:
+        """The entries of the offset index and of the time index, as in their files."""
+        return self.offsets.encode() if self.offsets else b"", self.times.encode() if self.times else b""
+
+    def decode(self, base_offset: int, encoded: tuple[bytes, bytes], *, size: int, next_offset: int) -> None:
+        """Fill empty indexes; the inverse of `encode`. Raises CorruptIndexError."""
+        offsets, times = encoded
+        if offsets:
+            self.offsets = OffsetIndex.decode(base_offset, offsets, size)
+        if times:
+            self.times = TimeIndex.decode(base_offset, times, next_offset)
+            self.max_timestamp, self.max_timestamp_offset = self.times.last
+
+    def resume(self, size: int, largest_timestamp: tuple[int, int]) -> None:
+        """Go on after the `size` bytes of a segment whose batches are not read."""
+        self.max_timestamp, self.max_timestamp_offset = largest_timestamp
+        self._since_entry = size - self.offsets.last.position if self.offsets else size
 
     @classmethod
     def rebuild(cls, file: File, base_offset: int, *, size: int, interval: int) -> Indexes:

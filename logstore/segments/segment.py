@@ -10,7 +10,7 @@ from __future__ import annotations
 import contextlib
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, check_crc, read_header
@@ -20,7 +20,7 @@ from logstore.segments.aborted import AbortedTransactions
 from logstore.segments.index import CorruptIndexError, IndexEntry
 from logstore.segments.indexes import NO_TIMESTAMP, Indexes, peek_largest_timestamp
 from logstore.segments.scan import in_order, scan_headers
-from logstore.segments.segment_files import SegmentFiles
+from logstore.segments.segment_files import SegmentFile, SegmentFiles
 from logstore.segments.slices import EMPTY_SLICE, LogSlice
 
 RECENT_BATCHES = 4096
@@ -30,6 +30,19 @@ _RESUME_POINTS = 32
 _NO_LIMIT = 2**63 - 1
 
 _Found = TypeVar("_Found")
+
+
+class LastBatch(NamedTuple):
+    """The last batch of a segment. `bytes_crc` covers all its bytes.
+
+    `checksum` is the batch's own CRC, or None if compaction has changed the batch.
+    """
+
+    position: int
+    base_offset: int
+    next_offset: int
+    bytes_crc: int
+    checksum: int | None
 
 
 class Segment:
@@ -60,16 +73,19 @@ class Segment:
         "written_ms",
     )
 
-    def __init__(self, files: SegmentFiles, base_offset: int, *, interval: int, now_ms: int) -> None:
+    def __init__(
+        self, files: SegmentFiles, base_offset: int, *, interval: int, now_ms: int, exists: bool = False
+    ) -> None:
         """Open or create the file without reading its batches: see `load_tail`, `load_closed` and `clear`.
 
-        `interval` is `index.interval.bytes`. Raises StorageError.
+        `interval` is `index.interval.bytes`. A file that `exists` opens at its first use.
+        Raises StorageError.
         """
         self._storage = files.storage
         self._directory = files.directory
         self._interval = interval
         self.base_offset = base_offset
-        self.file = files.open(self.path(LOG))
+        self.file = SegmentFile(files, self.path(LOG), None) if exists else files.open(self.path(LOG))
         self.opened_ms = self.written_ms = now_ms
         self._resume: dict[int, int] = {}
         self.clear()
@@ -189,6 +205,40 @@ class Segment:
             last = self.file.read_at(self._positions[-1], self.size - self._positions[-1])
             whole = whole and check_crc(last, 0, read_header(last))
         return whole
+
+    def restore(
+        self,
+        size: int,
+        next_offset: int,
+        first_timestamp: int,
+        largest: tuple[int, int],
+        *,
+        has_aborted: bool,
+    ) -> None:
+        """Open as a closed segment, from a summary. Raises CorruptIndexError, StorageError."""
+        self.size = size
+        self.next_offset = self._floor = next_offset
+        self.first_timestamp = first_timestamp
+        self._indexes, self._largest = None, largest
+        if has_aborted:
+            self._load_aborted()
+            if not self.aborted:
+                raise CorruptIndexError("the transaction index is missing")
+
+    def resume(self, encoded: tuple[bytes, bytes] | None, last: LastBatch | None) -> None:
+        """Open a restored segment for writing. Without `encoded`, the indexes come from their files.
+
+        Raises CorruptIndexError, StorageError.
+        """
+        if encoded is None:
+            self._indexes = self._load_indexes(self.next_offset)
+        else:
+            self._indexes = Indexes(self.base_offset, self._interval)
+            self._indexes.decode(self.base_offset, encoded, size=self.size, next_offset=self.next_offset)
+        self._indexes.resume(self.size, self._largest)
+        if last is not None:
+            self._floor = last.base_offset if last.position else self.base_offset
+            self._nexts, self._positions = [last.next_offset], [last.position]
 
     def _load_indexes(self, next_offset: int) -> Indexes:
         return Indexes.load(

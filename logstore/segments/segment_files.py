@@ -1,15 +1,23 @@
 """Opens the segment files of one log on demand, so that its descriptors do not grow with its segments.
 
 Open are the active segment, the last closed segment until its sync, and the closed segments that were opened
-last. Only the thread that owns the log opens and renames a `SegmentFile`. Other threads get a `Descriptor`.
+last. With more logs than descriptors, a log opens even its active segment for each operation. Only the thread
+that owns the log opens and renames a `SegmentFile`. Other threads get a `Descriptor`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from kafkawire.aliases import Buffer
-from logstore.disk.storage import File, LocalFile, Storage, StorageError, descriptors_are_scarce
+from logstore.disk.storage import (
+    File,
+    LocalFile,
+    Storage,
+    StorageError,
+    descriptors_are_scarce,
+    logs_have_their_share,
+)
 
 OPEN_FOR_READING = 2
 """Limit of a log's closed segments that stay open for their readers."""
@@ -46,12 +54,9 @@ class FileSync:
 
     def steps(self) -> Iterator[None]:
         """Sync, and yield whenever the disk has made progress. Raises StorageError."""
-        descriptor, self._descriptor = self._descriptor, None
+        descriptor, self._descriptor = self._opened(), None
         if descriptor is None:
-            try:
-                descriptor = Descriptor.of(self._storage.open(self.path))
-            except FileNotFoundError:
-                return
+            return
         if isinstance(descriptor.file, LocalFile):
             yield from descriptor.file.write_back()
         descriptor.file.sync()
@@ -61,13 +66,26 @@ class FileSync:
         for _ in self.steps():
             pass
 
+    def is_covered(self, covers: Callable[[File], bool]) -> bool:
+        """Ask the result of `Storage.sync_volume` about this file. Raises StorageError."""
+        descriptor = self._opened()
+        return descriptor is None or covers(descriptor.file)
+
+    def _opened(self) -> Descriptor | None:
+        if self._descriptor is not None:
+            return self._descriptor
+        try:
+            return Descriptor.of(self._storage.open(self.path))
+        except FileNotFoundError:
+            return None
+
 
 class SegmentFile:
     """A `File` that may give up its descriptor between two operations."""
 
     __slots__ = ("_files", "_is_closed", "_unlinked", "edits", "held", "path")
 
-    def __init__(self, files: SegmentFiles, path: str, descriptor: Descriptor) -> None:
+    def __init__(self, files: SegmentFiles, path: str, descriptor: Descriptor | None) -> None:
         self._files = files
         self._is_closed = False
         self._unlinked: Descriptor | None = None
@@ -75,7 +93,7 @@ class SegmentFile:
         self.edits = 0
         """Counts the truncations and overwrites. Appends write to the descriptor, and do not count."""
         self.held: Descriptor | None = descriptor
-        """The descriptor while the file is open. The active segment always has a descriptor."""
+        """The descriptor while the file is open."""
 
     def descriptor(self) -> Descriptor:
         """The descriptor, which stays valid while the caller refers to it. Raises StorageError."""
@@ -90,9 +108,7 @@ class SegmentFile:
             held = Descriptor.of(self._files.storage.open(self.path))
         except FileNotFoundError:
             raise StorageError(self.path, "No such file or directory") from None
-        if not descriptors_are_scarce(held):  # else readers of many logs could take all that are left
-            self.held = held
-            self._files.note_reading(self)
+        self._files.keep_open(self, held)
         return held
 
     def write_at(self, position: int, data: Buffer) -> None:
@@ -166,6 +182,14 @@ class SegmentFiles:
         self.note_reading(file)
         return file
 
+    def keep_open(self, file: SegmentFile, descriptor: Descriptor) -> None:
+        """Let a file hold its descriptor, unless many logs could then take all that are left."""
+        if file is self._active:
+            file.held = None if logs_have_their_share(descriptor) else descriptor
+        elif not descriptors_are_scarce(descriptor):
+            file.held = descriptor
+            self.note_reading(file)
+
     def note_reading(self, file: SegmentFile) -> None:
         """Keep a file open in the place of the file that was opened first."""
         self._reading.append(file)
@@ -180,12 +204,13 @@ class SegmentFiles:
         """
         if file is self._active:
             return
-        file.held = file.descriptor()
+        descriptor = file.descriptor()
         if file in self._reading:
             self._reading.remove(file)
         if self._unsynced is not None and self._unsynced is not file:
             self.note_reading(self._unsynced)
         self._unsynced, self._active = self._active, file
+        self.keep_open(file, descriptor)
 
     def sync_of(self, file: SegmentFile) -> FileSync:
         """The sync of a file, for another thread."""

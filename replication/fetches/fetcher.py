@@ -38,6 +38,8 @@ MAX_CHANGES = 500
 """Partitions that one request adds or drops; each costs the leader up to 10 µs. The rest follow at once."""
 MAX_COMPARED = 8
 """Logs that are compared before one request. Each costs both brokers a disk read, while the request waits."""
+COMPARED_PER_READ = 32
+"""Logs that know their last checksum, and together count as one of MAX_COMPARED."""
 BATCHES_PER_STEP = 500
 _BYTES_FOR_ONE_STEP = BATCHES_PER_STEP * BATCH_OVERHEAD
 """So many bytes hold at most BATCHES_PER_STEP batches, however small the batches are."""
@@ -211,7 +213,7 @@ class LeaderFetcher:
             elif partition.settings.follower_throttle is None or not self._pause_if_throttled(partition, now):
                 self._ask(partition, changed, now, on_stream)
         if self._to_compare:
-            self.uncompared = [self.partitions[key] for key in _pop_first(self._to_compare, MAX_COMPARED)]
+            self.uncompared = self._take_uncompared()
             for partition in self.uncompared:
                 self._ask(partition, changed, now, on_stream)
         dropped = (
@@ -227,9 +229,21 @@ class LeaderFetcher:
             return min(longest, max(1, round((min(self._retry_at.values()) - now) * 1000)))
         return longest
 
+    def _take_uncompared(self) -> list[LocalReplica]:
+        """The replicas to compare before the next request."""
+        taken, room = [], MAX_COMPARED * COMPARED_PER_READ
+        for key in self._to_compare:
+            log = self.partitions[key].log
+            room -= COMPARED_PER_READ if log.known_checksum(log.end_offset - 1) is None else 1
+            if room < 0:
+                break
+            taken.append(self.partitions[key])
+        _pop_first(self._to_compare, len(taken))
+        return taken
+
     def without_uncompared(self, request: _Fetch, now: float) -> _Fetch:
         """Remove the partitions that still need a comparison from the latest request, and back them off."""
-        withheld = [replica.key for replica in self.uncompared if replica.needs_comparison]
+        withheld = {replica.key: None for replica in self.uncompared if replica.needs_comparison}
         for key in withheld:
             if self._asked.pop(key, None) is not None:
                 self._retry_later(key, now)

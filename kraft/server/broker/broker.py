@@ -81,6 +81,7 @@ from kraft.server.transport.server.handlers import Handlers
 from metadata.calls import other_metadata
 from metadata.delta import MetadataDelta
 from metadata.image import MetadataImage
+from metadata.levels import Level, allows
 from replication.fetches.fetcher import LeaderFetcher
 from replication.outbox import PendingWork
 from replication.replicas import Replicas
@@ -519,7 +520,9 @@ class BrokerServer:
         self.transactions.coordinator.close()
         self._coordination.sharing.close()
         await self._base.neighbours.close()
-        await self._maintenance.durability.sync(each for each in self.replicas if each.log.end_offset)
+        if allows(self.metadata.image, Level.QUEUES):
+            self._base.directories.prepare_summaries(self.replicas)
+        await self._maintenance.durability.sync_for_stop()
         self._base.directories.close(self.replicas, self._registered_epoch)
 
     # -- events -----------------------------------------------------------------------------------

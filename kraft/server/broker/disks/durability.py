@@ -117,6 +117,10 @@ class Durability:
         """See `LogSyncs`."""
         await self._syncs.sync(partitions)
 
+    async def sync_for_stop(self) -> None:
+        """See `LogSyncs`."""
+        await self._syncs.sync_for_stop()
+
     def _exists(self, partition: LocalReplica) -> bool:
         """Whether the replica still exists. After a deletion, another log may have its directory."""
         return self._replicas.by_key(partition.key) is partition

@@ -14,13 +14,15 @@ from kraft.server.broker.disks.directory_states import AmbiguousLogError
 from kraft.server.broker.disks.partition_metadata import TopicIds
 from logstore.disk.files import LOG, path_of
 from logstore.disk.storage import Storage
+from logstore.recovery.summary import LogSummary
 
 
 class FoundLog(NamedTuple):
-    """A log of an earlier process: its log directory, and its topic id."""
+    """A log of an earlier process: its log directory, its topic id, and its summary if that counts."""
 
     parent: str
     ids: TopicIds
+    summary: LogSummary | None = None
 
 
 def choose_log(storage: Storage, name: str, logs: Sequence[FoundLog], tied: Collection[str]) -> FoundLog:

@@ -8,6 +8,8 @@ The controllers are told which logs can be resumed, and which logs recovery has 
 that replaces a lost log never has the lost log's rank in an election. The logs of a failed directory go
 offline (`directory_states`), and are not replaced at all.
 
+After a clean stop, logs open from the summaries of one checkpoint (`closed_logs`).
+
 Nothing changes before the first log is opened, so a rejected broker leaves its directories untouched.
 """
 
@@ -16,15 +18,16 @@ from __future__ import annotations
 import contextlib
 import math
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from functools import partial
+from functools import cache, partial
 from itertools import chain
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 from uuid import UUID
 
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import KafkaError
 from kraft.process.clock import Clock
 from kraft.process.events import Events
+from kraft.server.broker.disks.closed_logs import CLOSED_LOGS, ClosedLog, read_closed_logs, write_closed_logs
 from kraft.server.broker.disks.cluster_memory import ClusterMemory
 from kraft.server.broker.disks.directory_states import DirectoryStates
 from kraft.server.broker.disks.found_logs import FoundLog, ambiguous, choose_log
@@ -33,6 +36,7 @@ from kraft.server.broker.disks.log_names import DELETED, deleted_name, parent_of
 from kraft.server.broker.disks.offset_checkpoints import CHECKPOINTS, OffsetCheckpoints
 from kraft.server.broker.disks.partition_metadata import (
     PARTITION_METADATA,
+    TopicIds,
     has_topic_id,
     read_topic_ids,
     write_topic_id,
@@ -52,8 +56,10 @@ from logstore.checkpoints import (
     mark_clean_shutdown,
 )
 from logstore.config import LogConfig
-from logstore.disk.storage import CrossDeviceError, Storage, StorageError, StorageFullError, Syncable
+from logstore.disk.storage import CrossDeviceError, File, Storage, StorageError, StorageFullError, Syncable
 from logstore.log import Log
+from logstore.recovery.summary import LogSummary
+from logstore.segments.segment_files import FileSync
 from logstore.steps import Aside, LogSteps, run
 from replication.partition import LocalReplica
 from replication.replicas import NoRoomForLogError, OfflineLogError
@@ -64,6 +70,9 @@ MAX_PREFERENCES = 10_000
 
 Deleted = tuple[Log | None, str | None]
 """A deleted log (None if an earlier process deleted it), and its remaining directory, if any."""
+
+
+_Opened = TypeVar("_Opened", bound=Log | None)
 
 
 class _LiveLog(NamedTuple):
@@ -106,6 +115,7 @@ class LogDirectories:
         self._live: dict[tuple[str, int], _LiveLog] = {}
         self._unsynced: dict[str, None] = {}
         self._untouched = True
+        self._summarizes = False
         self.states.insist(self._load)
         self._recovery = RecoveryReport(0 if self._clean else len(self._found), clock.monotonic)
         self.states.on_offline.append(self._drop_directory)
@@ -121,12 +131,19 @@ class LogDirectories:
         self._counts = dict.fromkeys(self.paths, 0)
         self._checkpoints = OffsetCheckpoints(storage, paths)
         self._strays = StrayLogs(storage)
-        epochs = {clean_shutdown_epoch(storage, path) for path in paths}
+        markers = {path: clean_shutdown_epoch(storage, path) for path in paths}
+        epochs = set(markers.values())
         self._clean = None not in epochs
         self._closed_together = self._clean and len(epochs) == 1
-        for path in paths:
+        ids_of = cache(lambda topic_id: TopicIds(*[UUID(bytes=topic_id)] * 2))
+        for path, marker in markers.items():
+            closed = read_closed_logs(storage, path, marker) if self._clean and marker is not None else {}
             for name in storage.list(path):
-                self._add_found(path, name)
+                topic_id, summary = closed.get(name, (b"", None))
+                if summary is not None and summary.end_offset:
+                    self._add_log(name, FoundLog(path, ids_of(topic_id), summary))
+                else:  # the topic id of an empty log was not synced
+                    self._add_found(path, name, summary)
         # Controllers take a clean shutdown as proof that the broker has all its records (KIP-966).
         synced = self._checkpoints.at_start[RECOVERY_POINTS]
         known = {name for name, logs in self._found.items() for found in logs if found.ids.readable}
@@ -137,7 +154,7 @@ class LogDirectories:
         self.memory = ClusterMemory(storage, paths, holds_logs=bool(self._found) or len(self._strays) > 0)
         """The identity of the cluster that the logs belong to."""
 
-    def _add_found(self, path: str, name: str) -> None:
+    def _add_found(self, path: str, name: str, summary: LogSummary | None) -> None:
         directory = f"{path}/{name}"
         if name.endswith(DELETED):
             self._deleted[None, directory] = 0.0
@@ -149,11 +166,14 @@ class LogDirectories:
             self._strays.found(directory)
         elif not name.rpartition("-")[2].isdecimal():
             self._events.warning("log.ignored", directory=directory, reason="not named topic-partition")
-        elif name in self._found and not self.states.may_go_offline:
-            raise ambiguous(name, self._found[name][0].parent, path)
         else:
-            self._found.setdefault(name, []).append(FoundLog(path, read_topic_ids(self._storage, directory)))
-            self._counts[path] += 1
+            self._add_log(name, FoundLog(path, read_topic_ids(self._storage, directory), summary))
+
+    def _add_log(self, name: str, found: FoundLog) -> None:
+        if name in self._found and not self.states.may_go_offline:
+            raise ambiguous(name, self._found[name][0].parent, found.parent)
+        self._found.setdefault(name, []).append(found)
+        self._counts[found.parent] += 1
 
     def resumable(self, path: str) -> Iterator[tuple[UUID, int]]:
         """Topic id and partition of each unopened log in a log directory that `open_steps` could resume."""
@@ -205,21 +225,12 @@ class LogDirectories:
             if not clean or not known[RECOVERY_POINTS]:
                 # The directory may be unsynced: its creator was killed, or stopped while the log was empty.
                 self._unsynced[f"{parent}/{name}"] = None
-        open_log = partial(
-            Log.open,
-            self._storage,
-            f"{parent}/{name}",
-            config,
-            now_ms=self._clock.wall_ms(),
-            recovery_point=known[RECOVERY_POINTS],
-            clean=clean,
-            log_start=known[LOG_STARTS],
-        )
-        begin = self._create if resumed is None else partial(self._resume, synced=known[RECOVERY_POINTS])
-        work = partial(begin, f"{parent}/{name}", topic_id, open_log)
         self._opening.add(name)
         try:
-            log = yield from _opened(f"{parent}/{name}", Aside(work, is_short=resumed is None))
+            restored = yield from self._restore(name, topic_id, config, known)
+            log = restored or (
+                yield from self._open_files(f"{parent}/{name}", topic_id, config, known, clean, not resumed)
+            )
         except NoRoomForLogError:
             self._counts[parent] -= 1
             self._unsynced.pop(f"{parent}/{name}", None)
@@ -233,12 +244,44 @@ class LogDirectories:
         self._live[key] = _LiveLog(topic_id, log)
         self._recovery.advance(len(self._found))
         self._report_truncation(log)
-        self.shortened.note(topic_id, index, log, known[RECOVERY_POINTS])
+        if restored is None:  # a log with a mark gets no summary
+            self.shortened.note(topic_id, index, log, known[RECOVERY_POINTS])
         log.compaction.cleaned_to = min(known[CLEANED_OFFSETS], log.end_offset)
         self._checkpoints.lower(parent, key, log)
         if known[LOG_STARTS] > self._checkpoints.offsets(parent, LOG_STARTS).get(key, 0):
             self._checkpoints.enter(parent, key, log)  # a returned stray log has brought its start along
         return log, known[HIGH_WATERMARKS]
+
+    def _restore(
+        self, name: str, topic_id: UUID, config: LogConfig, known: dict[str, int]
+    ) -> LogSteps[Log | None]:
+        """Open a log from its summary; None unless the summary agrees with the checkpoints and the files."""
+        if name not in self._found:
+            return None
+        ((parent, ids, summary),) = self._found[name]
+        if summary is None or ids != (topic_id, topic_id):
+            return None
+        if known[RECOVERY_POINTS] not in (0, summary.end_offset):
+            return None
+        directory, now_ms = f"{parent}/{name}", self._clock.wall_ms()
+        work = partial(Log.from_summary, self._storage, directory, config, summary, now_ms, known[LOG_STARTS])
+        return (yield from _opened(directory, Aside(work, is_short=summary.is_quick)))
+
+    def _open_files(
+        self, directory: str, topic_id: UUID, config: LogConfig, known: dict[str, int], clean: bool, new: bool
+    ) -> LogSteps[Log]:
+        open_log = partial(
+            Log.open,
+            self._storage,
+            directory,
+            config,
+            now_ms=self._clock.wall_ms(),
+            recovery_point=known[RECOVERY_POINTS],
+            clean=clean,
+            log_start=known[LOG_STARTS],
+        )
+        begin = self._create if new else partial(self._resume, synced=known[RECOVERY_POINTS])
+        return _opened(directory, Aside(partial(begin, directory, topic_id, open_log), is_short=new))
 
     def _outdate_leftovers(self, key: tuple[str, int]) -> None:
         """Set aside what a failed swap has left: a new log of that name would begin with those records."""
@@ -286,6 +329,7 @@ class LogDirectories:
             self._recovery.begin()
             for path in self.states.online:
                 with self.states.tolerating():
+                    self._storage.remove(f"{path}/{CLOSED_LOGS}")
                     clear_clean_shutdown(self._storage, path)
 
     def _choose_directory(self, key: tuple[str, int]) -> str:
@@ -411,7 +455,7 @@ class LogDirectories:
                 yield None
 
     def _set_aside(self, name: str, found: FoundLog, *, is_replaced: bool = False) -> None:
-        parent, ids = found
+        parent, ids, _ = found
         self._found[name].remove(found)
         if not self._found[name]:
             del self._found[name]
@@ -567,15 +611,33 @@ class LogDirectories:
             with self.states.tolerating():
                 yield from self._checkpoints.replace(path, name, chain(unopened, opened))
 
+    def prepare_summaries(self, replicas: Iterable[LocalReplica]) -> None:
+        """Let `close` write the checkpoint of closed logs. Call it before the last sync."""
+        marked = self.shortened.marked
+        for partition in replicas:
+            if partition.log.directory not in marked:
+                with self.states.tolerating(), contextlib.suppress(StorageFullError):
+                    partition.log.prepare_summary()
+        self._summarizes = True
+
+    def sync_volume(self, path: str) -> Callable[[File], bool] | None:
+        """See `Storage`."""
+        return self._storage.sync_volume(path)
+
     def close(self, replicas: Iterable[LocalReplica], broker_epoch: int) -> None:
         """Close all logs, which must be synced, and write the clean shutdown marker with `broker_epoch`.
 
         An unregistered broker passes -1 and keeps the previous process's epoch.
         """
         run(self.high_watermark_steps(replicas))
+        closed: dict[str, dict[str, ClosedLog]] = {path: {} for path in self.paths}
         for partition in replicas:
             with self.states.tolerating():
-                partition.log.close(clean=True)
+                if not self._summarizes:
+                    partition.log.close(clean=True)
+                elif (summary := partition.log.close_with_summary()) is not None:
+                    path, _, name = partition.log.directory.rpartition("/")
+                    closed[path][name] = ClosedLog(partition.key[0], summary)
         self.checkpoint_recovery_points(replicas)
         if self._found and not self._clean:
             return  # these logs have not been recovered since an unclean stop
@@ -583,19 +645,21 @@ class LogDirectories:
         for path in self.states.online:
             with self.states.tolerating():
                 mark_clean_shutdown(self._storage, path, epoch)
+                if closed[path]:
+                    write_closed_logs(self._storage, path, epoch, closed[path])
 
     def space(self, path: str) -> tuple[int, int]:
         """Total and usable bytes of the volume; -1 where that is not known."""
         return self._storage.space(path)
 
 
-def _opened(directory: str, opening: Aside[Log]) -> LogSteps[Log]:
+def _opened(directory: str, opening: Aside[_Opened]) -> LogSteps[_Opened]:
     """Open a log in a thread. Raises StorageError."""
     try:
         yield opening
     except GeneratorExit:  # the broker stops
-        if opening.is_done:
-            opening.result.close(clean=False)
+        if opening.is_done and (log := opening.result) is not None:
+            log.close(clean=False)
         raise
     try:
         return opening.result
@@ -603,20 +667,15 @@ def _opened(directory: str, opening: Aside[Log]) -> LogSteps[Log]:
         raise StorageError(directory, str(error)) from error
 
 
-class _NewDirectory:
+class _NewDirectory(FileSync):
     """The unsynced directory of a new log: its name and its topic id."""
 
     def __init__(self, storage: Storage, directory: str) -> None:
-        self._storage = storage
+        super().__init__(storage, f"{directory}/{PARTITION_METADATA}")
         self._directory = directory
 
-    def sync(self) -> None:
-        """See `Syncable`. Nothing happens if the directory was deleted meanwhile."""
-        with contextlib.suppress(FileNotFoundError):
-            file = self._storage.open(f"{self._directory}/{PARTITION_METADATA}")
-            try:
-                file.sync()
-            finally:
-                file.close()
+    def steps(self) -> Iterator[None]:
+        """See `FileSync`. Nothing happens if the directory was deleted meanwhile."""
+        yield from super().steps()
         self._storage.sync_directory(self._directory)
         self._storage.sync_directory(self._directory.rpartition("/")[0])

@@ -38,6 +38,9 @@ RETRY_AFTER = 5.0
 """Seconds to back off after no replica could repair a log."""
 MAX_RETRY_AFTER = 60.0
 """The longest backoff. Each attempt may copy a whole segment before it fails."""
+CROWD = 100
+CROWDED_PAUSE = 0.01
+"""Seconds between two segments while more than CROWD logs wait. The limit on bytes misses tiny segments."""
 _CHUNK = 512 * 1024
 _COPY_TIMEOUT = 10.0
 
@@ -143,7 +146,7 @@ class LogScrubber:
                 self._unverified[partition] = None
             elif not self._unverified:
                 self._has_unverified.clear()
-            await asyncio.sleep(0)
+            await asyncio.sleep(CROWDED_PAUSE if len(self._unverified) > CROWD else 0)
 
     def _is_usable(self, partition: LocalReplica) -> bool:
         return self._replicas.by_key(partition.key) is partition and partition.log.failed is None

@@ -24,6 +24,8 @@ from replication.replicas import Replicas
 
 LOGS_PER_SYNC = 32
 """Logs per sync. Preparing a log takes up to 0.2 ms of the event loop."""
+LOGS_FOR_VOLUME_SYNC = 64
+"""From this many unsynced logs in a directory on, a stopping broker syncs the whole volume at once."""
 
 
 class LogSyncs:
@@ -58,6 +60,18 @@ class LogSyncs:
                 async with self._lanes[lane]:
                     await self._sync_by_directory(logs[first : first + LOGS_PER_SYNC])
 
+    async def sync_for_stop(self) -> None:
+        """Sync every log that has changed. No other sync may be running. Raises StorageError."""
+        states = self._directories.states
+        unsynced = [each for each in self._replicas if each.log.needs_sync]
+        for path in states.online:
+            here = [each for each in unsynced if parent_of(each.log.directory) == path]
+            if len(here) < LOGS_FOR_VOLUME_SYNC:
+                await self.sync(here)
+            elif path in states.online:
+                with states.tolerating():
+                    await self._sync(here, volume=path)
+
     async def settled(self) -> None:
         """Wait for the running syncs."""
         if self._in_flight:
@@ -80,14 +94,15 @@ class LogSyncs:
                 with states.tolerating():
                     await self._sync(here)
 
-    async def _sync(self, partitions: Sequence[LocalReplica]) -> None:
+    async def _sync(self, partitions: Sequence[LocalReplica], volume: str | None = None) -> None:
         ends = {each: each.log.end_offset for each in partitions if self._exists(each)}
         if not ends:
             return
         files = self._directories.take_unsynced_directories(each.log for each in ends)
         files += [file for each in ends for file in each.log.files_to_sync()]
         work = self._stalls.begin()
-        syncing = in_disk_thread(partial(_sync_all, files, work))
+        sync_all = _sync_all if volume is None else partial(self._sync_volume, volume)
+        syncing = in_disk_thread(partial(sync_all, files, work))
         self._in_flight[syncing] = frozenset(ends)
         try:
             await self._await_sync(syncing)
@@ -96,6 +111,12 @@ class LogSyncs:
             self._stalls.end(work)
         for fetcher in self._replicas.synced(ends, self._clock.monotonic()):
             self._on_synced(fetcher)
+
+    def _sync_volume(self, path: str, files: Sequence[Syncable], work: DiskWork) -> None:
+        """Sync the files one by one only if the volume's sync has missed any. Runs in a thread."""
+        covers = self._directories.sync_volume(path)
+        if covers is None or not all(file.is_covered(covers) for file in files if isinstance(file, FileSync)):
+            _sync_all(files, work)
 
     async def _await_sync(self, syncing: asyncio.Future[None]) -> None:
         """Wait for a sync, even when cancelled.

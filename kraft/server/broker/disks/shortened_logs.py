@@ -42,6 +42,11 @@ class ShortenedLogs:
             self._untaken.append(ShortenedLog(topic_id, index, not log.size))
             self._marked.append(mark)
 
+    @property
+    def marked(self) -> set[str]:
+        """The directories of the logs that still have a mark."""
+        return {mark.rpartition("/")[0] for mark in self._marked}
+
     def take(self) -> tuple[ShortenedLog, ...]:
         """The shortened logs that were opened since the last call."""
         shortened, self._untaken = self._untaken, []

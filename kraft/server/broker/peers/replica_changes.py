@@ -27,6 +27,8 @@ from replication.replicas import Replicas
 
 TRUST_DISK: Final = 0.25
 """Seconds for which a disk that responded in a thread is trusted on the event loop."""
+SLOW_DISK: Final = 0.05
+"""Seconds of one step on the event loop that end the trust."""
 PUBLISH_INTERVAL: Final = 0.1
 """Seconds between publications of newly opened topics."""
 PUBLISH_SHARE: Final = 0.05
@@ -129,7 +131,7 @@ class ReplicaChanges:
             self._publish_and_reschedule()
 
     async def _take_steps(self, steps: LogSteps[None]) -> None:
-        """Take steps; new logs are created on the event loop while the disk is fast.
+        """Take steps; new and summarized logs are opened on the event loop while the disk is fast.
 
         A thread would release the GIL at each small system call, and regain it only when the loop is idle.
         """
@@ -140,7 +142,10 @@ class ReplicaChanges:
                 if now() > self._next_publish_at:
                     self._publish_and_reschedule()
             elif step.is_short and now() < trusted_until:
+                began = now()
                 step()
+                if now() - began > SLOW_DISK:
+                    trusted_until = float("-inf")
                 await asyncio.sleep(0)
             else:
                 await aside(step)

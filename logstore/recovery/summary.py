@@ -1,0 +1,216 @@
+"""Summarizes a log at a clean stop, and opens the log again from that summary.
+
+A summary spares a start the listing of the log's directory, and all its files but the last batch. A summary
+only saves time: the log's own files always allow a recovery.
+
+1. `prepare` brings the files up to date. A small active segment loses its index files instead: the summary
+   holds its indexes, and a start without the summary recovers a segment that has no index.
+2. The caller syncs the log.
+3. `summarize` notes the state, and the stamps of the directory and of each segment.
+4. `restore` compares the stamps and the last batch. After any difference the log is opened in the usual way.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+import msgspec
+from crc32c import crc32c
+
+from kafkawire.errors import KafkaError
+from kafkawire.records import check_crc, read_header
+from logstore.config import LogConfig
+from logstore.content import LogContent
+from logstore.disk.files import LEFTOVERS, OFFSET_INDEX, TIME_INDEX
+from logstore.disk.storage import Stamp, Storage
+from logstore.epochs import EpochCache, EpochStart
+from logstore.producers.producers import ProducerState, ProducerStates, RememberedBatch
+from logstore.recovery.epoch_evidence import contradicts
+from logstore.recovery.recovery import LoadedLog
+from logstore.segments.index import CorruptIndexError
+from logstore.segments.segment import LastBatch, Segment
+from logstore.segments.segment_files import SegmentFiles
+
+SMALL_SEGMENT: Final = 1 << 20
+"""Bytes of an active segment whose indexes are part of the summary."""
+MAX_PRODUCERS: Final = 100
+"""A log with more producers gets no summary."""
+_QUICK_BYTES: Final = 32 << 20
+_QUICK_SEGMENTS: Final = 64
+
+
+class _SegmentSummary(NamedTuple):
+    stamp: Stamp
+    base_offset: int
+    next_offset: int
+    first_timestamp: int
+    largest_timestamp: tuple[int, int]
+    has_aborted: bool
+
+
+class _ProducerSummary(NamedTuple):
+    producer_id: int
+    epoch: int
+    coordinator_epoch: int
+    last_timestamp: int | None
+    active_ms: int
+    transaction_start: int | None
+    batches: tuple[RememberedBatch, ...]
+
+
+class LogSummary(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The state of a closed log. `stamp` is its directory's. `indexes` is None if they are in their files."""
+
+    stamp: Stamp
+    segments: tuple[_SegmentSummary, ...]
+    last_batch: LastBatch | None
+    indexes: tuple[bytes, bytes] | None
+    epochs: tuple[EpochStart, ...]
+    epochs_unsaved: bool
+    producers: tuple[_ProducerSummary, ...]
+    purged_to: int | None
+
+    @property
+    def end_offset(self) -> int:
+        return self.segments[-1].next_offset
+
+    @property
+    def is_quick(self) -> bool:
+        """Whether `restore` takes about a millisecond at most, on a healthy disk."""
+        return len(self.segments) <= _QUICK_SEGMENTS and self.segments[-1].stamp[1] <= _QUICK_BYTES
+
+
+def _is_plain(content: LogContent) -> bool:
+    producers = content.producers
+    is_at_rest = content.failure is None and not content.rewriting
+    return is_at_rest and producers.gap is None and len(producers) <= MAX_PRODUCERS
+
+
+def prepare(content: LogContent) -> None:
+    """Save what the summary leaves to the files, without a sync. Raises StorageError."""
+    if not _is_plain(content) or content.prepared == content.version:
+        return
+    active, durability = content.segments.active, content.durability
+    if active.size > SMALL_SEGMENT:
+        durability.unsynced += active.save()
+        content.snapshots.save(content.end_offset, content.producers)
+        content.snapshots.prune(each.base_offset for each in content.segments.all)
+    elif content.end_offset or content.truncations:
+        for suffix in (OFFSET_INDEX, TIME_INDEX):
+            content.segments.files.storage.remove(active.path(suffix))
+        if active.aborted or content.truncations:
+            active.save_aborted()
+    durability.names_changed = True
+    content.prepared = content.version
+
+
+def summarize(content: LogContent) -> LogSummary | None:
+    """The summary of a log that is prepared and synced, else None. Raises StorageError."""
+    if not _is_plain(content) or content.prepared != content.version or content.needs_sync:
+        return None
+    storage, active = content.segments.files.storage, content.segments.active
+    if content.segments.deleted.was_used and any(
+        name.endswith(LEFTOVERS) for name in storage.list(content.directory)
+    ):
+        return None  # the usual start removes these files
+    segments = []
+    for each in content.segments.all:
+        stamp = storage.stamp(each.file.path)
+        if stamp is None or stamp[1] != each.size:
+            return None
+        timestamps = each.first_timestamp, each.largest_timestamp
+        segments.append(
+            _SegmentSummary(stamp, each.base_offset, each.next_offset, *timestamps, bool(each.aborted))
+        )
+    last_batch, stamp = _last_batch(content), storage.stamp(content.directory)
+    if stamp is None or (active.size and last_batch is None):
+        return None
+    entries = content.epochs.entries
+    epochs = tuple(each for each in entries if each.start_offset < content.end_offset)
+    return LogSummary(
+        stamp,
+        tuple(segments),
+        last_batch,
+        active.indexes.encode() if active.size <= SMALL_SEGMENT else None,
+        epochs,
+        content.epochs_unsaved or len(epochs) < len(entries),
+        tuple(map(_summary_of, content.producers)),
+        content.purges.end,
+    )
+
+
+def _last_batch(content: LogContent) -> LastBatch | None:
+    """The active segment's last batch, if there is one and it is valid."""
+    active, known = content.segments.active, content.restored_batch
+    if not active.size:
+        return None
+    if known is not None and known.next_offset == content.end_offset and not content.truncations:
+        return known
+    try:
+        position = active.locate(content.end_offset - 1)
+        data = active.file.read_at(position, active.size - position)
+        header = read_header(data)
+    except KafkaError:
+        return None
+    fits = header.size == len(data) and header.next_offset == content.end_offset
+    if not fits or not check_crc(data, 0, header) or contradicts(content.epochs, header):
+        return None
+    is_compacted = header.record_count <= header.last_offset_delta or header.has_delete_horizon
+    checksum = None if is_compacted else header.crc
+    return LastBatch(position, header.base_offset, header.next_offset, crc32c(data), checksum)
+
+
+def restore(
+    storage: Storage, directory: str, config: LogConfig, summary: LogSummary, now_ms: int
+) -> LoadedLog | None:
+    """The parts of a summarized log; None if a file has changed. The caller compares `summary.stamp`.
+
+    Raises StorageError.
+    """
+    files, segments = SegmentFiles(storage, directory), []
+    try:
+        for stamp, base_offset, next_offset, first_timestamp, largest, has_aborted in summary.segments:
+            segment = Segment(
+                files, base_offset, interval=config.index_interval_bytes, now_ms=now_ms, exists=True
+            )
+            if storage.stamp(segment.file.path) != stamp:
+                return None
+            segment.restore(stamp[1], next_offset, first_timestamp, largest, has_aborted=has_aborted)
+            segments.append(segment)
+        active, last = segments[-1], summary.last_batch
+        active.resume(summary.indexes, last)
+    except CorruptIndexError:
+        return None
+    files.activate(active.file)
+    if last and crc32c(active.file.read_at(last.position, active.size - last.position)) != last.bytes_crc:
+        files.close()
+        return None
+    producers = ProducerStates(map(_state_of, summary.producers))
+    if summary.producers:
+        producers.expire(now_ms, config.producer_id_expiration_ms)
+    epochs, inherited = EpochCache(summary.epochs), list(segments)
+    return LoadedLog(
+        files, segments, epochs, producers, None, [], inherited, summary.purged_to, summary.epochs_unsaved
+    )
+
+
+def _summary_of(state: ProducerState) -> _ProducerSummary:
+    return _ProducerSummary(
+        state.producer_id,
+        state.epoch,
+        state.coordinator_epoch,
+        state.last_timestamp,
+        state.active_ms,
+        state.transaction_start,
+        tuple(state.batches),
+    )
+
+
+def _state_of(summary: _ProducerSummary) -> ProducerState:
+    state = ProducerState(summary.producer_id, summary.epoch)
+    state.coordinator_epoch = summary.coordinator_epoch
+    state.last_timestamp = summary.last_timestamp
+    state.active_ms = summary.active_ms
+    state.transaction_start = summary.transaction_start
+    state.batches.extend(summary.batches)
+    return state
