@@ -1,7 +1,7 @@
 """The small text files of log directories and logs, in Kafka's formats.
 
 An offset checkpoint has a version line (0), a count line, and a line `topic partition offset` per entry.
-`leader-epoch-checkpoint` has `epoch start-offset` instead. All files are replaced atomically. An unreadable
+`leader-epoch-checkpoint` has `epoch start-offset` instead. No reader sees half a change: an unreadable
 checkpoint counts as missing, since its content can be rebuilt from the logs.
 
 A wrong digit in an offset would delete records or vouch for the wrong records. So the last entry of an offset
@@ -132,8 +132,29 @@ def read_epochs(storage: Storage, directory: str) -> list[EpochStart] | None:
 def write_epochs(storage: Storage, directory: str, entries: Iterable[EpochStart], *, durable: bool) -> str:
     """Replace the leader epochs of one log and return the file's path; raises StorageError."""
     path = f"{directory}/{LEADER_EPOCHS}"
-    storage.write_text_atomically(path, encode_entries(entries), durable=durable)
+    text = encode_entries(entries)
+    if durable or not _extend(storage, path, text.encode()):
+        storage.write_text_atomically(path, text, durable=durable)
     return path
+
+
+def _extend(storage: Storage, path: str, data: bytes) -> bool:
+    """Overwrite a checkpoint in place if it only gains entries, which costs a fraction of a new file.
+
+    After a torn write the count differs from the entries, so the checkpoint counts as missing.
+    """
+    try:
+        file = storage.open(path, create=True)
+    except FileNotFoundError:
+        return False
+    try:
+        old = file.read_at(0, len(data) + 1)
+        gains = len(old) <= len(data) and data.split(b"\n", 2)[-1].startswith(old.split(b"\n", 2)[-1])
+        if gains:
+            file.write_at(0, data)
+        return gains
+    finally:
+        file.close()
 
 
 class MetaProperties(msgspec.Struct, frozen=True):

@@ -29,16 +29,23 @@ class PendingExpand(msgspec.Struct, frozen=True):
     """`adding` has caught up under `broker_epoch`, and the controller has been asked to add it.
 
     The epoch identifies the incarnation that caught up. A later incarnation may have lost records, and must
-    not join through a change in flight (KIP-903).
+    not join through a change in flight (KIP-903). `earlier` has the followers, with their epochs, that caught
+    up before `adding`, while the change waited to be sent.
     """
 
     committed: CommittedIsr
     adding: int
     broker_epoch: int
+    earlier: tuple[tuple[int, int], ...] = ()
+
+    @property
+    def joining(self) -> dict[int, int]:
+        """The broker epoch of each new member."""
+        return dict((*self.earlier, (self.adding, self.broker_epoch)))
 
     @property
     def maximal(self) -> frozenset[int]:
-        return self.committed.members | {self.adding}
+        return self.committed.members.union(self.joining)
 
     @property
     def proposed(self) -> frozenset[int]:

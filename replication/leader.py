@@ -80,6 +80,7 @@ class LeaderRole:
         "full",
         "in_sync",
         "is_isr_settled",
+        "is_proposal_sent",
         "local_id",
         "maximal",
         "offline",
@@ -118,7 +119,7 @@ class LeaderRole:
         # Cached, because the ISR rarely changes and every append and fetch reads these two values.
         self._isr = isr
         self.in_sync = len(isr.committed.members)
-        self.is_isr_settled = False
+        self.is_isr_settled = self.is_proposal_sent = False
         self.maximal = isr.maximal
 
     def adopt_isr(self, isr: CommittedIsr, now: float) -> None:
@@ -202,17 +203,22 @@ class LeaderRole:
         """Move to PendingExpand if `broker` may join the ISR.
 
         The broker must have reached both the high watermark and the start of this leader epoch (KIP-320). It
-        must be alive under the broker epoch of its fetch (KIP-841, KIP-903).
+        must be alive under the broker epoch of its fetch (KIP-841, KIP-903). An expansion that has not been
+        sent yet takes the broker along, which halves the changes after the start of a large cluster.
         """
         isr = self.isr
-        if not isinstance(isr, CommittedIsr) or broker in isr.members or now < self.retry_isr_at:
+        is_open = isinstance(isr, CommittedIsr) or (
+            isinstance(isr, PendingExpand) and not self.is_proposal_sent
+        )
+        if not is_open or broker in self.maximal or now < self.retry_isr_at:
             return False
         follower = self.followers[broker]
         if follower.end_offset < max(high_watermark, self.start_offset):
             return False
         if self.broker_epochs(broker) != follower.broker_epoch or broker in self.offline:
             return False
-        self.isr = PendingExpand(isr, broker, follower.broker_epoch)
+        earlier = tuple(isr.joining.items()) if isinstance(isr, PendingExpand) else ()
+        self.isr = PendingExpand(isr.committed, broker, follower.broker_epoch, earlier)
         follower.caught_up_at = max(follower.caught_up_at, now)  # it may not have reached the log end yet
         return True
 
@@ -262,7 +268,7 @@ class LeaderRole:
         epochs = {broker: follower.broker_epoch for broker, follower in self.followers.items()}
         epochs[self.local_id] = local_broker_epoch
         if isinstance(pending, PendingExpand):
-            epochs[pending.adding] = pending.broker_epoch
+            epochs |= pending.joining
         return tuple((broker, epochs[broker]) for broker in sorted(pending.proposed))
 
 

@@ -446,6 +446,7 @@ class LocalReplica:
         leader = self.role
         if not isinstance(leader, LeaderRole) or isinstance(leader.isr, CommittedIsr):
             return None
+        leader.is_proposal_sent = True
         topic_id, index = self.key
         members = leader.members_with_epochs(leader.isr, local_broker_epoch)
         partition_epoch = leader.isr.committed.partition_epoch

@@ -272,6 +272,10 @@ class Replicas:
     def has_unopened_logs(self) -> bool:
         return bool(self._unopened)
 
+    @property
+    def unopened_logs(self) -> int:
+        return len(self._unopened)
+
     def unopened_topics(self) -> KeysView[str]:
         """The names of topics with a partition here whose log is not open yet.
 

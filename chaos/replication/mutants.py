@@ -42,7 +42,7 @@ def _only_committed(self: PendingExpand) -> frozenset[int]:
 
 
 def _with_the_new(self: PendingExpand) -> frozenset[int]:
-    return self.committed.members | {self.adding}
+    return self.committed.members.union(self.joining)
 
 
 def _only_remaining(self: PendingShrink) -> frozenset[int]:

@@ -46,6 +46,7 @@ async def run_node(
 
     def stop(number: signal.Signals) -> None:
         Events("node").info("node.signalled", signal=number.name)
+        gc.disable()  # the exit frees everything
         node.stop()
 
     for number in stop_signals():

@@ -287,8 +287,9 @@ class LocalStorage:
 
     def remove(self, path: str) -> None:
         try:
-            with contextlib.suppress(FileNotFoundError):
-                os.remove(path)
+            os.remove(path)
+        except FileNotFoundError:
+            return
         except OSError as error:
             raise _storage_error(error, path) from error
 

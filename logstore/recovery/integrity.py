@@ -75,6 +75,11 @@ class Integrity:
         self._epochs_refuted = False
         """Whether batches have shown that the epoch checkpoint is wrong."""
         self._mark_unverified(inherited)
+        if (last := content.restored_batch) is not None:  # the start has verified this batch
+            file = content.segments.active.file
+            self.unverified[file].end = last.position
+            if not last.position:
+                del self.unverified[file]
 
     def _mark_unverified(self, segments: Iterable[Segment]) -> None:
         for segment in segments:

@@ -3,7 +3,7 @@
 A summary spares a start the listing of the log's directory, and all its files but the last batch. A summary
 only saves time: the log's own files always allow a recovery.
 
-1. `prepare` brings the files up to date. A small active segment loses its index files instead: the summary
+1. `prepare` brings the files up to date. A small active segment loses its offset index instead: the summary
    holds its indexes, and a start without the summary recovers a segment that has no index.
 2. The caller syncs the log.
 3. `summarize` notes the state, and the stamps of the directory and of each segment.
@@ -21,7 +21,7 @@ from kafkawire.errors import KafkaError
 from kafkawire.records import check_crc, read_header
 from logstore.config import LogConfig
 from logstore.content import LogContent
-from logstore.disk.files import LEFTOVERS, OFFSET_INDEX, TIME_INDEX
+from logstore.disk.files import LEFTOVERS, OFFSET_INDEX
 from logstore.disk.storage import Stamp, Storage
 from logstore.epochs import EpochCache, EpochStart
 from logstore.producers.producers import ProducerState, ProducerStates, RememberedBatch
@@ -96,8 +96,7 @@ def prepare(content: LogContent) -> None:
         content.snapshots.save(content.end_offset, content.producers)
         content.snapshots.prune(each.base_offset for each in content.segments.all)
     elif content.end_offset or content.truncations:
-        for suffix in (OFFSET_INDEX, TIME_INDEX):
-            content.segments.files.storage.remove(active.path(suffix))
+        content.segments.files.storage.remove(active.path(OFFSET_INDEX))
         if active.aborted or content.truncations:
             active.save_aborted()
     durability.names_changed = True
@@ -176,6 +175,8 @@ def restore(
             if storage.stamp(segment.file.path) != stamp:
                 return None
             segment.restore(stamp[1], next_offset, first_timestamp, largest, has_aborted=has_aborted)
+            if segments:
+                segments[-1].release()
             segments.append(segment)
         active, last = segments[-1], summary.last_batch
         active.resume(summary.indexes, last)

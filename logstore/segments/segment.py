@@ -215,11 +215,12 @@ class Segment:
         *,
         has_aborted: bool,
     ) -> None:
-        """Open as a closed segment, from a summary. Raises CorruptIndexError, StorageError."""
+        """Open from a summary; call `release` or `resume` next. Raises CorruptIndexError, StorageError."""
         self.size = size
         self.next_offset = self._floor = next_offset
         self.first_timestamp = first_timestamp
-        self._indexes, self._largest = None, largest
+        self._largest = largest
+        self.indexes.resume(size, largest)
         if has_aborted:
             self._load_aborted()
             if not self.aborted:
@@ -233,9 +234,8 @@ class Segment:
         if encoded is None:
             self._indexes = self._load_indexes(self.next_offset)
         else:
-            self._indexes = Indexes(self.base_offset, self._interval)
-            self._indexes.decode(self.base_offset, encoded, size=self.size, next_offset=self.next_offset)
-        self._indexes.resume(self.size, self._largest)
+            self.indexes.decode(self.base_offset, encoded, size=self.size, next_offset=self.next_offset)
+        self.indexes.resume(self.size, self._largest)
         if last is not None:
             self._floor = last.base_offset if last.position else self.base_offset
             self._nexts, self._positions = [last.next_offset], [last.position]

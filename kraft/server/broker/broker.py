@@ -80,7 +80,7 @@ from kraft.server.transport.client.client import MakePeer
 from kraft.server.transport.server.handlers import Handlers
 from metadata.calls import other_metadata
 from metadata.delta import MetadataDelta
-from metadata.image import MetadataImage
+from metadata.image import BrokerState, MetadataImage
 from metadata.levels import Level, allows
 from replication.fetches.fetcher import LeaderFetcher
 from replication.outbox import PendingWork
@@ -567,6 +567,8 @@ class BrokerServer:
             self._maintenance.cleaner.configs_changed()
         for observer in self.on_published:
             observer(delta)
+        if any(new and new.state is BrokerState.SHUTTING_DOWN for _, new in delta.brokers.values()):
+            self._membership.lifecycle.nudge()  # that broker waits until all have applied its handover
         if first:
             self._membership.lifecycle.shortened_logs = self._base.directories.shortened.take()
             self._membership.lifecycle.unknown_leader_epoch = unknown_leader_epoch(self.replicas, image)

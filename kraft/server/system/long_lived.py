@@ -10,7 +10,8 @@ from __future__ import annotations
 
 import gc
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any, Final
 
 LONG_COLLECTION: Final = 0.003
@@ -22,6 +23,20 @@ FULL_COLLECTION_AFTER: Final = 0
 """The threshold at which a full collection may follow each collection of the middle generation."""
 NEW_CONTAINERS: Final = 7000
 """New containers between two collections of the middle generation."""
+
+
+@contextmanager
+def building_long_lived() -> Iterator[None]:
+    """Collect nothing within the block, and exempt its objects. Has an effect only in a node's process."""
+    if not (gc.isenabled() and gc.get_freeze_count()):
+        yield
+        return
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 class LongLived:

@@ -18,12 +18,15 @@ from metadata.controller.commands.all_commands import (
     IsrMember,
 )
 from replication.isr import IsrChange
+from replication.leader import LeaderRole
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 
 TIMEOUT = 30.0
 MAX_CHANGES = 200
 """Changes per request. Applying the reply to this many takes a few milliseconds."""
+MAX_LOGGED = 20
+"""If a reply completes the ISRs of more partitions, one line of the log counts them."""
 
 
 class IsrUpdates:
@@ -83,18 +86,23 @@ class IsrUpdates:
                 self._outbox.want_isr_change(partition)
             await asyncio.sleep(0.05)
             return
-        for (partition, change), result in zip(changes, reply.partitions, strict=True):
-            self._apply_result(partition, change, result)
+        results = list(zip(changes, reply.partitions, strict=True))
+        complete = {partition for (partition, _), result in results if _is_complete(partition, result)}
+        if len(complete) > MAX_LOGGED:
+            self._events.info("isr.completed", partitions=len(complete))
+        else:
+            complete.clear()
+        for (partition, change), result in results:
+            self._apply_result(partition, change, result, is_logged=partition in complete)
 
-    def _apply_result(self, partition: LocalReplica, change: IsrChange, result: AlterPartitionResult) -> None:
+    def _apply_result(
+        self, partition: LocalReplica, change: IsrChange, result: AlterPartitionResult, *, is_logged: bool
+    ) -> None:
         now = self._monotonic()
         if result.error_code is ErrorCode.NONE:
-            self._events.info(
-                "isr.changed",
-                topic=change.topic,
-                partition=change.partition,
-                isr=",".join(str(broker) for broker in result.isr),
-            )
+            if not is_logged:
+                isr = ",".join(str(broker) for broker in result.isr)
+                self._events.info("isr.changed", topic=change.topic, partition=change.partition, isr=isr)
             partition.isr_changed(change, frozenset(result.isr), result.partition_epoch, now)
         elif result.error_code is not ErrorCode.NEW_LEADER_ELECTED:
             self._events.info(
@@ -104,6 +112,13 @@ class IsrUpdates:
                 reason=result.error_code.name,
             )
             partition.isr_change_refused(change, result.error_code, now)
+
+
+def _is_complete(partition: LocalReplica, result: AlterPartitionResult) -> bool:
+    """Whether the controller has accepted an ISR of all replicas."""
+    role = partition.role
+    is_accepted = result.error_code is ErrorCode.NONE
+    return is_accepted and isinstance(role, LeaderRole) and len(result.isr) == len(role.replicas)
 
 
 def alter_partition_item(change: IsrChange) -> AlterPartitionItem:

@@ -21,6 +21,7 @@ from kraft.process.events import Events
 from kraft.server.broker.peers.visible_metadata import without_unopened
 from kraft.server.stepping.budgets import DEADLINES_PER_STEP, PASS_BUDGET
 from kraft.server.stepping.spread import aside
+from kraft.server.system.long_lived import building_long_lived
 from logstore.steps import LogSteps
 from metadata.image import EMPTY_IMAGE, MetadataImage
 from replication.replicas import Replicas
@@ -29,6 +30,10 @@ TRUST_DISK: Final = 0.25
 """Seconds for which a disk that responded in a thread is trusted on the event loop."""
 SLOW_DISK: Final = 0.05
 """Seconds of one step on the event loop that end the trust."""
+MANY_LOGS: Final = 1000
+PAUSE_PER_DEADLINE: Final = 0.0001
+LONGEST_PAUSE: Final = 0.5
+"""Seconds between two checks of the deadlines: for each active partition beyond MANY_LOGS, and at most."""
 PUBLISH_INTERVAL: Final = 0.1
 """Seconds between publications of newly opened topics."""
 PUBLISH_SHARE: Final = 0.05
@@ -101,6 +106,8 @@ class ReplicaChanges:
             for number, _ in enumerate(self._replicas.tick_steps(self._clock.monotonic()), 1):
                 if number % DEADLINES_PER_STEP == 0:
                     await asyncio.sleep(0)
+            if (excess := len(self._replicas.outbox.awake) - MANY_LOGS) > 0:
+                await asyncio.sleep(min(excess * PAUSE_PER_DEADLINE, LONGEST_PAUSE))
             self._deadlines_due.clear()
 
     def _change_roles(self) -> bool:
@@ -126,7 +133,11 @@ class ReplicaChanges:
         while True:
             await self._unopened.wait()
             self._unopened.clear()
-            with contextlib.closing(self._replicas.open_logs()) as steps:
+            is_large_start = self._complete is EMPTY_IMAGE and self._replicas.unopened_logs >= MANY_LOGS
+            with (
+                building_long_lived() if is_large_start else contextlib.nullcontext(),
+                contextlib.closing(self._replicas.open_logs()) as steps,
+            ):
                 await self._take_steps(steps)
             self._publish_and_reschedule()
 
