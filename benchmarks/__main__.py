@@ -41,6 +41,7 @@ MEASURED = (
     "idle_memory",
     "test_kit",
     "many_partitions",
+    "large_restarts",
     "punctuality",
     "metadata_commit",
     "groups",

@@ -22,7 +22,7 @@ SUBJECTS = {
     "Failover": ("failover", "paused_leader"),
     "The autopilot": ("autopilot",),
     "Start and memory": ("startup", "idle_memory"),
-    "Many partitions": ("many_partitions", "punctuality"),
+    "Many partitions": ("many_partitions", "large_restarts", "punctuality"),
     "Metadata, groups and transactions": ("metadata_commit", "groups", "transactions"),
     "Requests at their limits": ("loop_holds",),
     "The SDK beside other Python clients": ("clients",),

@@ -7,7 +7,6 @@ import time
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 from benchmarks.clients import ClientFailedError
 from benchmarks.parts.wire import Wire
@@ -18,8 +17,7 @@ from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.protocol.cluster.metadata import MetadataRequest, MetadataResponse
 from kafkawire.protocol.topics.create_topics import CreateTopicsRequest
 from kafkawire.records import build_batch
-from kraft.launch.children import reserve_port
-from kraft.launch.local_cluster import HOST, ClusterPlan, LocalCluster, NodePlan
+from kraft.launch.local_cluster import HOST, LocalCluster
 
 NODES = 3
 PARTITIONS_PER_TOPIC = 100
@@ -35,15 +33,8 @@ PRODUCE_VERSION = 9
 _Partition = MetadataResponse.MetadataResponseTopic.MetadataResponsePartition
 
 
-def plan(directory: Path) -> ClusterPlan:
-    """Three nodes with both roles."""
-    ids = range(1, NODES + 1)
-    nodes = (NodePlan(each, "controller,broker", reserve_port(HOST), reserve_port(HOST)) for each in ids)
-    return ClusterPlan(tuple(nodes), directory)
-
-
 class WideCluster:
-    """A cluster of `plan`, with `partitions` partitions on every node. Coroutines return their seconds."""
+    """NODES nodes, each with a replica of `partitions` partitions. Coroutines return their seconds."""
 
     def __init__(self, cluster: LocalCluster, partitions: int) -> None:
         self.cluster = cluster

@@ -9,7 +9,9 @@ from msgspec.structs import replace
 from chaos.simulation.planting import Mutant
 from chaos.simulation.scenario import Scenario
 from kafkawire.errors import ErrorCode, KafkaError
+from logstore.epochs import EpochCache
 from logstore.log import EpochEnd
+from logstore.recovery import summary
 from logstore.steps import LogSteps
 from metadata.image import PartitionImage
 from replication.fetches.fetch_messages import FetchedPartition, ReplicaFetchReply
@@ -167,6 +169,10 @@ def _accept_any_reply(
         self._advance_high_watermark(leader, now)
 
 
+def _no_epochs(_entries: object) -> EpochCache:
+    return EpochCache()
+
+
 def _keep_settings(self: LocalReplica, settings: ReplicationSettings) -> None:
     if settings.min_insync_replicas <= self.settings.min_insync_replicas:
         _configure(self, settings)
@@ -290,6 +296,10 @@ MUTANTS: Mapping[str, Mutant] = {
     "stale-replies-are-applied": Mutant(
         "a follower appends the replies that were in flight when its log or leader epoch changed",
         ((LeaderFetcher, "apply_steps", _apply_anywhere),),
+    ),
+    "summary-without-epochs": Mutant(
+        "a log that opens from its summary has no leader epochs",
+        ((summary, "EpochCache", _no_epochs),),
     ),
     "deaf-to-min-isr": Mutant(
         "a leader ignores a raised min.insync.replicas (KIP-966)",

@@ -48,6 +48,20 @@ BUGS = {
         "broker/disks/test_stray_logs.py",
         "test_a_deleted_topic_is_gone_wherever_it_lies[lower layer]",
     ),
+    "outdated-summaries-count": PlantedEdit(
+        "kraft.server.broker.disks.closed_logs:read_closed_logs",
+        "if origin != [",
+        "if not origin and [",
+        "broker/disks/test_closed_logs.py",
+        "test_the_checkpoint_counts_only_beside_its_own_marker",
+    ),
+    "summary-forgets-stale-epochs": PlantedEdit(
+        "logstore.recovery.summary:summarize",
+        " or len(epochs) < len(entries)",
+        "",
+        "logstore/recovery/test_summaries.py",
+        "test_an_epoch_without_records_leaves_the_checkpoint_before_records_follow",
+    ),
     "long-name-repeated": PlantedEdit(
         "metadata.controller.topics.topic_names:check_name",
         "name[:SHOWN]",

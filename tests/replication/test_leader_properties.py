@@ -60,10 +60,20 @@ def test_only_who_has_everything_is_proposed(leader: LeaderRole, now: float, hig
     for broker, follower in leader.followers.items():
         if leader.proposes_to_add(broker, high_watermark, now):
             assert follower.end_offset >= max(high_watermark, leader.start_offset)
-            assert leader.isr == PendingExpand(before, broker, EPOCHS[broker])
+            earlier = tuple(before.joining.items()) if isinstance(before, PendingExpand) else ()
+            assert leader.isr == PendingExpand(before.committed, broker, EPOCHS[broker], earlier)
+            assert not isinstance(before, PendingShrink)
             assert leader.isr.maximal == leader.isr.proposed == before.maximal | {broker}
             return
     assert leader.isr == before
+
+
+@given(leaders(), times, st.integers(0, 20))
+def test_a_sent_change_takes_nobody_along(leader: LeaderRole, now: float, high_watermark: int) -> None:
+    before, leader.is_proposal_sent = leader.isr, True
+    if not isinstance(before, CommittedIsr):
+        assert not any(leader.proposes_to_add(broker, high_watermark, now) for broker in leader.followers)
+        assert leader.isr == before
 
 
 @given(leaders(), times)

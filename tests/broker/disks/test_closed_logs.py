@@ -1,0 +1,169 @@
+"""A clean stop syncs a directory's logs together, and the next start opens them from one checkpoint."""
+
+from __future__ import annotations
+
+import random
+from typing import Any
+from uuid import UUID
+
+import pytest
+
+from kafkawire.records import build_batch
+from kraft.process.clock import SystemClock
+from kraft.server.broker.disks.closed_logs import CLOSED_LOGS, read_closed_logs
+from kraft.server.broker.disks.log_directories import LogDirectories
+from kraft.server.broker.disks.log_syncs import LOGS_FOR_VOLUME_SYNC, LogSyncs
+from kraft.server.broker.disks.stalls import StallDetector
+from logstore.checkpoints import clear_clean_shutdown, mark_clean_shutdown
+from logstore.config import LogConfig
+from logstore.disk.files import LOG, path_of, read_whole, write_whole
+from logstore.disk.memory import MemoryStorage
+from logstore.disk.storage import LocalStorage, Storage, StorageError
+from replication.outbox import PendingWork
+from replication.partition import LocalReplica
+from replication.settings import ReplicationSettings
+
+ROOT = "data"
+TOPIC_ID = UUID(int=5)
+EPOCH = 9
+SEGMENT = path_of(f"{ROOT}/t-0", 0, LOG)
+
+
+class Watched(MemoryStorage):
+    """Notes the logs' directories that are listed, and the syncs of the volume."""
+
+    def __init__(self) -> None:
+        super().__init__(random.Random(3))
+        self.make_directory(ROOT)
+        self.listed: set[str] = set()
+        self.volume_syncs = 0
+
+    def list(self, directory: str) -> Any:
+        if directory.startswith(f"{ROOT}/t-"):
+            self.listed.add(directory)
+        return super().list(directory)
+
+    def sync_volume(self, directory: str) -> Any:
+        self.volume_syncs += 1
+        return super().sync_volume(directory)
+
+
+class Broker(list[LocalReplica]):
+    """The open logs of one process."""
+
+    def __init__(self, storage: Storage, count: int = 2, root: str = ROOT) -> None:
+        self.directories = LogDirectories(storage, [root], SystemClock())
+        outbox, settings = PendingWork(lambda: None), ReplicationSettings()
+        for index in range(count):
+            log, _ = self.directories.open("t", TOPIC_ID, index, LogConfig())
+            self.append(LocalReplica("t", (TOPIC_ID.bytes, index), log, 1, settings, outbox))
+
+    def by_key(self, key: tuple[bytes, int]) -> LocalReplica:
+        return self[key[1]]
+
+    def synced(self, ends: dict[LocalReplica, int], now: float) -> list[Any]:
+        for replica, end in ends.items():
+            replica.synced(end, now)
+        return []
+
+    @property
+    def ends(self) -> set[int]:
+        return {each.log.end_offset for each in self}
+
+    def write(self) -> Broker:
+        for each in self:
+            each.log.append_as_leader(bytearray(build_batch([(1, None, b"v")])), each.log.end_offset, 1)
+        return self
+
+    async def stop(self, *, summarizes: bool = True) -> None:
+        stalls = StallDetector(1000.0, 1000.0, lambda _: None, lambda: 0.0)
+        syncs = LogSyncs(self, self.directories, SystemClock(), stalls, print, print)
+        if summarizes:
+            self.directories.prepare_summaries(self)
+        await syncs.sync_for_stop()
+        self.directories.close(self, EPOCH)
+
+
+@pytest.fixture
+async def stopped() -> Watched:
+    storage = Watched()
+    await Broker(storage).write().write().stop()
+    storage.crash()
+    storage.listed.clear()
+    return storage
+
+
+async def test_a_start_lists_no_log_and_outdates_the_checkpoint(stopped: Watched) -> None:
+    broker = Broker(stopped)
+    assert (broker.ends, broker.directories.clean_epoch, stopped.listed) == ({2}, EPOCH, set())
+    assert not stopped.exists(f"{ROOT}/{CLOSED_LOGS}")
+    broker.write()
+    stopped.kill()
+    assert Broker(stopped).ends == {3}
+
+
+async def test_the_checkpoint_counts_only_beside_its_own_marker(stopped: Watched) -> None:
+    assert len(read_closed_logs(stopped, ROOT, EPOCH)) == 2
+    clear_clean_shutdown(stopped, ROOT)
+    mark_clean_shutdown(stopped, ROOT, EPOCH)
+    assert read_closed_logs(stopped, ROOT, EPOCH) == {}
+
+
+async def test_a_release_that_ignores_the_checkpoint_may_write_in_between(stopped: Watched) -> None:
+    path = f"{ROOT}/{CLOSED_LOGS}"
+    stale = read_whole(stopped, path)
+    stopped.remove(path)
+    await Broker(stopped).write().stop(summarizes=False)
+    write_whole(stopped, path, stale)
+    assert Broker(stopped).ends == {3}
+
+
+@pytest.mark.parametrize("bit", [0, 40, 400, 1000])
+async def test_a_corrupt_checkpoint_only_costs_time(stopped: Watched, bit: int) -> None:
+    stopped.flip_bit(f"{ROOT}/{CLOSED_LOGS}", bit)
+    broker = Broker(stopped)
+    assert (broker.ends, len(stopped.listed), broker.directories.shortened.take()) == ({2}, 2, ())
+
+
+async def test_a_removed_log_is_not_reported_and_voids_the_clean_stop(stopped: Watched) -> None:
+    stopped.remove_directory(f"{ROOT}/t-0")
+    directories = LogDirectories(stopped, [ROOT], SystemClock())
+    assert (list(directories.resumable(ROOT)), directories.clean_epoch) == ([(TOPIC_ID, 1)], -1)
+
+
+async def test_a_log_from_a_backup_is_reported_until_the_controllers_know(stopped: Watched) -> None:
+    whole = read_whole(stopped, SEGMENT)
+    write_whole(stopped, SEGMENT, whole[: len(whole) // 2], durable=True)
+    for _ in range(2):
+        broker = Broker(stopped)
+        assert [each.partition for each in broker.directories.shortened.take()] == [0]
+        await broker.stop()
+
+
+async def test_many_logs_share_one_sync_and_untouched_logs_need_none() -> None:
+    storage = Watched()
+    await Broker(storage, LOGS_FOR_VOLUME_SYNC).write().stop()
+    storage.crash()
+    broker = Broker(storage, LOGS_FOR_VOLUME_SYNC)
+    assert broker.ends == {1}
+    storage.fail_syncs(1, path="/t-")
+    await broker.stop()
+    assert storage.volume_syncs == 1
+
+
+async def test_a_failed_sync_of_the_volume_leaves_no_clean_marker() -> None:
+    storage = Watched()
+    broker = Broker(storage, LOGS_FOR_VOLUME_SYNC).write()
+    storage.fail_syncs(1, path=SEGMENT)
+    with pytest.raises(StorageError):
+        await broker.stop()
+    assert LogDirectories(storage, [ROOT], SystemClock()).clean_epoch == -1
+
+
+async def test_logs_on_the_real_disk_get_summaries(tmp_path: Any) -> None:
+    storage, root = LocalStorage(), str(tmp_path)
+    await Broker(storage, 3, root).write().stop()
+    assert len(read_closed_logs(storage, root, EPOCH)) == 3
+    broker = Broker(storage, 3, root)
+    assert all(each.log.known_checksum(0) is not None for each in broker)
+    await broker.stop()

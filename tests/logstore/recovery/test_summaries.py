@@ -1,0 +1,185 @@
+"""A log that opens from its summary equals the log that opens from its files."""
+
+from __future__ import annotations
+
+import random
+from typing import Any
+
+import msgspec
+import pytest
+
+from kafkawire.records import build_batch
+from logstore.checkpoints import read_epochs
+from logstore.config import LogConfig
+from logstore.disk.files import LOG, path_of
+from logstore.disk.memory import MemoryStorage
+from logstore.disk.storage import Storage
+from logstore.log import Log, LogAppendInfo
+from logstore.recovery import summary as summaries
+from logstore.recovery.summary import LogSummary
+from logstore.segments import segment_files
+
+NOW_MS = 1_700_000_000_000
+CONFIG = LogConfig(segment_bytes=1500, index_interval_bytes=200, retention_ms=-1)
+DIRECTORY = "/data/t-0"
+
+
+def append(log: Log, epoch: int = 0, **producer: int) -> LogAppendInfo:
+    batch = build_batch([(NOW_MS + log.end_offset * 7 % 11, None, b"v" * 30)] * 2, **producer)
+    appended = log.append_as_leader(bytearray(batch), epoch, NOW_MS)
+    assert isinstance(appended, LogAppendInfo)
+    return appended
+
+
+def sync(log: Log) -> None:
+    end = log.end_offset
+    for file in log.files_to_sync():
+        file.sync()
+    log.synced_to(end)
+
+
+def close(log: Log) -> LogSummary | None:
+    log.prepare_summary()
+    if log.needs_sync:
+        sync(log)
+    summary = log.close_with_summary()
+    return msgspec.msgpack.decode(msgspec.msgpack.encode(summary), type=LogSummary | None)
+
+
+def restored(storage: Storage, summary: LogSummary | None, directory: str = DIRECTORY) -> Log | None:
+    assert summary is not None
+    return Log.from_summary(storage, directory, CONFIG, summary, NOW_MS, 0)
+
+
+def answers(log: Log) -> Any:
+    offsets = range(log.start_offset, log.end_offset)
+    return (
+        [(log.read(at, 1, up_to=log.end_offset).bytes(), log.epoch_at(at)) for at in offsets],
+        sorted((each.producer_id, each.last_sequence, each.last_offset) for each in log.producers),
+        log.size,
+    )
+
+
+@pytest.mark.parametrize("small", [0, 1 << 20], ids=["indexes in files", "indexes in the summary"])
+@pytest.mark.parametrize("seed", range(12))
+def test_any_mix_of_starts_keeps_the_log(seed: int, small: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(summaries, "SMALL_SEGMENT", small)
+    rng = random.Random(seed)
+    storage = MemoryStorage(rng)
+    log, epoch = Log.open(storage, DIRECTORY, CONFIG, now_ms=NOW_MS), 0
+    for _ in range(12):
+        for _ in range(rng.choice((0, 1, 9))):
+            epoch += rng.random() < 0.2
+            known = log.producers.get(7)
+            sequence = 0 if known is None else known.last_sequence + 1
+            append(log, epoch, producer_id=7, producer_epoch=0, base_sequence=sequence)
+        if rng.random() < 0.3:
+            log.truncate_to(rng.randint(0, log.end_offset))
+        before, end = answers(log), log.end_offset
+        summary = close(log)
+        storage.crash()
+        if summary is not None and rng.random() < 0.7:
+            log = restored(storage, summary)
+        else:
+            clean = rng.random() < 0.5
+            log = Log.open(storage, DIRECTORY, CONFIG, now_ms=NOW_MS, recovery_point=end, clean=clean)
+        assert (log.recovered, answers(log)) == (None, before)
+
+
+def test_a_restored_log_knows_the_last_five_batches_of_a_producer(open_log, memory: MemoryStorage) -> None:
+    log = open_log(config=CONFIG)
+    for sequence in range(0, 10, 2):
+        append(log, producer_id=7, producer_epoch=0, base_sequence=sequence)
+    log = restored(memory, close(log))
+    again = append(log, producer_id=7, producer_epoch=0, base_sequence=0)
+    assert (again.duplicate, again.first_offset) == (True, 0)
+
+
+def test_an_untouched_log_needs_no_sync_and_keeps_its_summary(open_log, memory: MemoryStorage) -> None:
+    log = open_log(config=CONFIG)
+    append(log)
+    first = close(log)
+    log = restored(memory, first)
+    log.prepare_summary()
+    assert not log.needs_sync
+    assert log.close_with_summary() == first
+
+
+def test_an_epoch_without_records_leaves_the_checkpoint_before_records_follow(open_log, memory) -> None:
+    log = open_log(config=CONFIG)
+    append(log, 1)
+    log.assign_epoch(5)
+    log = restored(memory, close(log))
+    append(log, 1)
+    sync(log)
+    assert read_epochs(memory, DIRECTORY) == [(1, 0)]
+
+
+def test_a_log_that_changes_after_its_preparation_gets_no_summary(open_log) -> None:
+    log = open_log(config=CONFIG)
+    log.prepare_summary()
+    append(log)
+    sync(log)
+    assert log.close_with_summary() is None
+
+
+@pytest.mark.parametrize("number", [0, 1])
+@pytest.mark.parametrize("harm", ["remove", "shorten", "replace"])
+def test_a_changed_segment_voids_the_summary(place: tuple[Storage, str], harm: str, number: int) -> None:
+    storage, directory = place[0], f"{place[1]}/t-0"
+    log = Log.open(storage, directory, CONFIG, now_ms=NOW_MS)
+    while log.segment_count < 2:
+        append(log)
+    summary = close(log)
+    path = path_of(directory, summary.segments[number].base_offset, LOG)
+    file = storage.open(path)
+    if harm == "remove":
+        storage.remove(path)
+    elif harm == "shorten":
+        file.truncate(file.size() - 1)
+    else:
+        copy = storage.open(f"{path}.copy", create=True)
+        copy.write_at(0, file.read_at(0, file.size()))
+        copy.close()
+        storage.rename(f"{path}.copy", path)
+    file.close()
+    assert restored(storage, summary, directory) is None
+
+
+@pytest.mark.parametrize("byte", [7, 11, 15, 70], ids=["offset", "length", "epoch", "record"])
+def test_rot_in_the_last_batch_voids_the_summary(open_log, memory: MemoryStorage, byte: int) -> None:
+    log = open_log(config=CONFIG)
+    append(log)
+    position = log.size
+    append(log)
+    summary = close(log)
+    memory.flip_bit(path_of(DIRECTORY, 0, LOG), 8 * (position + byte))
+    assert restored(memory, summary) is None
+
+
+def test_rot_in_an_earlier_batch_is_found_by_the_verification(open_log, memory, do_all) -> None:
+    log = open_log(config=CONFIG)
+    append(log)
+    append(log)
+    summary = close(log)
+    memory.flip_bit(path_of(DIRECTORY, 0, LOG), 8 * 70)
+    log = restored(memory, summary)
+    do_all(log.integrity.scrub(4096))
+    assert log.integrity.damaged == {0: 0}
+    assert close(log) is None
+
+
+def test_a_log_works_without_a_descriptor_of_its_own(place, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("logs_have_their_share", "descriptors_are_scarce"):
+        monkeypatch.setattr(segment_files, name, lambda _: True)
+    storage, directory = place[0], f"{place[1]}/t-0"
+    log = Log.open(storage, directory, CONFIG, now_ms=NOW_MS)
+    for _ in range(20):
+        append(log)
+    log.truncate_to(34)
+    before = answers(log)
+    log = restored(storage, close(log), directory)
+    assert answers(log) == before
+    append(log)
+    assert log.integrity.content.segments.active.file.held is None
+    log.close(clean=False)
