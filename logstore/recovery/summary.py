@@ -166,7 +166,8 @@ def restore(
 
     Raises StorageError.
     """
-    files, segments = SegmentFiles(storage, directory), []
+    files = SegmentFiles(storage, directory)
+    segments: list[Segment] = []
     try:
         for stamp, base_offset, next_offset, first_timestamp, largest, has_aborted in summary.segments:
             segment = Segment(

@@ -63,4 +63,4 @@ def read_closed_logs(storage: Storage, path: str, broker_epoch: int) -> dict[str
 
 
 def _checksum(body: bytes) -> bytes:
-    return crc32c(body).to_bytes(_CHECKSUM_BYTES)
+    return int.to_bytes(crc32c(body), _CHECKSUM_BYTES)
