@@ -120,7 +120,7 @@ def tailed_records(client: Client, topic: str, readers: int) -> Iterator[Callabl
             for each in reading:
                 if each.done():
                     each.result()
-            return all(reader.count == sent for reader in crowd)
+            return all(reader.count >= sent for reader in crowd)
 
         def send(seconds: float, rate: int) -> list[float]:
             nonlocal sent

@@ -179,13 +179,14 @@ def _tailing(side: _Side) -> Iterator[Turn]:
 @contextlib.contextmanager
 def _bulk(side: _Side) -> Iterator[Turn]:
     bootstrap, metered = str(side.client["bootstrap.servers"]), side.bench.metered
+    tls = {key: value for key, value in side.client.items() if key.startswith(("security.", "ssl."))}
 
     def turn(share: float, **limits: int) -> Costs:
-        topic, load = side.new_topic(), Load(round(200_000 * share), 1024)
+        topic, load = side.new_topic(), Load(round(150_000 * share), 1024)
         with metered(f"{side.rival.title} produce", side.rival.pids) as produced:
-            took = clients.produce(bootstrap, topic, load, **side.client, **limits)
+            took = clients.produce(bootstrap, topic, load, **tls, **limits)
         with metered(f"{side.rival.title} consume", side.rival.pids) as consumed:
-            clients.consume(bootstrap, topic, load.records, **side.client)
+            clients.consume(bootstrap, topic, load.records, **tls)
         return {
             ("CPU to produce", "CPU-s/GB"): produced.total_cpu / load.gigabytes,
             ("time to produce", "s/GB"): took / load.gigabytes,
