@@ -214,6 +214,8 @@ _TABLE = (
     _api(ApiKey.DESCRIBE_TOPIC_PARTITIONS, "topics", _READS, _versions(0, 0), 0),
     _api(ApiKey.SHARE_GROUP_HEARTBEAT, "share_groups", _CHANGES, _versions(1, 1), 0),
     _api(ApiKey.SHARE_GROUP_DESCRIBE, "share_groups", _READS, _versions(1, 1), 0),
+    _api(ApiKey.SHARE_FETCH, "share_groups", _CHANGES, _versions(1, 2), 0),
+    _api(ApiKey.SHARE_ACKNOWLEDGE, "share_groups", _CHANGES, _versions(1, 2), 0),
     _api(ApiKey.ADD_RAFT_VOTER, "cluster", _CHANGES, _versions(0, 1), 0, forwarded=True),
     _api(ApiKey.REMOVE_RAFT_VOTER, "cluster", _CHANGES, _versions(0, 0), 0, forwarded=True),
     _api(ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, "share_groups", _READS, _versions(0, 1), 0),
@@ -225,10 +227,7 @@ _TABLE = (
 APIS: Mapping[int, Api] = MappingProxyType({int(api.key): api for api in _TABLE})
 """Every API that is answered, by its key."""
 
-_ONLY_SENT = (
-    _api(ApiKey.SHARE_FETCH, "share_groups", _CHANGES, _versions(1, 2), 0),
-    _api(ApiKey.SHARE_ACKNOWLEDGE, "share_groups", _CHANGES, _versions(1, 2), 0),
-)
+_ONLY_SENT = ()
 
 CLIENT_APIS: Mapping[int, Api] = MappingProxyType({int(api.key): api for api in _ONLY_SENT})
 """The APIs that clients send to Apache Kafka. This broker neither answers nor advertises them."""

@@ -37,7 +37,7 @@ def with_throttle_time(
     value, position = _INT32.pack(throttle_ms), _fixed_position(key, version)
     if position is not None and isinstance(first := parts[0], bytes) and len(first) >= position + 4:
         return [first[:position] + value + first[position + 4 :], *parts[1:]]
-    frame = b"".join(parts)  # type: ignore[arg-type] # only Fetch has payloads, and its field comes first
+    frame = b"".join(parts)  # type: ignore[arg-type] # only fetches have payloads, and their field comes first
     # Produce ends with the field, unless tags follow. Decoding its long responses would hold the event loop.
     no_tags = bytes(_layout(key, version).flexible)
     if key == ApiKey.PRODUCE and frame.endswith(end := bytes(4) + no_tags):

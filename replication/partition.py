@@ -65,6 +65,8 @@ class LocalReplica:
         """The produce requests that wait for the high watermark."""
         self.watchers: dict[Watcher[LocalReplica], None] = {}
         """An ordered set: each follower's `ReplicaSession`, and the waiting requests of clients."""
+        self.retention_holds: dict[object, int] = {}
+        """Offsets from which retention must spare the records, because their dead letters are not written."""
         self._syncs = SyncSchedule(log)
         self.activity: PartitionActivity[LocalReplica] = PartitionActivity(outbox.awake)
 
@@ -99,6 +101,10 @@ class LocalReplica:
         if self.settings.sync_before_acknowledging:
             return min(self.log.recovery_point, self.log.end_offset)
         return self.log.end_offset
+
+    def deletable_end(self) -> int:
+        """The offset below which retention may delete records."""
+        return min((self.high_watermark, *self.retention_holds.values()))
 
     def notify_watchers(self) -> None:
         """Tell the followers' sessions and the waiting requests that this replica has changed.

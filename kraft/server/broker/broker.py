@@ -37,6 +37,7 @@ from kraft.server.broker.handlers import frame_handlers, message_handlers
 from kraft.server.broker.handlers.cluster.api_versions import api_versions
 from kraft.server.broker.handlers.records.fetch import FetchHandler
 from kraft.server.broker.handlers.records.fetch_sessions import ClientSessions
+from kraft.server.broker.handlers.shares import write_dead_letters
 from kraft.server.broker.handlers.stale_metadata import withhold_when_cut_off
 from kraft.server.broker.monitoring.high_watermarks import HighWatermarks
 from kraft.server.broker.monitoring.traffic import BrokerTraffic
@@ -71,6 +72,7 @@ from kraft.server.broker.peers.replica_streams import STREAM
 from kraft.server.broker.peers.size_reports import report_sizes
 from kraft.server.broker.peers.suspected_leaders import SuspectedLeaders
 from kraft.server.broker.quotas.client_quotas import ClientQuotas
+from kraft.server.broker.shares.door import WRITE_DEAD_LETTERS, ShareDoor
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.stepping.spread import spread
@@ -330,6 +332,7 @@ def _service(base: _Base, coordination: _Coordination, moves: LogMoves) -> _Serv
         rights=ClientRights(access, base.metadata, lambda: base.replicas.topics),
         quotas=ClientQuotas(configuration, base.turns, base.clock.monotonic),
         on_storage_failure=base.on_failure,
+        shares=ShareDoor(base.neighbours.peer),
     )
     sessions = ClientSessions(
         configuration.number("max.incremental.fetch.session.cache.slots"), base.clock.wall_ms()
@@ -434,6 +437,7 @@ class BrokerServer:
         self.high_watermarks.register(own)
         own.handle(PING, self._membership.isolation.answer)
         self.transactions.register(own)
+        own.handle(WRITE_DEAD_LETTERS, partial(write_dead_letters, self.context))
         self._coordination.sharing.register(own)
         for method, handler in own.calls.items():
             handlers.handle(method, self._base.neighbours.registered_only(handler))
@@ -513,6 +517,7 @@ class BrokerServer:
 
     async def close(self) -> None:
         """Stop serving and close every log cleanly. Call it after `run` has been cancelled."""
+        await self.context.shares.close()  # first, or each closed connection would count as a lost worker
         await self.listeners.close()
         self.context.quotas.connection_rates.close()
         self.context.rights.audit.flush()
@@ -565,6 +570,7 @@ class BrokerServer:
         self._coordination.growth.metadata_changed(image)
         if image.configs is not delta.old.configs:
             self._maintenance.cleaner.configs_changed()
+        self.context.shares.metadata_changed(delta)
         for observer in self.on_published:
             observer(delta)
         if any(new and new.state is BrokerState.SHUTTING_DOWN for _, new in delta.brokers.values()):

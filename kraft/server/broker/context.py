@@ -23,6 +23,7 @@ from kraft.server.broker.peers.controller_channel import ControllerChannel
 from kraft.server.broker.peers.metadata_cache import MetadataCache
 from kraft.server.broker.peers.suspected_leaders import SuspectedLeaders
 from kraft.server.broker.quotas.client_quotas import ClientQuotas
+from kraft.server.broker.shares.door import ShareDoor
 from kraft.server.stepping.turns import Turns
 from replication.replicas import Replicas
 
@@ -59,6 +60,7 @@ class BrokerContext(AdminContext, frozen=True):
     quotas: ClientQuotas
     on_storage_failure: Callable[[BaseException], None]
     telemetry: ClientInstances = msgspec.field(default_factory=ClientInstances)
+    shares: ShareDoor = msgspec.field(default_factory=ShareDoor)
 
     def share_states(self) -> ShareStates:
         """The stored state of share partitions. Its code is loaded at the first call."""

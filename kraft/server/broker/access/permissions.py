@@ -82,6 +82,8 @@ PERMISSIONS: Final[Mapping[ApiKey, Permission]] = {
     # share groups
     ApiKey.SHARE_GROUP_HEARTBEAT: Whole(_MEMBER, refusals.plain, then=_of_share_groups("subscription")),
     ApiKey.SHARE_GROUP_DESCRIBE: EachItem(_of_share_groups("describe")),
+    ApiKey.SHARE_FETCH: InHandler("takes bytes; needs READ on the group and each topic, at each acquisition"),
+    ApiKey.SHARE_ACKNOWLEDGE: InHandler("takes bytes; needs READ on the group, and on each topic"),
     ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS: EachItem(_of_share_groups("describe_offsets")),
     ApiKey.ALTER_SHARE_GROUP_OFFSETS: Whole(_MEMBER, refusals.plain, then=_of_share_groups("alter_offsets")),
     ApiKey.DELETE_SHARE_GROUP_OFFSETS: Whole(

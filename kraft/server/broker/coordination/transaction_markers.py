@@ -48,8 +48,8 @@ _NOT_READY: Final = frozenset(
 """Group coordinator errors that are translated: a marker's sender only knows partition leaders."""
 
 
-class _Written:
-    """A marker that waits for the in-sync replicas; an `Acknowledgement`."""
+class AwaitedCommit:
+    """A batch that waits for the in-sync replicas; an `Acknowledgement`."""
 
     __slots__ = ("code",)
 
@@ -99,7 +99,7 @@ class MarkerWriter:
 
     def _write(self, marker: Marker, topic: str, index: int) -> asyncio.Future[ErrorCode]:
         is_duplicate = marker.bumped and self._is_duplicate(marker, topic, index)
-        written = _Written()
+        written = AwaitedCommit()
         try:
             partition = self._find(topic, index)
             if topic == CONSUMER_OFFSETS and not is_duplicate:

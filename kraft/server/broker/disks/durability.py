@@ -182,7 +182,7 @@ class Durability:
                 and (
                     count := partition.log.apply_retention(
                         now_ms,
-                        partition.high_watermark,
+                        partition.deletable_end(),
                         at_most=SEGMENTS_AT_ONCE,
                         urgently=self._is_urgent(partition),
                     )

@@ -14,6 +14,7 @@ from kraft.server.broker.handlers import (
     records,
     security,
     share_groups,
+    shares,
     telemetry,
     topics,
     transactions,
@@ -27,6 +28,7 @@ def frame_handlers(context: BrokerContext, fetch: FetchHandler) -> Mapping[ApiKe
     return {
         **records.frame_handlers(context, fetch),
         **groups.frame_handlers(context),
+        **shares.frame_handlers(context),
         **cluster.frame_handlers(context),
     }
 

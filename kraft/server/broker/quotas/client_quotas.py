@@ -5,6 +5,7 @@ time (KIP-219). A client that ignores the field, or gets no response, is thus sl
 
 - Produce is charged when it arrives, because later requests do not wait for its replication.
 - Fetch is checked before it reads, and charged for its response. A throttled fetch reads nothing.
+  ShareFetch is treated alike; its acknowledgements are always applied.
 - Request time is the time for which a request's handler, or its steps, hold the event loop.
 - The active controller charges mutations, and its reply names the wait.
 
@@ -38,6 +39,7 @@ _PERCENT: Final = 100
 _LONGEST_CHARGE: Final = 0.1
 """Seconds of one stretch of work. Requests work in far shorter turns, so more is a stall of the broker."""
 _SIZE_BYTES: Final = 4
+_FETCHES: Final = (ApiKey.FETCH, ApiKey.SHARE_FETCH)
 _EXEMPT: Final = (ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE, ApiKey.WRITE_TXN_MARKERS)
 
 _Response = Sequence[ResponsePart]
@@ -120,7 +122,7 @@ class ClientQuotas:
             session.fetch_limit = NO_FETCH_LIMIT
             return handler(request)
         began = self._now()
-        if header.api_key == ApiKey.FETCH:
+        if header.api_key in _FETCHES:
             session.fetch_limit = self._fetch_limit(connection, account, began)
         elif header.api_key == ApiKey.PRODUCE and not self._admit_produce(request, account, began):
             return None
@@ -173,7 +175,7 @@ class ClientQuotas:
         if not parts:
             return parts
         now = self._now()
-        if api[0] != ApiKey.FETCH:
+        if api[0] not in _FETCHES:
             self._mute_for_time(connection, account, now)
         elif not account.has_fetch_waited:
             if (limit := account.fetch) is not None:

@@ -1,0 +1,430 @@
+"""One partition as one share group consumes it (KIP-932), on the partition's leader.
+
+    AVAILABLE -> ACQUIRED -> WRITING -> finished, ARCHIVING, BACKING_OFF or AVAILABLE
+    ARCHIVING -> WRITING -> finished
+
+Acquisitions and renewals are only in memory. Every other change takes effect when its write has succeeded.
+One write is in flight at a time, and changes collect meanwhile. A failed write undoes the acknowledgements of
+members. The broker's own changes, such as expiries, go into the next write.
+
+Kafka's `SharePartition` limits the span from the start offset. This class limits the unfinished records, so
+that one long task does not stall the partition.
+"""
+
+from __future__ import annotations
+
+from bisect import insort
+from collections.abc import Iterator, Sequence
+from math import inf
+from typing import Any, Final, NamedTuple
+
+from coordinator.share import redelivery
+from coordinator.share.acknowledgements import ACCEPT, GAP, REJECT, RELEASE, RENEW, Acknowledged
+from coordinator.share.acquisition import Acquisition
+from coordinator.share.runs import END_OF, Ending, Phase, Run, Runs
+from coordinator.share.summary import ShareCounters
+from coordinator.share_state.values import (
+    ACKNOWLEDGED,
+    ARCHIVING,
+    AVAILABLE,
+    UNSET,
+    ShareKey,
+    StateBatch,
+    StateWrite,
+    StoredState,
+)
+from kafkawire.errors import ErrorCode, KafkaError
+from logstore.invariants import violated
+from metadata.configs.share_settings import ShareSettings
+
+MAX_SPAN: Final = 2**30
+"""Limit of the offsets from the start offset on. The stored number of finished records is an int32."""
+FINISHED_COUNT: Final = 2**15 - 1
+"""The stored delivery count of all finished records. Equal batches merge, so the stored state stays small."""
+
+_ENDINGS: Final = {
+    GAP: Ending.DROPPED,
+    ACCEPT: Ending.ACCEPTED,
+    RELEASE: Ending.RELEASED,
+    REJECT: Ending.REJECTED,
+}
+_FINISHING: Final = (Ending.ACCEPTED, Ending.DROPPED, Ending.DEAD_LETTERED)
+_ACQUIRED, _WRITING = Phase.ACQUIRED, Phase.WRITING  # looking up an enum member would cost every record
+
+
+class DeadRecord(NamedTuple):
+    """A record that awaits its dead letter."""
+
+    offset: int
+    deliveries: int
+    is_rejected: bool
+
+
+class _Write(NamedTuple):
+    """The content of the write in flight."""
+
+    runs: list[Run]
+    passed: list[tuple[int, int]]
+    confirms: bool
+
+
+class SharePartition:
+    """The state of the records of one share partition. Times are monotonic seconds.
+
+    `start` is the stored start offset, or else the offset that `share.auto.offset.reset` has chosen.
+    """
+
+    def __init__(
+        self,
+        key: ShareKey,
+        leader_epoch: int,
+        settings: ShareSettings,
+        stored: StoredState,
+        start: int,
+        now: float,
+    ) -> None:
+        self.key = key
+        self.settings = settings
+        self.counters = ShareCounters()
+        self.end = start
+        """The offset from which no record has been delivered."""
+        self.next_deadline = inf
+        """No lock and no back-off ends before this time."""
+        self.awaiting_dead_letter = 0
+        self.is_confirmed = stored.start_offset != UNSET
+        """Whether records may be acquired. A successful write confirms the start offset and the epochs."""
+        self._epochs = stored.state_epoch, leader_epoch
+        self._runs = Runs()
+        self._available: list[Run] = []
+        self._changed: list[Run] = []
+        self._passed: list[tuple[int, int]] = []
+        """Unwritten ranges that had no record to deliver."""
+        self._write: _Write | None = None
+        for batch in stored.batches:
+            self._load(batch, now)
+
+    def _load(self, batch: StateBatch, now: float) -> None:
+        first, last, state, count = batch
+        first = max(first, self.end)
+        if first > last:
+            return
+        if first > self.end:  # these records were acquired, and never written
+            self._runs.append(hole := Run(self.end, first))
+            self._available.append(hole)
+        self.end = last + 1
+        if state in (AVAILABLE, ARCHIVING):
+            is_exhausted = count >= self.settings.delivery_count_limit
+            run = Run(first, self.end, count, self.end - first)
+            run.ending = Ending.EXPIRED if is_exhausted else Ending.REJECTED
+            self._runs.append(run)
+            self._enter(run, state, now)
+
+    # -- figures ----------------------------------------------------------------------------------
+
+    @property
+    def start(self) -> int:
+        """The oldest unfinished offset."""
+        runs = self._runs.all
+        return runs[0].first if runs else self.end
+
+    @property
+    def next_offset(self) -> int:
+        """The lowest offset that might be acquired."""
+        return self._available[0].first if self._available else self.end
+
+    @property
+    def needs_write(self) -> bool:
+        """Whether `begin_write` is due."""
+        return self._write is None and bool(self._changed or self._passed or not self.is_confirmed)
+
+    @property
+    def is_at_rest(self) -> bool:
+        """Whether the stored state has everything, so that the share partition can be unloaded."""
+        return self._write is None and not (self.needs_write or self._runs.owned or self.awaiting_dead_letter)
+
+    def records_in(self, phase: Phase) -> int:
+        """The number of records in this phase."""
+        return sum(run.end - run.first for run in self._runs.all if run.phase is phase)
+
+    def depth(self, log_start: int, log_end: int) -> int:
+        """The number of unfinished records in this range of the log, delivered or not."""
+        tracked = sum(
+            run.end - max(run.first, log_start) for run in self._runs.overlapping(log_start, self.end)
+        )
+        return tracked + max(0, log_end - max(self.end, log_start))
+
+    def supply(self, log_end: int) -> int:
+        """A low estimate of the records that can be acquired below `log_end`; 0 only if there is none."""
+        if not self.is_confirmed:
+            return 0
+        fresh = max(0, min(log_end - self.end, self._room())) if log_end > self.end else 0
+        available = self._available
+        if available and available[0].first < log_end:
+            return fresh + available[0].end - available[0].first + len(available) - 1
+        return fresh
+
+    def has_supply_for(self, member: str, log_end: int) -> bool:
+        """Like `supply`, without the suspects that this member may not get."""
+        if not self.supply(log_end):
+            return False
+        if log_end > self.end and self._room() > 0:
+            return True
+        barred = redelivery.barred_from(self.settings, self._runs.owned.get(member, ()))
+        return any(
+            run.first < log_end and not (run.losses and run.count >= barred) for run in self._available
+        )
+
+    def _room(self) -> int:
+        return min(
+            self.settings.partition_max_record_locks - self._runs.size, MAX_SPAN + self.start - self.end
+        )
+
+    # -- acquiring --------------------------------------------------------------------------------
+
+    def acquire(self, member: str, acquisition: Acquisition[Any], now: float) -> None:
+        """Lock records for a member, oldest first, and add them to `acquisition`."""
+        if not self.is_confirmed:
+            return
+        deadline = now + self.settings.record_lock_duration_ms / 1000
+        if self._available:
+            self._redeliver(member, acquisition, deadline)
+        log_end = acquisition.log.end
+        while self.end < log_end and (room := self._room()) > 0 and acquisition.wants(self.end):
+            first = acquisition.skip(self.end, log_end)
+            if first > self.end:
+                self._pass(self.end, first)
+            self.end = acquisition.take(first, first + room, log_end, 1)
+            if self.end == first:
+                break
+            run = Run(first, self.end)
+            self._runs.append(run)
+            self._lock(run, member, deadline)
+
+    def _redeliver(self, member: str, acquisition: Acquisition[Any], deadline: float) -> None:
+        available, allowance, index = self._available, acquisition.allowance, 0
+        barred = redelivery.barred_from(self.settings, self._runs.owned.get(member, ()))
+        while index < len(available) and acquisition.wants((run := available[index]).first):
+            if run.losses and run.count >= barred:
+                index += 1
+            elif (first := acquisition.skip(run.first, run.end)) > run.first:
+                gone = self._take_available(index, first)  # by retention or compaction, or aborted
+                self._runs.remove(gone)
+                self._pass(gone.first, gone.end)
+            else:
+                most = redelivery.throttle(self.settings, run)
+                if most is not None and not allowance.is_untouched:
+                    break
+                end = run.end if most is None else min(run.end, first + most)
+                end = acquisition.take(first, end, end, run.count + 1)
+                if end == first:
+                    break
+                self._lock(self._take_available(index, end), member, deadline)
+                if most is not None:
+                    allowance.close()
+        # New records must not starve a record that waits for a fetch of its own.
+        acquisition.is_stopped |= index < len(available)
+
+    def _take_available(self, index: int, end: int) -> Run:
+        run = self._available[index]
+        return self._available.pop(index) if end == run.end else self._runs.split(run, end)
+
+    def _lock(self, run: Run, member: str, deadline: float) -> None:
+        if run.phase is not Phase.AVAILABLE:
+            violated("only an available record is acquired", key=self.key, run=run)
+        size = run.end - run.first
+        self.counters.acquired += size
+        if run.count:
+            self.counters.redelivered += size
+        else:
+            run.width = size
+        run.phase, run.count, run.deadline = _ACQUIRED, run.count + 1, deadline
+        self._runs.own(run, member)
+        self.next_deadline = min(self.next_deadline, deadline)
+
+    def _pass(self, first: int, end: int) -> None:
+        if self._passed and self._passed[-1][1] == first:
+            first = self._passed.pop()[0]
+        self._passed.append((first, end))
+
+    # -- ending deliveries ------------------------------------------------------------------------
+
+    def acknowledge(self, member: str, ranges: Sequence[Acknowledged], now: float) -> bool:
+        """Apply all acknowledgements or none. Returns whether the response must wait for the next write.
+
+        Offsets below the start offset are ignored. Raises KafkaError: INVALID_RECORD_STATE, INVALID_REQUEST.
+        """
+        start = self.start
+        for first, end, kind in ranges:
+            if end > start:
+                self._check_owner(member, max(first, start), end, kind)
+        changes = len(self._changed)
+        for first, end, kind in ranges:
+            for run in self._runs.carve(first, end):
+                if kind == RENEW:
+                    run.deadline = now + self.settings.record_lock_duration_ms / 1000
+                    self.next_deadline = min(self.next_deadline, run.deadline)
+                else:
+                    self._change(run, _ENDINGS[kind])
+        return len(self._changed) > changes
+
+    def _check_owner(self, member: str, first: int, end: int, kind: int) -> None:
+        if end > self.end and self._runs.all:
+            raise KafkaError(ErrorCode.INVALID_REQUEST, f"offset {end - 1} is past the acquired records")
+        for run in self._runs.overlapping(first, end):
+            if run.first > first or run.phase is not _ACQUIRED:
+                break
+            if run.owner != member:
+                raise KafkaError(
+                    ErrorCode.INVALID_RECORD_STATE, f"another member has acquired offset {first}"
+                )
+            first = run.end
+        if first < end:
+            raise KafkaError(ErrorCode.INVALID_RECORD_STATE, f"offset {first} is not acquired")
+        if kind == RENEW and not self.settings.renew_enabled:
+            raise KafkaError(ErrorCode.INVALID_RECORD_STATE, "share.renew.acknowledge.enable is false")
+
+    def release_member(self, member: str, *, is_lost: bool) -> bool:
+        """End the member's deliveries. Its pending acknowledgements stay. Returns whether it had either."""
+        owned = tuple(self._runs.owned.get(member, ()))
+        for run in owned:
+            self._runs.disown(run)
+            if run.phase is _ACQUIRED:
+                self._change(run, Ending.ABANDONED if is_lost else Ending.RETURNED)
+        return bool(owned)
+
+    def expire(self, now: float) -> None:
+        """End the locks and back-offs whose time is over."""
+        self.next_deadline = inf
+        for run in self._runs.all:
+            if run.phase is not _ACQUIRED and run.phase is not Phase.BACKING_OFF:
+                continue
+            if run.deadline > now:
+                self.next_deadline = min(self.next_deadline, run.deadline)
+            elif run.phase is _ACQUIRED:
+                self._runs.disown(run)
+                self._change(run, Ending.EXPIRED)
+            else:
+                self._offer(run)
+
+    def _change(self, run: Run, ending: Ending) -> None:
+        if run.phase is not _ACQUIRED and run.phase is not Phase.ARCHIVING:
+            violated("only a delivery or a dead letter ends", key=self.key, run=run)
+        if ending in _FINISHING:
+            run.stored = ACKNOWLEDGED
+        elif ending is Ending.REJECTED or run.count >= self.settings.delivery_count_limit:
+            run.stored = ARCHIVING if self.settings.dead_letter_topic else ACKNOWLEDGED
+        else:
+            run.stored = AVAILABLE
+        run.phase, run.ending = _WRITING, ending
+        self._changed.append(run)
+
+    # -- dead letters -----------------------------------------------------------------------------
+
+    def dead_records(self, first: int = 0) -> Iterator[DeadRecord]:
+        """The records from offset `first` on that await a dead letter. Any change ends the iterator's use."""
+        for run in self._runs.overlapping(first, self.end):
+            if run.phase is Phase.ARCHIVING:
+                for offset in range(max(first, run.first), run.end):
+                    yield DeadRecord(offset, run.count, run.ending is Ending.REJECTED)
+
+    def archive(self, offset: int, *, has_dead_letter: bool) -> None:
+        """Finish one of `dead_records`."""
+        runs = self._runs.carve(offset, offset + 1)
+        if not runs or runs[0].phase is not Phase.ARCHIVING:
+            violated("only a record that awaits a dead letter is archived", key=self.key, offset=offset)
+        self.awaiting_dead_letter -= 1
+        self._change(runs[0], Ending.DEAD_LETTERED if has_dead_letter else Ending.DROPPED)
+
+    # -- writes -----------------------------------------------------------------------------------
+
+    def doubt(self) -> None:
+        """Hand out nothing until a further write has succeeded: the group's offsets may have been reset."""
+        self.is_confirmed = False
+
+    def begin_write(self) -> StateWrite:
+        """All changes so far. The start offset moves over the records that this write finishes."""
+        if self._write is not None:
+            violated("a share partition has one write in flight", key=self.key)
+        write = self._write = _Write(self._changed, self._passed, not self.is_confirmed)
+        self._changed, self._passed = [], []
+        finishing = {run for run in write.runs if run.stored == ACKNOWLEDGED}
+        start = next((run.first for run in self._runs.all if run not in finishing), self.end)
+        unfinished = self._runs.size - sum([run.end - run.first for run in finishing])
+        changes = [(max(first, start), end, ACKNOWLEDGED, 0) for first, end in write.passed if end > start]
+        changes += [(run.first, run.end, run.stored, run.count) for run in write.runs if run.end > start]
+        finished = min(self.end - start - unfinished, MAX_SPAN)
+        return StateWrite(self.key, *self._epochs, start, finished, _merged(changes))
+
+    def write_succeeded(self, now: float) -> None:
+        """Let the written changes take effect."""
+        write = self._end_write()
+        self.is_confirmed |= write.confirms
+        for run in write.runs:
+            self._runs.disown(run)
+            self._count(run)
+            if run.stored == ACKNOWLEDGED:
+                self._runs.remove(run)
+                continue
+            if run.ending is Ending.ABANDONED:
+                run.losses += 1
+            elif run.ending is Ending.RELEASED:
+                run.losses = 0
+            self._enter(run, run.stored, now)
+
+    def write_failed(self) -> None:
+        """Undo the acknowledgements of the write, and keep its other changes for the next write."""
+        write = self._end_write()
+        self._passed[:0] = write.passed
+        for run in write.runs:
+            if run.owner is None:
+                self._changed.append(run)
+            else:
+                run.phase = _ACQUIRED
+                self.next_deadline = min(self.next_deadline, run.deadline)
+
+    def _end_write(self) -> _Write:
+        write, self._write = self._write, None
+        if write is None:
+            violated("a write ends once", key=self.key)
+        return write
+
+    def _enter(self, run: Run, state: int, now: float) -> None:
+        """Give a run the phase of its stored state."""
+        if state == ARCHIVING:
+            run.phase = Phase.ARCHIVING
+            self.awaiting_dead_letter += run.end - run.first
+        elif run.ending is not Ending.RETURNED and (pause := redelivery.backoff(self.settings, run.count)):
+            run.phase, run.deadline = Phase.BACKING_OFF, now + pause
+            self.next_deadline = min(self.next_deadline, run.deadline)
+        else:
+            self._offer(run)
+
+    def _offer(self, run: Run) -> None:
+        run.phase = Phase.AVAILABLE
+        insort(self._available, run, key=END_OF)
+
+    def _count(self, run: Run) -> None:
+        counters, size, ending = self.counters, run.end - run.first, run.ending
+        if ending is Ending.ACCEPTED:
+            counters.accepted += size
+        elif ending is Ending.REJECTED:
+            counters.rejected += size
+        elif ending is Ending.DEAD_LETTERED:
+            counters.dead_lettered += size
+        elif ending is not Ending.DROPPED:
+            if ending is Ending.EXPIRED:
+                counters.expired += size
+            else:
+                counters.released += size
+            if run.stored != AVAILABLE:
+                counters.exhausted += size
+
+
+def _merged(changes: list[tuple[int, int, int, int]]) -> list[StateBatch]:
+    """The batches to store for (first, end, state, delivery count)s."""
+    batches: list[StateBatch] = []
+    for first, end, state, deliveries in sorted(changes):
+        count = FINISHED_COUNT if state == ACKNOWLEDGED else deliveries
+        follows = batches and batches[-1][1:] == (first - 1, state, count)
+        batches.append((batches.pop()[0] if follows else first, end - 1, state, count))
+    return batches

@@ -1,0 +1,187 @@
+"""ShareFetch (key 78): acknowledges records, and acquires further records. Versions 1-2.
+
+1. The acknowledgements are stored, as in ShareAcknowledge.
+2. The fetch acquires records, or waits for them. It responds as soon as it has any, so no lock runs out in a
+   waiting request.
+
+A *watch* is a fetch of no records that has MinBytes and MaxWaitMs. It waits until a record could be acquired.
+Kafka answers such a fetch at once.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from coordinator.share.acquisition import Allowance
+from coordinator.share.sessions import ShareSession
+from kafkawire.access.acls import AclOperation, ResourceType
+from kafkawire.aliases import TopicIdPartition
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.frequent.share_responses import ShareResult
+from kafkawire.protocol.share_groups.share_fetch import ShareFetchRequest
+from kraft.server.broker.handlers.records.leader_hints import leader_hint
+from kraft.server.broker.handlers.request_timeouts import MAX_TIMEOUT
+from kraft.server.broker.handlers.shares.share_acknowledge import ShareCall
+from kraft.server.broker.network.dispatch import Request, close_after
+from kraft.server.broker.network.response_slot import ResponseSlot
+from kraft.server.broker.shares.leader import ShareLeader
+from kraft.server.broker.shares.led_partition import LedPartition
+from logstore.log import LogSlice
+
+WAIT_AFTER_ERROR: Final = 0.1
+"""Longest wait in seconds of a fetch whose errors the client knows already. New errors do not wait."""
+_RECORD_LIMIT: Final = 1
+"""The acquire mode that obeys MaxRecords exactly (KIP-1206)."""
+
+
+def longest_wait(message: ShareFetchRequest) -> float:
+    """The seconds that a fetch asks to wait."""
+    return min(max(message.max_wait_ms, 0) / 1000, MAX_TIMEOUT)
+
+
+class ShareFetch(ShareCall):
+    """One ShareFetch, which may acquire `max_bytes`; see `WaitingFetch`."""
+
+    def __init__(
+        self,
+        leader: ShareLeader,
+        request: Request,
+        session: ShareSession,
+        slot: ResponseSlot,
+        message: ShareFetchRequest,
+        max_bytes: int,
+    ) -> None:
+        super().__init__(leader, request, session, slot)
+        self._max_bytes = max_bytes
+        self._min_bytes = min(message.min_bytes, max_bytes)
+        self._max_records = message.max_records
+        self._is_exact = message.share_acquire_mode == _RECORD_LIMIT
+        self._wait = longest_wait(message)
+        self.only_watches = message.max_records <= 0
+        self._errors: dict[TopicIdPartition, ErrorCode] = {}
+        self._partitions: list[LedPartition] = []
+        self._watched: dict[LedPartition, None] = {}
+        self._timer: asyncio.TimerHandle | None = None
+        self.is_over = False
+        self.successor: ShareFetch | None = None
+        """The connection's next fetch, whose response could not overtake this response."""
+        slot.when_lost = self._stop
+
+    def _proceed(self) -> None:
+        if self._has_failed_acknowledgement:
+            self._wait = 0.0
+        self._session.fetches += 1
+        self._slot.end_hold()
+        self.attempt()
+
+    def hurry(self) -> None:
+        """End the wait, because a later request of the connection needs its response."""
+        self._wait = 0.0
+        if self._timer is not None and not self.is_over:
+            self._finish()
+
+    def attempt(self) -> bool:
+        """See `WaitingFetch`."""
+        try:
+            if not self.is_over:
+                self._attempt()
+        except Exception as error:  # noqa: BLE001 - the root of a deferred request
+            self._stop()
+            close_after(self._request.connection, error)
+        return self.is_over
+
+    def _attempt(self) -> None:
+        session = self._session
+        if not session.partitions or not self._may_read_group():
+            self._finish()
+            return
+        self._errors, self._partitions = {}, []
+        for key in session.rotated():
+            try:
+                self._check_topic(key)
+                self._partitions.append(self._leader.lead(session, key))
+            except KafkaError as error:
+                self._errors[key] = error.code
+        if self.only_watches:
+            has_found = any(led.has_records_for(session.member_id) for led in self._partitions)
+        else:
+            has_found = self._has_enough() and self._acquire()
+        if (
+            has_found
+            or not self._wait
+            or (self._errors and not self._errors.items() <= session.reported.items())
+        ):
+            self._finish()
+            return
+        for led in self._partitions:
+            led.waiting[self] = self._watched[led] = None
+        if self._timer is None:
+            wait = min(self._wait, WAIT_AFTER_ERROR) if self._errors else self._wait
+            self._timer = self._leader.world.loop.call_later(wait, self._expire)
+
+    def _may_read_group(self) -> bool:
+        """The ACLs may have changed during the wait. The next request then gets the error."""
+        rights, group_id = self._context.rights, self._session.group_id
+        return not rights.enabled or rights.allows(
+            self._request, AclOperation.READ, ResourceType.GROUP, group_id
+        )
+
+    def _has_enough(self) -> bool:
+        enough = self._min_bytes
+        return (
+            enough <= 1
+            or not self._wait
+            or sum(led.bytes_ahead(enough) for led in self._partitions) >= enough
+        )
+
+    def _acquire(self) -> bool:
+        allowance = Allowance(self._max_records, self._max_bytes, self._is_exact)
+        for led in self._partitions:
+            if allowance.records <= 0 or allowance.size <= 0:
+                break
+            if led.is_due and led.waiting and self._wait and self not in led.waiting:
+                continue  # older fetches are about to be served, and this fetch queues behind them
+            key = led.replica.key
+            try:
+                found = led.acquire(self._session.member_id, allowance)
+            except KafkaError as error:
+                self._errors[key] = error.code
+                continue
+            if found is not None:
+                result = self._results.setdefault(key, ShareResult())
+                result.acquired, result.batches = found
+                result.size = sum(
+                    [each.size if isinstance(each, LogSlice) else len(each) for each in found[1]]
+                )
+                self._context.traffic[key[0]].bytes_out += result.size
+        return not allowance.is_untouched
+
+    def _expire(self) -> None:
+        self._wait = 0.0
+        self.attempt()
+
+    def _finish(self) -> None:
+        errors = self._session.reported = self._errors
+        for led in self._partitions:
+            if led.load_error:
+                errors[led.replica.key] = led.load_error
+        for key, code in errors.items():
+            result = self._results.setdefault(key, ShareResult())
+            result.error_code = code
+            result.leader = result.leader or leader_hint(self._context, *key, code)
+        self._stop()
+        self._respond()
+        if self.successor is not None:
+            self._leader.world.loop.call_soon(self.successor.begin)
+            self.successor = None
+
+    def _stop(self) -> None:
+        """Stop waiting, because the response is due or the client has left."""
+        self.is_over = True
+        self._slot.when_lost = None
+        if self._timer is not None:
+            self._timer.cancel()
+        for led in self._watched:
+            del led.waiting[self]
+        self._watched, self._partitions = {}, []

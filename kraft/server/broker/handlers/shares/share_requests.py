@@ -1,0 +1,193 @@
+"""Checks each ShareFetch and ShareAcknowledge, finds its share session, and starts it.
+
+A waiting fetch does not hold its connection. A later request with acknowledgements ends the wait, so that its
+own response can leave. A later fetch that only wants to wait starts after the earlier fetch.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final, cast
+from uuid import UUID
+from weakref import ref
+
+from coordinator.share.acknowledgements import AcknowledgementBatch
+from coordinator.share.sessions import CLOSING_EPOCH, OPENING_EPOCH, ShareSession
+from kafkawire.access.acls import AclOperation, ResourceType
+from kafkawire.aliases import TopicIdPartition
+from kafkawire.codec.declarations import Message
+from kafkawire.codec.primitives import invalid
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.frequent.share_responses import encode_share_response
+from kafkawire.messages import LONG_REQUEST, decode_request, decode_request_in_steps
+from kafkawire.protocol.share_groups.share_acknowledge import ShareAcknowledgeRequest
+from kafkawire.protocol.share_groups.share_fetch import ShareFetchRequest
+from kraft.server.broker.context import BrokerContext
+from kraft.server.broker.handlers.shares.share_acknowledge import ShareCall
+from kraft.server.broker.handlers.shares.share_fetch import ShareFetch, longest_wait
+from kraft.server.broker.network.connection import ClientConnection
+from kraft.server.broker.network.dispatch import Request, continue_in_turns
+from kraft.server.broker.network.response_slot import ResponseSlot
+from kraft.server.broker.shares.leader import ShareLeader
+from metadata.levels import require_share_groups
+
+MAX_MEMBER_ID_LENGTH: Final = 36
+MAX_RESPONSE_BYTES: Final = 8 * 1024 * 1024
+"""Limit of a response's batches beside the first batch. Small batches wait in memory for a slow client."""
+_NO_BODY: Final = memoryview(b"")
+_NO_TOPIC_ID: Final = bytes(16)
+
+_ShareRequest = ShareFetchRequest | ShareAcknowledgeRequest
+_Listed = dict[TopicIdPartition, Sequence[AcknowledgementBatch]]
+
+
+class ShareRequests:
+    """Handles the ShareFetch and ShareAcknowledge requests of one broker."""
+
+    def __init__(self, context: BrokerContext) -> None:
+        self._context = context
+        self._leader = context.shares.leader = ShareLeader(context)
+        self._max_bytes = min(context.configuration.number("fetch.max.bytes"), MAX_RESPONSE_BYTES)
+        self._latest: dict[ClientConnection, ref[ShareFetch] | None] = {}
+        """The latest fetch of each connection whose loss is watched. A finished fetch is not kept."""
+
+    def handle(self, request: Request) -> None:
+        """See `FrameHandler`."""
+        connection, header = request.connection, request.header
+        asker = Request(connection, header, _NO_BODY)
+        if len(request.body) < LONG_REQUEST:
+            self._start(asker, None, decode_request(header.api_key, header.api_version, request.body))
+            return
+        connection.keep_frame()
+        steps = decode_request_in_steps(header.api_key, header.api_version, request.body)
+        start = partial(self._start, asker, connection.defer(hold=True))
+        continue_in_turns(self._context.turns, connection, steps, start)
+
+    def _start(self, request: Request, slot: ResponseSlot | None, decoded: Message) -> None:
+        message, connection = cast("_ShareRequest", decoded), request.connection
+        listed = _listed(message)
+        latest = self._latest.get(connection)
+        earlier = None if latest is None else latest()
+        if earlier is not None and (earlier.is_over or not _only_waits(request, message, listed)):
+            earlier.hurry()
+            earlier = None
+        slot = slot or connection.defer(hold=earlier is not None)
+        try:
+            session = self._session(request, message, listed)
+        except KafkaError as error:
+            self._refuse(request, slot, message, error)
+            return
+        call: ShareCall
+        if isinstance(message, ShareFetchRequest) and _wants_records(request, message):
+            max_bytes = min(message.max_bytes, self._max_bytes, connection.session.fetch_limit)
+            call = fetch = ShareFetch(self._leader, request, session, slot, message, max_bytes)
+            self._watch(connection)
+            self._latest[connection] = ref(fetch)
+            if earlier is not None:
+                earlier.successor = fetch
+                return
+        else:
+            call = ShareCall(self._leader, request, session, slot)
+        if isinstance(message, ShareFetchRequest):
+            listed = {key: batches for key, batches in listed.items() if batches}
+        call.acknowledge(listed, may_renew=message.is_renew_ack)
+        if message.share_session_epoch == CLOSING_EPOCH:
+            self._leader.close_session(session)
+        call.begin()
+
+    def _session(self, request: Request, message: _ShareRequest, listed: _Listed) -> ShareSession:
+        """Check the request, and bring its share session up to date. Raises KafkaError."""
+        group_id, member_id = self._check(request, message)
+        leader, epoch = self._leader, message.share_session_epoch
+        if not isinstance(message, ShareFetchRequest):
+            return leader.sessions.advance(group_id, member_id, epoch)
+        if message.is_renew_ack and (
+            message.max_wait_ms or message.min_bytes or message.max_bytes or message.max_records
+        ):
+            raise invalid("with IsRenewAck, MaxWaitMs, MinBytes, MaxBytes and MaxRecords must be 0")
+        if epoch != OPENING_EPOCH:
+            session = leader.sessions.advance(group_id, member_id, epoch)
+        elif any(listed.values()):
+            raise invalid("the request that opens a share session cannot acknowledge records")
+        else:
+            session = leader.open_session(group_id, member_id, request.connection)
+            self._watch(request.connection)
+        try:
+            leader.sessions.add(session, listed)
+        except KafkaError:
+            leader.close_session(session)
+            raise
+        for topic in message.forgotten_topics_data:
+            for index in topic.partitions:
+                leader.forget_partition(session, (_bytes_of(topic.topic_id), index))
+        return session
+
+    def _check(self, request: Request, message: _ShareRequest) -> tuple[str, str]:
+        """The ids of the group and the member, after Kafka's checks in Kafka's order. Raises KafkaError."""
+        require_share_groups(self._context.metadata.image)
+        group_id, member_id, rights = message.group_id, message.member_id, self._context.rights
+        if group_id is None:
+            raise invalid("Invalid group id in the request.")
+        if rights.enabled and not rights.allows(request, AclOperation.READ, ResourceType.GROUP, group_id):
+            raise KafkaError(ErrorCode.GROUP_AUTHORIZATION_FAILED)
+        if not member_id or len(member_id) > MAX_MEMBER_ID_LENGTH:
+            raise invalid("Invalid member id in the request.")
+        return group_id, member_id
+
+    def _refuse(
+        self, request: Request, slot: ResponseSlot, message: _ShareRequest, error: KafkaError
+    ) -> None:
+        """Refuse a whole request. A full broker lets the fetch wait, so that the client does not spin."""
+        response = encode_share_response(request.header[:3], 0, {}, error=error)
+        is_full = error.code is ErrorCode.SHARE_SESSION_LIMIT_REACHED
+        if is_full and isinstance(message, ShareFetchRequest) and (wait := longest_wait(message)):
+            slot.when_lost = self._leader.world.loop.call_later(wait, slot.send, response).cancel
+        else:
+            slot.send(response)
+
+    def _watch(self, connection: ClientConnection) -> None:
+        if connection not in self._latest:
+            self._latest[connection] = None
+            connection.when_lost = partial(self._lost, connection, connection.when_lost)
+
+    def _lost(self, connection: ClientConnection, then: Callable[[], object] | None) -> None:
+        del self._latest[connection]
+        connection.when_lost = then
+        for session in self._leader.sessions.of_origin(connection):
+            self._leader.close_session(session, is_lost=True)
+        if then is not None:
+            then()
+
+
+def _bytes_of(topic_id: UUID | None) -> bytes:
+    return _NO_TOPIC_ID if topic_id is None else topic_id.bytes
+
+
+def _listed(message: _ShareRequest) -> _Listed:
+    """The request's partitions with their acknowledgements. librdkafka may list a topic several times."""
+    listed: dict[TopicIdPartition, list[AcknowledgementBatch]] = {}
+    for topic in message.topics:
+        topic_id = _bytes_of(topic.topic_id)
+        for part in topic.partitions:
+            listed.setdefault((topic_id, part.partition_index), []).extend(part.acknowledgement_batches)
+    return cast("_Listed", listed)
+
+
+def _wants_records(request: Request, message: ShareFetchRequest) -> bool:
+    """Whether the fetch acquires records or watches for them. A throttled fetch does neither."""
+    return (
+        message.share_session_epoch != CLOSING_EPOCH
+        and message.max_bytes > 0
+        and request.connection.session.fetch_limit > 0
+        and (message.max_records > 0 or (message.min_bytes > 0 and message.max_wait_ms > 0))
+    )
+
+
+def _only_waits(request: Request, message: _ShareRequest, listed: _Listed) -> bool:
+    return (
+        isinstance(message, ShareFetchRequest)
+        and message.max_wait_ms > 0
+        and _wants_records(request, message)
+        and not any(listed.values())
+    )

@@ -1,0 +1,371 @@
+"""The shell of one share partition: loads and writes its state, keeps its timer, and serves waiting fetches.
+
+A `LedPartition` lasts for one leader epoch and one state epoch. It is unloaded when no share session names it
+and the stored state has everything.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from math import inf
+from typing import Final, Protocol
+from uuid import UUID
+
+from msgspec.structs import replace
+
+from coordinator.share.acknowledgements import Acknowledged
+from coordinator.share.acquisition import Acquisition, Allowance
+from coordinator.share.partition import SharePartition
+from coordinator.share.runs import Phase
+from coordinator.share.sessions import ShareSession
+from coordinator.share.summary import ShareSummary
+from coordinator.share_state.values import UNSET, ShareKey
+from kafkawire.aliases import TopicIdPartition
+from kafkawire.errors import ErrorCode, KafkaError
+from kraft.process.events import Events
+from kraft.server.broker.shares.dead_letters import DeadLetters
+from kraft.server.broker.shares.oldest import NO_TIMESTAMP, timestamp_at
+from kraft.server.broker.shares.stored_batches import Payload, StoredBatches
+from kraft.server.broker.shares.world import LeaderWorld
+from logstore.disk.storage import StorageError
+from logstore.steps import guarded
+from replication.partition import LocalReplica
+
+FIRST_PAUSE: Final = 0.05
+LONGEST_PAUSE: Final = 1.0
+"""Seconds before a failed read or write of the state is repeated."""
+TIMER_GRAIN: Final = 0.01
+"""Shortest time in seconds between two searches for ended locks, and between two rounds of watches."""
+FETCHES_PER_STEP: Final = 64
+
+_FINAL_ERRORS: Final = {
+    ErrorCode.FENCED_LEADER_EPOCH: ErrorCode.NOT_LEADER_OR_FOLLOWER,
+    ErrorCode.FENCED_STATE_EPOCH: ErrorCode.NOT_LEADER_OR_FOLLOWER,
+    ErrorCode.UNKNOWN_TOPIC_OR_PARTITION: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
+}
+"""The share coordinator's errors that no retry mends, with the errors that clients get instead."""
+_LONGEST_GROUP_ID: Final = 300
+_EVENTS: Final = Events("shares")
+
+
+class WaitingFetch(Protocol):
+    """A ShareFetch that waits for records."""
+
+    only_watches: bool
+    """Whether the fetch asks to be told of records, and acquires none."""
+
+    def attempt(self) -> bool:
+        """Respond if that is due. Returns whether the wait is over."""
+
+
+class AwaitedWrite(Protocol):
+    """A request whose acknowledgements await their write."""
+
+    def stored(self, key: TopicIdPartition, code: ErrorCode) -> None: ...
+
+
+class LedPartition:
+    """One share partition on its leader. `on_closed` is called when its life ends."""
+
+    def __init__(
+        self,
+        world: LeaderWorld,
+        group_id: str,
+        replica: LocalReplica,
+        on_closed: Callable[[LedPartition], None],
+    ) -> None:
+        self.group_id = group_id
+        self.replica = replica
+        self.role = replica.role
+        self.core: SharePartition | None = None
+        """None until the state is loaded."""
+        self.load_error = ErrorCode.NONE
+        self.sessions: dict[ShareSession, None] = {}
+        self.waiting: dict[WaitingFetch, None] = {}
+        """Oldest first."""
+        self.is_due = False
+        """Whether `_work` is scheduled."""
+        self._is_closed = False
+        self._world = world
+        self._on_closed = on_closed
+        self._batches = StoredBatches(replica, world.kept, world.context.on_storage_failure)
+        self._unwritten: list[AwaitedWrite] = []
+        self._in_write: list[AwaitedWrite] = []
+        self._task: asyncio.Task[None] | None = None
+        """Loads the state, and later writes dead letters."""
+        self._letters: DeadLetters | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_at = inf
+        self._pause: asyncio.TimerHandle | None = None
+        self._next_pause = FIRST_PAUSE
+        replica.watchers[self] = None
+
+    def _events(self) -> Events:
+        replica = self.replica
+        return _EVENTS.bind(
+            group=self.group_id[:_LONGEST_GROUP_ID], topic=replica.topic, partition=replica.index
+        )
+
+    def _log_end(self, core: SharePartition) -> int:
+        end = self.replica.high_watermark
+        return self.replica.log.last_stable_offset(end) if core.settings.read_committed else end
+
+    # -- requests ---------------------------------------------------------------------------------
+
+    def attach(self, session: ShareSession) -> None:
+        """Note a share session that fetches here. A new member may follow a reset of the group's offsets."""
+        if session not in self.sessions:
+            self.sessions[session] = None
+            self.doubt()
+        if self.core is None:
+            self._begin_load()
+
+    def detach(self, session: ShareSession) -> None:
+        """Undo `attach`."""
+        self.sessions.pop(session, None)
+        if not self.sessions:
+            self.wake()
+
+    def doubt(self) -> None:
+        """Ask the share coordinator whether the loaded state is still valid, before the next acquisition."""
+        if self.core is not None:
+            self.core.doubt()
+            self.wake()
+
+    def has_records_for(self, member: str) -> bool:
+        """Whether the member could acquire a record."""
+        return self.core is not None and self.core.has_supply_for(member, self._log_end(self.core))
+
+    def bytes_ahead(self, enough: int) -> int:
+        """The bytes from the next record to acquire on, counted up to `enough`."""
+        core, log = self.core, self.replica.log
+        if core is None or not core.supply(end := self._log_end(core)):
+            return 0
+        try:
+            found = log.read(max(core.next_offset, log.start_offset), enough, up_to=end)
+        except (KafkaError, StorageError):
+            return enough  # the acquisition reports the failure
+        return enough if found.next_offset < end else found.size
+
+    def acquire(
+        self, member: str, allowance: Allowance
+    ) -> tuple[list[tuple[int, int, int]], list[Payload]] | None:
+        """Acquire records. Returns their ranges and their batches, or None. Raises KafkaError."""
+        core, batches = self.core, self._batches
+        if core is None or not core.supply(end := self._log_end(core)):
+            return None
+        batches.begin(end, read_committed=core.settings.read_committed)
+        acquisition = Acquisition(batches, allowance)
+        core.acquire(member, acquisition, self._world.now())
+        payloads = [batches.payload(batch, ranges) for batch, ranges in acquisition.pieces]
+        batches.finish(core.start)
+        self._set_timer(core.next_deadline)
+        if core.needs_write:
+            self.wake()
+        if payloads:
+            return acquisition.ranges, payloads
+        if acquisition.error:
+            # A replicated log gets repaired. Clients retry this error, but raise for CORRUPT_MESSAGE.
+            is_repaired = bool(self.replica.leads().followers)
+            raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR if is_repaired else acquisition.error)
+        return None
+
+    def acknowledge(self, member: str, ranges: Sequence[Acknowledged], request: AwaitedWrite) -> bool:
+        """Returns whether `request.stored` will be called. Raises KafkaError; nothing has changed then."""
+        if self.core is None:
+            raise KafkaError(ErrorCode.INVALID_RECORD_STATE, "no record is acquired")
+        if not self.core.acknowledge(member, ranges, self._world.now()):
+            self._set_timer(self.core.next_deadline)
+            return False
+        self._unwritten.append(request)
+        self.wake()
+        return True
+
+    def release_member(self, member: str, *, is_lost: bool) -> None:
+        """Release the member's records."""
+        if self.core is not None and self.core.release_member(member, is_lost=is_lost):
+            self.wake()
+
+    def follow_settings(self) -> None:
+        """Apply the group's current settings."""
+        if self.core is not None and self.core.settings != (settings := self._world.settings(self.group_id)):
+            self.core.settings = settings
+            self.wake()
+
+    def summary(self) -> ShareSummary | None:
+        """The figures; None unless the state is loaded."""
+        core, replica = self.core, self.replica
+        if core is None or self._is_closed or replica.role is not self.role:
+            return None
+        start, end = max(core.start, replica.log.start_offset), self._log_end(core)
+        depth, problem = core.depth(start, end), self._letters and self._letters.problem
+        return ShareSummary(
+            self.group_id,
+            replica.topic,
+            replica.index,
+            start_offset=start,
+            end_offset=end,
+            depth=depth,
+            in_flight=core.records_in(Phase.ACQUIRED),
+            backing_off=core.records_in(Phase.BACKING_OFF),
+            awaiting_dead_letter=core.awaiting_dead_letter,
+            oldest_timestamp_ms=timestamp_at(replica, start) if depth else NO_TIMESTAMP,
+            dead_letter_problem=str(problem or ""),
+            counters=replace(core.counters),
+        )
+
+    # -- the work of one pass ---------------------------------------------------------------------
+
+    def notify(self, partition: LocalReplica) -> None:
+        """See `Watcher`."""
+        core = self.core
+        if partition.role is not self.role or (self.waiting and core and core.supply(self._log_end(core))):
+            self.wake()
+
+    def wake(self) -> None:
+        """Schedule `_work`. The acknowledgements of one pass of the event loop thus share one write."""
+        if not self.is_due:
+            self.is_due = True
+            self._world.loop.call_soon(self._work)
+
+    def _work(self) -> None:
+        self.is_due = False
+        core = self.core
+        if self._is_closed:
+            return
+        if self.replica.role is not self.role or (not self.sessions and (core is None or core.is_at_rest)):
+            self.close()
+        elif core is None:
+            if self.waiting:
+                self._begin_load()
+        else:
+            if core.needs_write and self._pause is None:
+                self._in_write, self._unwritten = self._unwritten, []
+                self._world.states.write(core.begin_write(), self._written)
+            if core.awaiting_dead_letter and (self._task is None or self._task.done()):
+                self._letters = DeadLetters(self._world, self.replica, core, self._events(), self.wake)
+                self._task = self._world.spawn(self._letters.run())
+            self._set_timer(core.next_deadline)
+            if self.waiting:
+                self._serve(core)
+
+    def _serve(self, core: SharePartition) -> None:
+        """Offer the records to the oldest fetches, until no record is left."""
+        end, served, told = self._log_end(core), 0, 0
+        for fetch in tuple(self.waiting) if core.supply(end) else ():
+            supply = core.supply(end)
+            if not supply or self._is_closed:
+                return
+            if served == FETCHES_PER_STEP:
+                self.wake()
+                return
+            if fetch.only_watches and told >= supply:
+                self._set_timer(0.0)  # in case the members that were told do not come
+            elif fetch.attempt():
+                served += 1
+                told += fetch.only_watches
+
+    def _set_timer(self, deadline: float) -> None:
+        """Fire at `deadline` at the latest. An early timer is left alone: most locks end by themselves."""
+        if deadline < self._timer_at:
+            if self._timer is not None:
+                self._timer.cancel()
+            self._timer_at = deadline
+            delay = max(deadline - self._world.now(), TIMER_GRAIN)
+            self._timer = self._world.loop.call_later(delay, self._timer_fired)
+
+    def _timer_fired(self) -> None:
+        self._timer, self._timer_at = None, inf
+        if self.core is not None and self.core.next_deadline <= (now := self._world.now()):
+            self.core.expire(now)
+        self.wake()
+
+    # -- the stored state -------------------------------------------------------------------------
+
+    def _begin_load(self) -> None:
+        if self._task is None and self._pause is None:
+            self._task = self._world.spawn(self._load())
+
+    async def _load(self) -> None:
+        world, replica = self._world, self.replica
+        key = ShareKey(self.group_id, UUID(bytes=replica.key[0]), replica.index)
+        try:
+            stored = await world.states.read(key, self.role.epoch)
+            start = await self._first_offset() if stored.start_offset == UNSET else stored.start_offset
+        except KafkaError as error:
+            self.load_error = _FINAL_ERRORS.get(error.code, ErrorCode.NONE)
+            self._begin_pause()
+        except StorageError as error:
+            world.context.on_storage_failure(error)
+            self._begin_pause()
+        else:
+            settings = world.settings(self.group_id)
+            self.core = SharePartition(key, self.role.epoch, settings, stored, start, world.now())
+            self.load_error, self._next_pause = ErrorCode.NONE, FIRST_PAUSE
+            if self.core.end > replica.log.end_offset:
+                self._events().warning("share.ahead_of_log", offset=self.core.end, end=replica.log.end_offset)
+            self.wake()
+        self._task = None
+
+    async def _first_offset(self) -> int:
+        """Resolve `share.auto.offset.reset`. Raises KafkaError, StorageError."""
+        world, replica = self._world, self.replica
+        self._check_role()
+        reset = world.settings(self.group_id).auto_offset_reset
+        if reset == "earliest":
+            return replica.log.start_offset
+        end = replica.latest_offset(read_committed=False)
+        if reset == "latest":
+            return end
+        search = replica.log.offset_for_time(max(0, world.context.clock.wall_ms() - reset), up_to=end)
+        found = await world.records.search(guarded(search, self._check_role))
+        return end if found is None else found.offset
+
+    def _check_role(self) -> None:
+        if self.replica.role is not self.role:
+            raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+
+    def _written(self, code: ErrorCode) -> None:
+        if self._is_closed or self.core is None:
+            return
+        if code in _FINAL_ERRORS:
+            self.close(_FINAL_ERRORS[code])
+            return
+        if code:
+            self.core.write_failed()
+            self._begin_pause()
+        else:
+            self.core.write_succeeded(self._world.now())
+            self._batches.finish(self.core.start)
+            self._next_pause = FIRST_PAUSE
+        self.wake()
+        requests, self._in_write = self._in_write, []
+        for request in requests:
+            request.stored(self.replica.key, code)
+
+    def _begin_pause(self) -> None:
+        self._pause = self._world.loop.call_later(self._next_pause, self._end_pause)
+        self._next_pause = min(2 * self._next_pause, LONGEST_PAUSE)
+
+    def _end_pause(self) -> None:
+        self._pause = None
+        self.wake()
+
+    def close(self, code: ErrorCode = ErrorCode.NOT_LEADER_OR_FOLLOWER) -> None:
+        """Forget the locks, fail the pending acknowledgements, and let the waiting fetches look again."""
+        if self._is_closed:
+            return
+        self._is_closed = True
+        self.replica.watchers.pop(self, None)
+        for pending in (self._timer, self._pause, self._task):
+            if pending is not None:
+                pending.cancel()
+        self._batches.clear()
+        self._on_closed(self)
+        # Not at once: a request may be closing this share partition in the middle of its own attempt.
+        for request in (*self._in_write, *self._unwritten):
+            self._world.loop.call_soon(request.stored, self.replica.key, code)
+        for fetch in self.waiting:
+            self._world.loop.call_soon(fetch.attempt)
+        self._in_write, self._unwritten = [], []

@@ -1,0 +1,78 @@
+"""Carries dead letters into the log of their partition's leader, with acks=all and without ACLs.
+
+A call is [topic id, partition, batch].
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kraft.server.broker.context import BrokerContext
+from kraft.server.broker.coordination.transaction_markers import AwaitedCommit
+from kraft.server.broker.handlers.records.record_work import RecordWork
+from kraft.server.broker.shares.door import WRITE_DEAD_LETTERS
+from kraft.server.transport.errors import PeerError
+from kraft.server.transport.messages import CallResult
+from logstore.disk.storage import StorageError, StorageFullError
+from logstore.log import LogAppendInfo, Origin
+from logstore.preparation import LongPreparation
+from metadata.image import INTERNAL_TOPICS, TopicImage
+from replication.partition import LocalReplica
+
+COMMIT_TIMEOUT: Final = 10.0
+"""Seconds to wait for all in-sync replicas. The letters are then sent again."""
+_ACKS_ALL: Final = -1
+
+
+async def send_letters(context: BrokerContext, topic: TopicImage, index: int, batch: bytes) -> None:
+    """Return when the batch is committed. Raises KafkaError."""
+    leader = topic.partitions[index].leader
+    if leader == context.node_id:
+        await _write(context, topic.topic_id.bytes, index, batch)
+        return
+    peer = context.shares.peer(leader)
+    if peer is None:
+        raise KafkaError(ErrorCode.LEADER_NOT_AVAILABLE, f"{topic.name}-{index} has no leader")
+    try:
+        await peer.call(WRITE_DEAD_LETTERS, [topic.topic_id.bytes, index, batch], timeout=2 * COMMIT_TIMEOUT)
+    except PeerError as error:
+        raise KafkaError(ErrorCode.NETWORK_EXCEPTION, f"broker {leader} does not answer") from error
+
+
+async def receive_letters(context: BrokerContext, value: Any) -> CallResult:
+    """Answer WRITE_DEAD_LETTERS."""
+    topic_id, index, batch = value
+    await _write(context, topic_id, index, batch)
+    return CallResult(None)
+
+
+async def _write(context: BrokerContext, topic_id: bytes, index: int, batch: bytes) -> None:
+    replica = context.replicas.find(topic_id, index)
+    if replica.topic in INTERNAL_TOPICS:
+        raise KafkaError(ErrorCode.INVALID_TOPIC_EXCEPTION)
+    appended = _append(context, replica, batch, Origin.CLIENT)
+    while isinstance(appended, LongPreparation):
+        prepared = await RecordWork(context.turns).prepare(appended, is_trusted=False)
+        replica = context.replicas.find(topic_id, index)
+        if replica.log.config == appended.config:
+            appended = _append(context, replica, memoryview(prepared), Origin.PREPARED)
+        else:
+            appended = _append(context, replica, batch, Origin.CLIENT)
+    traffic = context.traffic[topic_id]
+    traffic.records_in += appended.last_offset - appended.first_offset + 1
+    traffic.bytes_in += len(batch)
+    commit, deadline = AwaitedCommit(), context.clock.monotonic() + COMMIT_TIMEOUT
+    if not replica.await_commit(appended.last_offset + 1, deadline, commit) and (code := await commit.code):
+        raise KafkaError(code)
+
+
+def _append(
+    context: BrokerContext, replica: LocalReplica, batch: bytes | memoryview, origin: Origin
+) -> LogAppendInfo | LongPreparation:
+    try:
+        return replica.append(batch, _ACKS_ALL, context.clock.monotonic(), context.clock.wall_ms(), origin)
+    except StorageError as error:
+        if not isinstance(error, StorageFullError):
+            context.on_storage_failure(error)
+        raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, str(error)) from error

@@ -1,0 +1,129 @@
+"""Makes dead letters from the records of a log (KIP-1191)."""
+
+from __future__ import annotations
+
+import contextlib
+from collections import deque
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple
+
+from coordinator.share.partition import DeadRecord
+from kafkawire.batches.reader import parse_records
+from kafkawire.compression import Compression
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.records import BatchHeader, DecodedRecord, RawRecord, check_crc, read_header
+from logstore.segments.stored_records import visit_records
+from logstore.steps import LogSteps
+from replication.partition import LocalReplica
+
+PREFIX: Final = "__dlq.errors."
+REJECTED: Final = "Offset rejected by client."
+EXHAUSTED: Final = "Offset delivery count exceeded the threshold."
+"""Kafka's texts of the header `message`."""
+
+MAX_READ_BYTES: Final = 1024 * 1024
+"""Bytes of letters after which a read ends."""
+_RECORD_OVERHEAD: Final = 32
+_HEADER_OVERHEAD: Final = 10
+"""Upper bounds of the bytes that encode lengths and deltas."""
+
+
+class Letter(NamedTuple):
+    """The dead letter of the record at `offset`. It encodes to at most `size` bytes."""
+
+    offset: int
+    key: bytes | None
+    value: bytes | None
+    headers: list[tuple[str, bytes | None]]
+    size: int
+    compression: Compression
+    """The codec of the record's batch."""
+
+
+class LetterReader:
+    """Reads the letters of ascending records. With `copies`, the letters get keys and values."""
+
+    def __init__(
+        self, replica: LocalReplica, group_id: str, dead: Iterable[DeadRecord], *, copies: bool
+    ) -> None:
+        self._replica = replica
+        self._group_id = group_id
+        self._copies = copies
+        self._dead = deque(dead)
+        self._letters: list[Letter] = []
+        self._size = 0
+
+    def read(self) -> LogSteps[list[Letter]]:
+        """The letters of one or more of the first records. Raises KafkaError, StorageError."""
+        replica, log = self._replica, self._replica.log
+        while self._dead and self._size < MAX_READ_BYTES:
+            offset = self._dead[0].offset
+            if offset >= replica.high_watermark:
+                raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE, f"offset {offset} is not committed yet")
+            found = log.read(offset, 1, up_to=replica.high_watermark) if offset >= log.start_offset else None
+            if found is None or not found.size:
+                self._add_missing(offset + 1)
+            else:
+                yield from self._read_batch(found.bytes())
+            yield None
+        return self._letters
+
+    def _read_batch(self, batch: bytes) -> LogSteps[None]:
+        header, dead = read_header(batch), self._dead
+        if not check_crc(batch, 0, header):  # a repair may bring the records back
+            raise KafkaError(
+                ErrorCode.CORRUPT_MESSAGE, f"the batch at offset {header.base_offset} is corrupt"
+            )
+        single = header._replace(record_count=1)
+
+        def visit(raw: RawRecord) -> bool:
+            self._add_missing(raw.offset)
+            if dead and dead[0].offset == raw.offset:
+                (record,) = parse_records(bytes(raw.encoded), single)
+                self._add(record, header)
+            return not dead or dead[0].offset >= header.next_offset or self._size >= MAX_READ_BYTES
+
+        # A producer has sent records that nobody can decode. Their letters still name them.
+        with contextlib.suppress(KafkaError):
+            if (yield from visit_records(header, batch, visit)):
+                return
+        self._add_missing(header.next_offset)
+
+    def _add_missing(self, end: int) -> None:
+        while self._dead and self._dead[0].offset < end:
+            self._add(None, None)
+
+    def _add(self, record: DecodedRecord | None, batch: BatchHeader | None) -> None:
+        offset, deliveries, is_rejected = self._dead.popleft()
+        facts = {
+            "topic": self._replica.topic,
+            "partition": self._replica.index,
+            "offset": offset,
+            "group": self._group_id,
+            "delivery.count": deliveries,
+            "message": REJECTED if is_rejected else EXHAUSTED,
+        }
+        if record is None:
+            facts["record.missing"] = "true"
+        headers = [each for each in record.headers if not each[0].startswith(PREFIX)] if record else []
+        headers += [(PREFIX + name, str(value).encode()) for name, value in facts.items()]
+        key, value = (record.key, record.value) if record and self._copies else (None, None)
+        size = _RECORD_OVERHEAD + len(key or b"") + len(value or b"")
+        size += sum(_HEADER_OVERHEAD + len(name.encode()) + len(text or b"") for name, text in headers)
+        codec = batch.compression if batch else Compression.NONE
+        self._letters.append(Letter(offset, key, value, headers, size, codec))
+        self._size += size
+
+
+def grouped(letters: Iterable[Letter], room: int) -> Iterator[list[Letter]]:
+    """Groups of at most `room` bytes. A larger letter is a group of its own."""
+    group: list[Letter] = []
+    size = 0
+    for letter in letters:
+        if group and size + letter.size > room:
+            yield group
+            group, size = [], 0
+        group.append(letter)
+        size += letter.size
+    if group:
+        yield group

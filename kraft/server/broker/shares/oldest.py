@@ -1,0 +1,35 @@
+"""Finds the age of a queue's oldest task."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from kafkawire.errors import KafkaError
+from kafkawire.records import BATCH_OVERHEAD, read_header
+from logstore.disk.storage import StorageError
+from replication.partition import LocalReplica
+
+NO_TIMESTAMP: Final = -1
+_MOST_BATCHES: Final = 8
+"""Limit of the transaction markers and emptied batches that are passed over."""
+
+
+def timestamp_at(replica: LocalReplica, offset: int) -> int:
+    """The first timestamp (ms) of the first committed batch with records that ends after `offset`, or -1.
+
+    Only the header is read, so the result may be that of an earlier record of the batch.
+    """
+    log = replica.log
+    try:
+        for _ in range(_MOST_BATCHES):
+            found = log.read(max(offset, log.start_offset), 1, up_to=replica.high_watermark)
+            if not found.size:
+                break
+            header = read_header(found.file.read_at(found.position, BATCH_OVERHEAD))
+            if header.record_count and not header.is_control:
+                has_first = not (header.log_append_time or header.has_delete_horizon)
+                return header.base_timestamp if has_first else header.max_timestamp
+            offset = header.next_offset
+    except (KafkaError, StorageError):
+        pass  # the next fetch reports the failure
+    return NO_TIMESTAMP

@@ -1,0 +1,224 @@
+"""Reads the batches of a share partition, and cuts a batch down to its acquired records.
+
+Fifty workers that each take one record of a large batch would each receive and decode the whole batch.
+Instead the batch is read, decompressed and indexed once. Each worker gets a batch with the original header
+and only its own records, as if compaction had removed the others.
+"""
+
+from __future__ import annotations
+
+from array import array
+from bisect import bisect_right
+from collections.abc import Callable, Iterator, Sequence
+from operator import attrgetter
+from typing import Final
+
+import msgspec
+
+from kafkawire.batches.header import COMPRESSION_MASK, CONTROL, LOG_OVERHEAD, TRANSACTIONAL
+from kafkawire.batches.rewriter import shortened_batch
+from kafkawire.codec.varints import read_varint
+from kafkawire.compression import decompress
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, headers, read_header
+from logstore.disk.storage import StorageError
+from logstore.log import LogSlice
+from replication.partition import LocalReplica
+
+WINDOW: Final = 64 * 1024
+"""Bytes that are read at once. A larger batch stays in its file, unless it is cut."""
+CUT_FROM: Final = 1024
+MAX_CUT_BYTES: Final = 4 * 1024 * 1024
+MAX_CUT_RECORDS: Final = 100_000
+"""Limits of a batch that is cut, before and after decompression. A larger batch would hold the event loop."""
+MAX_KEPT_BYTES: Final = 64 * 1024 * 1024
+"""Limit of the batches that all share partitions of a broker keep between fetches."""
+
+_PARSED_BATCH_BYTES: Final = 600
+_END: Final = attrgetter("end")
+
+Payload = bytes | memoryview | LogSlice
+
+
+class _Records:
+    """The decompressed records of a batch, with the positions of as many records as were needed."""
+
+    def __init__(self, section: memoryview) -> None:
+        self.section = section
+        self._positions = array("I", [0])
+
+    def between(self, first: int, end: int) -> memoryview:
+        """The records with these numbers. Raises KafkaError, IndexError."""
+        section, positions = self.section, self._positions
+        position = positions[-1]
+        for _ in range(end + 1 - len(positions)):
+            length, position = read_varint(section, position)
+            position += length
+            if length < 0 or position > len(section):
+                raise KafkaError(ErrorCode.INVALID_RECORD)
+            positions.append(position)
+        return section[positions[first] : positions[end]]
+
+
+class StoredBatch(msgspec.Struct, gc=False):
+    """A batch of the log; see `Batch`."""
+
+    first: int
+    end: int
+    size: int
+    is_deliverable: bool
+    header: BatchHeader
+    data: memoryview | LogSlice
+    records: _Records | None = None
+    is_damaged: bool = False
+    """Whether cutting has failed. The client then gets the stored bytes, and finds the damage itself."""
+
+
+class _Window(msgspec.Struct):
+    """The result of one read, which covers the offsets from `first` to before `end`."""
+
+    first: int
+    end: int
+    size: int
+    unparsed: Iterator[StoredBatch]
+    batches: list[StoredBatch] = []
+
+    def at(self, offset: int) -> StoredBatch | None:
+        batches = self.batches
+        if batches and offset < batches[-1].end:
+            return batches[bisect_right(batches, offset, key=_END)]
+        for batch in self.unparsed:
+            batches.append(batch)
+            self.size += _PARSED_BATCH_BYTES
+            if offset < batch.end:
+                return batch
+        return None
+
+
+class KeptBytes:
+    """Keeps the readers of a broker within MAX_KEPT_BYTES. The least recently used reader gives way."""
+
+    def __init__(self) -> None:
+        self._sizes: dict[StoredBatches, int] = {}
+        self.total = 0
+
+    def note(self, reader: StoredBatches, size: int) -> None:
+        """Record the bytes that a reader keeps now."""
+        self.total += size - self._sizes.pop(reader, 0)
+        if size:
+            self._sizes[reader] = size
+            while self.total > MAX_KEPT_BYTES:
+                next(iter(self._sizes)).clear()
+
+
+class StoredBatches:
+    """The committed batches of one replica, as one share group may read them; see `Batches`."""
+
+    def __init__(
+        self, replica: LocalReplica, kept: KeptBytes, on_storage_failure: Callable[[BaseException], None]
+    ) -> None:
+        self._replica = replica
+        self._kept = kept
+        self._on_storage_failure = on_storage_failure
+        self._read_committed = False
+        self._windows: list[_Window] = []
+        """At most two, the latest used first. Redeliveries thus do not push out the new records."""
+        self.start = self.end = 0
+
+    def begin(self, end: int, *, read_committed: bool) -> None:
+        """Prepare for one acquisition below `end`."""
+        if read_committed != self._read_committed:
+            self._read_committed = read_committed
+            self.clear()
+        self.start, self.end = self._replica.log.start_offset, end
+
+    def finish(self, start: int) -> None:
+        """End an acquisition. Keeps only the batches that are in memory, and have offsets from `start` on."""
+        self._windows = [each for each in self._windows if each.size and each.end > start]
+        self._kept.note(self, sum([each.size for each in self._windows]))
+
+    def clear(self) -> None:
+        """Keep nothing."""
+        self._windows = []
+        self._kept.note(self, 0)
+
+    def at(self, offset: int) -> StoredBatch | None:
+        """See `Batches`."""
+        try:
+            for window in self._windows:
+                if window.first <= offset < window.end and (batch := window.at(offset)) is not None:
+                    if window is not self._windows[0]:
+                        self._windows.reverse()
+                    return batch
+            found = self._replica.log.read(offset, WINDOW, up_to=self.end)
+            if not found.size:
+                return None
+            window = self._read(offset, found)
+            self._windows = [window, *self._windows[:1]]
+            if (batch := window.at(offset)) is None:
+                raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"no batch at offset {offset}")
+            return batch
+        except StorageError as error:
+            self._on_storage_failure(error)
+            raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR) from error
+
+    def _read(self, offset: int, found: LogSlice) -> _Window:
+        if found.size > WINDOW:
+            header = read_header(found.file.read_at(found.position, BATCH_OVERHEAD))
+            # The size 0 ends the window with this acquisition, because the file may go.
+            return _Window(offset, found.next_offset, 0, iter(()), [self._batch(header, found)])
+        data = memoryview(found.bytes())
+        parsed = (self._batch(header, data[at : at + header.size]) for at, header in headers(data))
+        return _Window(offset, found.next_offset, found.size, parsed)
+
+    def _batch(self, header: BatchHeader, data: memoryview | LogSlice) -> StoredBatch:
+        first, attributes = header.base_offset, header.attributes
+        end = first + header.last_offset_delta + 1
+        is_deliverable = header.record_count > 0 and not attributes & CONTROL
+        if is_deliverable and self._read_committed and attributes & TRANSACTIONAL:
+            aborted = self._replica.log.aborted_transactions(first, end)
+            is_deliverable = all(producer_id != header.producer_id for producer_id, _ in aborted)
+        return StoredBatch(first, end, header.batch_length + LOG_OVERHEAD, is_deliverable, header, data)
+
+    def payload(self, batch: StoredBatch, ranges: Sequence[tuple[int, int]]) -> Payload:
+        """One valid batch that has the acquired ranges: the stored batch, or a cut of it."""
+        if not CUT_FROM <= batch.size <= MAX_CUT_BYTES or batch.is_damaged:
+            return batch.data
+        header, count = batch.header, sum([end - first for first, end in ranges])
+        # After a compaction, a record's offset no longer tells its position.
+        if not 2 * count <= header.record_count == batch.end - batch.first <= MAX_CUT_RECORDS:
+            return batch.data
+        try:
+            records = batch.records or self._open(batch)
+            section = b"".join(
+                [records.between(first - batch.first, end - batch.first) for first, end in ranges]
+            )
+        except (KafkaError, StorageError, IndexError):
+            batch.is_damaged = True
+            return batch.data
+        plain = header._replace(attributes=header.attributes & ~COMPRESSION_MASK)
+        return shortened_batch(plain, count, header.max_timestamp, section, None)
+
+    def _open(self, batch: StoredBatch) -> _Records:
+        """Read and decompress a batch. A cut gets a new checksum, so the stored checksum is checked here."""
+        header, added = batch.header, 0
+        if isinstance(batch.data, LogSlice):
+            data, added = memoryview(batch.data.bytes()), batch.size
+        else:
+            data = batch.data
+        if not check_crc(data, 0, header):
+            raise KafkaError(ErrorCode.CORRUPT_MESSAGE)
+        batch.data = data
+        self._charge(batch, added)
+        section = data[BATCH_OVERHEAD:]
+        if header.attributes & COMPRESSION_MASK:
+            section = memoryview(decompress(header.compression, section, MAX_CUT_BYTES))
+            self._charge(batch, len(section))
+        batch.records = _Records(section)
+        return batch.records
+
+    def _charge(self, batch: StoredBatch, size: int) -> None:
+        for window in self._windows:
+            if window.first < batch.end <= window.end:
+                window.first = min(window.first, batch.first)
+                window.size += size

@@ -1,0 +1,378 @@
+"""ShareFetch and ShareAcknowledge over a socket, on one node. The tests share the node, but no group."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+from uuid import UUID
+
+import pytest
+
+from coordinator.share.acknowledgements import ACCEPT, REJECT, RELEASE, RENEW
+from kafkawire.apis import ApiKey
+from kafkawire.compression import Compression
+from kafkawire.errors import ErrorCode
+from kraft.launch.local_cluster import plan_cluster
+from tests.forked_nodes import forked_cluster
+from tests.node.protocol.conftest import Wire
+from tests.node.shares.share_members import (
+    Member,
+    Queue,
+    batch_of,
+    configure,
+    create_topic,
+    eventually,
+    ranges_of,
+)
+from tests.security.access.guarded import events_in
+
+pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("share requests")]
+
+FETCH, ACKNOWLEDGE = ApiKey.SHARE_FETCH, ApiKey.SHARE_ACKNOWLEDGE
+MAX_SESSIONS = 60
+LONG = 120_000
+"""A wait that no test sits out."""
+SETTINGS = {
+    "group.share.min.record.lock.duration.ms": "1000",
+    "group.share.record.lock.duration.ms": "60000",
+    "group.share.max.share.sessions": str(MAX_SESSIONS),
+    "share.coordinator.state.topic.num.partitions": "2",
+    "offsets.topic.num.partitions": "2",
+    "transaction.state.log.num.partitions": "1",
+    "log.retention.check.interval.ms": "100",
+}
+ENABLED = {"errors_deadletterqueue_group_enable": "true"}
+TOPIC = 2
+Connect = Callable[[], Wire]
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[tuple[str, int], Path]]:
+    with asyncio.Runner() as runner:
+        cluster = forked_cluster(plan_cluster(1, 1, tmp_path_factory.mktemp("shares")), SETTINGS)
+        (process,) = cluster.processes.values()
+        try:
+            address = runner.run(cluster.start(60))[1].kafka
+            assert address is not None
+            yield address, process.log_path
+            assert runner.run(process.terminate()) == 0
+            assert "Traceback" not in process.log_path.read_text()
+        finally:
+            process.kill_now()
+
+
+@pytest.fixture
+def connect(node: tuple[tuple[str, int], Path]) -> Iterator[Connect]:
+    with contextlib.ExitStack() as stack:
+        yield lambda: stack.enter_context(contextlib.closing(Wire(node[0])))
+
+
+@pytest.fixture
+def queue(connect: Connect) -> Queue:
+    return Queue(connect()).start_at(0)
+
+
+def waiting(member: Member, **fields: Any) -> int:
+    """Begin a long fetch. The broker has it when a later connection's request is answered."""
+    number = member.send(FETCH, max_wait_ms=LONG, **fields)
+    member.queue.stored()
+    return number
+
+
+def letters_in(admin: Wire, topic: str, count: int) -> list[Any]:
+    def read() -> list[Any] | None:
+        found = admin.read(topic, max_wait_ms=100)
+        return found if len(found) >= count else None
+
+    return eventually(read)
+
+
+def test_records_are_accepted_released_and_rejected(connect: Connect, queue: Queue) -> None:
+    queue.send(b"a", b"b", b"c", b"d")
+    first, second = Member(connect(), queue), Member(connect(), queue)
+    assert first.acquire() == [(0, 3, 1)]
+    assert second.fetch(max_wait_ms=0) is None
+    assert second.acknowledge((0, 0, ACCEPT)) is ErrorCode.INVALID_RECORD_STATE
+    assert first.acknowledge((0, 9, ACCEPT)) is ErrorCode.INVALID_REQUEST
+    assert first.acknowledge((0, 0, RENEW)) is ErrorCode.INVALID_REQUEST
+    assert first.acknowledge((0, 0, RENEW), is_renew_ack=True) is ErrorCode.NONE
+    assert first.acknowledge((0, 0, ACCEPT), (1, 1, RELEASE), (2, 2, REJECT)) is ErrorCode.NONE
+    assert queue.stored() == (1, 2)
+    assert second.acquire() == [(1, 1, 2)]
+    result = second.fetch((1, 1, ACCEPT), max_wait_ms=0)
+    assert (result.acknowledge_error_code, result.records, queue.stored()) == (0, b"", (3, 1))
+    assert first.acknowledge(share_session_epoch=-1) is ErrorCode.NONE
+    assert second.acquire() == [(3, 3, 2)]
+    assert first.acknowledge() is ErrorCode.SHARE_SESSION_NOT_FOUND
+
+
+@pytest.mark.parametrize(
+    ("key", "fields", "code"),
+    [
+        (FETCH, {"group_id": None}, ErrorCode.INVALID_REQUEST),
+        (FETCH, {"member_id": "m" * 37}, ErrorCode.INVALID_REQUEST),
+        (FETCH, {"is_renew_ack": True}, ErrorCode.INVALID_REQUEST),
+        (FETCH, {}, ErrorCode.INVALID_REQUEST),
+        (FETCH, {"share_session_epoch": 1}, ErrorCode.SHARE_SESSION_NOT_FOUND),
+        (ACKNOWLEDGE, {}, ErrorCode.INVALID_SHARE_SESSION_EPOCH),
+    ],
+)
+def test_a_bad_request_is_refused_whole(connect: Connect, key: ApiKey, fields: Any, code: ErrorCode) -> None:
+    assert Member(connect(), Queue(connect())).call(key, (0, 0, ACCEPT), **fields).error_code == code
+
+
+@pytest.mark.parametrize("codec", [Compression.NONE, Compression.ZSTD])
+@pytest.mark.parametrize("size", [50, 1000])
+def test_each_worker_gets_only_its_own_record_of_a_large_batch(
+    connect: Connect, queue: Queue, codec: Compression, size: int
+) -> None:
+    values = [UUID(int=number * 7**40 % 2**128).bytes.ljust(size) for number in range(200)]
+    queue.send(*values, compression=codec)
+    members = [Member(connect(), queue) for _ in range(3)]
+    for offset, member in enumerate(members):
+        assert member.acquire(max_records=1) == [(offset, offset, 1)]
+        assert [each.value for each in member.records] == [values[offset]]
+    assert members[0].acknowledge((0, 0, RELEASE)) is ErrorCode.NONE
+    assert members[0].acquire(max_records=2) == [(0, 0, 2), (3, 3, 1)]
+    assert [each.value for each in members[0].records] == [values[0], values[3]]
+    assert members[1].acquire(max_records=1, share_acquire_mode=0) == [(4, 199, 1)]
+
+
+def test_18936_large_batches_pass_max_bytes_one_at_a_time(connect: Connect, queue: Queue) -> None:
+    values = [bytes([number]) * 100_000 for number in range(3)]
+    for value in values:
+        queue.send(value)
+    member = Member(connect(), queue)
+    assert member.acquire(max_bytes=1) == [(0, 0, 1)]
+    assert member.acquire() == [(1, 2, 1)]
+    assert [each.value for each in member.records] == values[1:]
+
+
+def test_a_long_list_of_acknowledgements_is_applied(connect: Connect, queue: Queue) -> None:
+    queue.send(*[b""] * 1000)
+    member = Member(connect(), queue)
+    member.acquire(max_records=1000)
+    assert member.fetch(*[(at, at, ACCEPT) for at in range(1000)], max_wait_ms=1).acknowledge_error_code == 0
+    assert queue.stored() == (1000, 0)
+
+
+def test_each_record_wakes_the_fetch_that_has_waited_longest(connect: Connect, queue: Queue) -> None:
+    members = [Member(connect(), queue) for _ in range(3)]
+    for member in members:
+        member.fetch(max_wait_ms=0)
+    numbers = [waiting(member) for member in members]
+    for offset, (member, number) in enumerate(zip(members, numbers, strict=True)):
+        queue.send(b"task")
+        assert ranges_of(member.fetched(number)) == [(offset, offset, 1)]
+
+
+def test_a_fetch_waits_for_min_bytes(connect: Connect, queue: Queue) -> None:
+    member = Member(connect(), queue)
+    number = waiting(member, min_bytes=1000)
+    queue.send(b"small")
+    queue.send(bytes(1000))
+    assert ranges_of(member.fetched(number)) == [(0, 1, 1)]
+
+
+def test_every_watch_learns_of_a_record_that_nobody_takes(connect: Connect, queue: Queue) -> None:
+    members = [Member(connect(), queue) for _ in range(3)]
+    numbers = [waiting(member, max_records=0) for member in members]
+    queue.send(b"task")
+    assert [member.fetched(number) for member, number in zip(members, numbers, strict=True)] == [None] * 3
+    assert members[0].acquire() == [(0, 0, 1)]
+
+
+def test_an_acknowledgement_ends_the_wait_and_a_second_fetch_does_not(connect: Connect, queue: Queue) -> None:
+    member = Member(connect(), queue)
+    first, second = waiting(member), waiting(member)
+    queue.send(b"task")
+    assert ranges_of(member.fetched(first)) == [(0, 0, 1)]
+    third = member.send(ACKNOWLEDGE, [(0, 0, ACCEPT)])
+    assert member.fetched(second) is None
+    assert member.wire.response(ACKNOWLEDGE, 2, third).responses[0].partitions[0].error_code == 0
+
+
+def test_a_lost_connection_and_an_ended_lock_release_after_the_back_off(connect: Connect) -> None:
+    queue = Queue(connect(), share_record_lock_duration_ms="1000", share_redelivery_backoff_ms="50").start_at(
+        0
+    )
+    queue.send(b"task")
+    first, second, third = (Member(connect(), queue) for _ in range(3))
+    assert first.acquire() == [(0, 0, 1)]
+    first.wire.close()
+    assert second.acquire() == [(0, 0, 2)]
+    assert third.acquire() == [(0, 0, 3)]
+    assert second.acknowledge((0, 0, ACCEPT)) is ErrorCode.INVALID_RECORD_STATE
+
+
+def test_read_committed_gets_no_aborted_record_and_no_marker(connect: Connect) -> None:
+    queue = Queue(admin := connect(), share_isolation_level="read_committed").start_at(0)
+    name = {"transactional_id": queue.group}
+
+    def call(key: ApiKey, version: int, **fields: Any) -> Any:
+        admin.call(ApiKey.FIND_COORDINATOR, 4, key_type=1, coordinator_keys=[queue.group])
+        response = admin.call(key, version, **fields)
+        return None if response.error_code else response
+
+    producer = eventually(lambda: call(ApiKey.INIT_PRODUCER_ID, 4, **name, transaction_timeout_ms=LONG))
+    ids = {"producer_id": producer.producer_id, "producer_epoch": producer.producer_epoch}
+    added = {f"v3_and_below_{key}": value for key, value in (name | ids).items()}
+    added["v3_and_below_topics"] = [{"name": queue.topic, "partitions": [0]}]
+
+    def is_added() -> bool:
+        (topic,) = admin.call(ApiKey.ADD_PARTITIONS_TO_TXN, 3, **added).results_by_topic_v3_and_below
+        return not topic.results_by_partition[0].partition_error_code
+
+    member = Member(connect(), queue)
+    for sequence, commits in enumerate((False, True)):
+        eventually(is_added)
+        batch = batch_of(b"task", base_sequence=sequence, transactional=True, **ids)
+        topics = [{"name": queue.topic, "partition_data": [{"records": batch}]}]
+        admin.call(ApiKey.PRODUCE, 9, **name, acks=-1, timeout_ms=30_000, topic_data=topics)
+        assert member.fetch(max_wait_ms=20) is None
+        assert call(ApiKey.END_TXN, 3, **name, **ids, committed=commits)
+    assert member.acquire() == [(2, 2, 1)]
+    member.fetch((2, 2, ACCEPT), max_wait_ms=0)
+    eventually(lambda: queue.stored() == (4, 0))
+
+
+def test_a_reset_reaches_a_leader_that_still_has_a_session(connect: Connect, queue: Queue) -> None:
+    queue.send(b"a", b"b")
+    member = Member(connect(), queue)
+    member.acquire()
+    assert member.acknowledge((0, 1, ACCEPT)) is ErrorCode.NONE
+    queue.start_at(1)
+    assert Member(connect(), queue).acquire() == [(1, 1, 1)]
+
+
+def test_deleted_records_are_passed_without_an_error(connect: Connect, queue: Queue) -> None:
+    queue.send(b"a", b"b", b"c")
+    topics = [{"name": queue.topic, "partitions": [{"offset": 2}]}]
+    queue.admin.call(ApiKey.DELETE_RECORDS, 2, topics=topics, timeout_ms=30_000)
+    assert Member(connect(), queue).acquire() == [(2, 2, 1)]
+
+
+def test_20533_a_deleted_topic_ends_a_waiting_fetch(connect: Connect, queue: Queue) -> None:
+    member = Member(connect(), queue)
+    number = waiting(member)
+    queue.admin.call(ApiKey.DELETE_TOPICS, 6, topics=[{"name": queue.topic}], timeout_ms=30_000)
+    assert member.fetched(number).error_code == ErrorCode.UNKNOWN_TOPIC_ID
+    assert member.acknowledge((0, 0, ACCEPT)) is ErrorCode.UNKNOWN_TOPIC_ID
+
+
+def test_a_group_without_state_gets_an_error_that_clients_retry(connect: Connect, queue: Queue) -> None:
+    member = Member(connect(), Queue(connect()))
+    assert eventually(member.fetch).error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    member.queue.start_at(0).send(b"task")
+    assert member.acquire() == [(0, 0, 1)]
+
+
+def test_sessions_beyond_the_limit_are_refused_until_a_connection_closes(
+    connect: Connect, queue: Queue
+) -> None:
+    wire, late = connect(), Member(connect(), queue)
+    codes = [Member(wire, queue).call(FETCH, max_wait_ms=0).error_code for _ in range(MAX_SESSIONS + 20)]
+    assert set(codes) == {0, ErrorCode.SHARE_SESSION_LIMIT_REACHED}
+    assert codes.count(0) <= MAX_SESSIONS
+    wire.close()
+    eventually(lambda: late.call(FETCH, share_session_epoch=0, max_wait_ms=10).error_code == 0)
+
+
+def test_a_dead_letter_waits_for_its_topic_and_outlasts_retention(
+    connect: Connect, node: tuple[Any, Path]
+) -> None:
+    keys = {
+        "errors_deadletterqueue_topic_name": "dlq.late",
+        "errors_deadletterqueue_copy_record_enable": "true",
+    }
+    queue = Queue(admin := connect(), **keys).start_at(0)
+    queue.send(b"bad", b"good", headers=[("trace", b"7"), ("__dlq.errors.topic", b"earlier")])
+    member = Member(connect(), queue)
+    member.acquire()
+    assert member.acknowledge((0, 0, REJECT), (1, 1, ACCEPT)) is ErrorCode.NONE
+
+    def warnings() -> list[dict[str, str]]:
+        queue.stored()
+        return [each for each in events_in(node[1], "share.dead_letters.waiting") if each["to"] == "dlq.late"]
+
+    assert "create dlq.late" in eventually(warnings)[0]["reason"]
+    configure(admin, queue.topic, TOPIC, retention_ms="1")
+    witness = Queue(admin)
+    witness.send(b"old")
+    configure(admin, witness.topic, TOPIC, retention_ms="1")
+    eventually(lambda: admin.fetch_one(witness.topic, 1, max_wait_ms=20).log_start_offset == 1)
+    assert (queue.stored()[0], len(warnings())) == (0, 1)
+    create_topic(admin, "dlq.late", **ENABLED)
+    (letter,) = letters_in(admin, "dlq.late", 1)
+    assert (letter.key, letter.value) == (b"key", b"bad")
+    assert letter.headers == [
+        ("trace", b"7"),
+        ("__dlq.errors.topic", queue.topic.encode()),
+        ("__dlq.errors.partition", b"0"),
+        ("__dlq.errors.offset", b"0"),
+        ("__dlq.errors.group", queue.group.encode()),
+        ("__dlq.errors.delivery.count", b"1"),
+        ("__dlq.errors.message", b"Offset rejected by client."),
+    ]
+    eventually(lambda: queue.stored() == (2, 0))
+
+
+def test_20771_a_letter_that_is_too_large_holds_back_no_other(connect: Connect) -> None:
+    keys = {
+        "errors_deadletterqueue_topic_name": "dlq.small",
+        "errors_deadletterqueue_copy_record_enable": "true",
+    }
+    queue = Queue(admin := connect(), **keys).start_at(0)
+    create_topic(admin, "dlq.small", max_message_bytes="1000", **ENABLED)
+    queue.send(bytes(2000), b"small")
+    queue.send(bytes(100_000), compression=Compression.ZSTD)
+    member = Member(connect(), queue)
+    member.acquire()
+    assert member.acknowledge((0, 2, REJECT)) is ErrorCode.NONE
+    assert [len(each.value) for each in letters_in(admin, "dlq.small", 2)] == [5, 100_000]
+    eventually(lambda: queue.stored() == (0, 1))
+    configure(admin, "dlq.small", TOPIC, max_message_bytes="10000")
+    assert letters_in(admin, "dlq.small", 3)[2].value == bytes(2000)
+
+
+def test_a_task_that_kills_its_workers_and_a_deleted_record_get_letters(connect: Connect) -> None:
+    keys = {"errors_deadletterqueue_topic_name": "dlq.poison", "share_delivery_count_limit": "2"}
+    queue = Queue(admin := connect(), **keys).start_at(0)
+    create_topic(admin, "dlq.poison", **ENABLED)
+    queue.send(b"poison", b"innocent")
+    for expected in ((0, 1, 1), (0, 0, 2)):
+        member = Member(connect(), queue)
+        assert member.acquire() == [expected]
+        member.wire.close()
+    (letter,) = letters_in(admin, "dlq.poison", 1)
+    assert (letter.value, letter.headers[-1][1]) == (None, b"Offset delivery count exceeded the threshold.")
+    member = Member(connect(), queue)
+    assert member.acquire() == [(1, 1, 2)]
+    topics = [{"name": queue.topic, "partitions": [{"offset": 2}]}]
+    admin.call(ApiKey.DELETE_RECORDS, 2, topics=topics, timeout_ms=30_000)
+    assert member.acknowledge((1, 1, REJECT)) is ErrorCode.NONE
+    assert letters_in(admin, "dlq.poison", 2)[1].headers[-1] == ("__dlq.errors.record.missing", b"true")
+
+
+def test_a_throttled_fetch_acquires_nothing_and_its_acknowledgements_count(
+    connect: Connect, queue: Queue
+) -> None:
+    def set_quota(**change: Any) -> None:
+        entity = [{"entity_type": "client-id", "entity_name": "test"}]
+        entries = [{"entity": entity, "ops": [{"key": "consumer_byte_rate", **change}]}]
+        assert queue.admin.call(ApiKey.ALTER_CLIENT_QUOTAS, 1, entries=entries).entries[0].error_code == 0
+
+    for _ in range(2):
+        queue.send(bytes(500_000))
+    member = Member(connect(), queue)
+    set_quota(value=100.0)
+    try:
+        assert member.acquire() == [(0, 0, 1)]
+        response = member.call(FETCH, (0, 0, ACCEPT))
+    finally:
+        set_quota(remove=True)
+    assert (response.throttle_time_ms > 0, ranges_of(response.responses[0].partitions[0])) == (True, [])
+    assert (queue.stored(), member.acquire()) == ((1, 1), [(1, 1, 1)])
