@@ -33,6 +33,12 @@ K = TypeVar("K")
 V = TypeVar("V")
 Main = Callable[[Simulation], Awaitable[object]]
 MAX_SERVICES = 100
+_SHARE_SETTINGS = {
+    **{key.replace(".consumer.", ".share."): value for key, value in CONSUMER_PROTOCOL_SETTINGS.items()},
+    "group.share.min.record.lock.duration.ms": "1000",
+    "share.coordinator.state.topic.num.partitions": "2",
+}
+"""Members of share groups expire as soon as those of consumer groups."""
 
 
 def _plan(seed: int, options: SimulationOptions) -> Plan:
@@ -79,6 +85,7 @@ class ApplicationHistory(ClusterHistory):
         return {
             **super()._settings(),
             **CONSUMER_PROTOCOL_SETTINGS,
+            **_SHARE_SETTINGS,
             "default.replication.factor": str(min(3, self._options.brokers)),
             "log.message.timestamp.after.max.ms": str(2**63 - 1),  # clock skew must not get records rejected
             **self._options.config,
@@ -146,6 +153,11 @@ class ApplicationHistory(ClusterHistory):
                 yield f"{entry.topic.name}-{entry.number} is not in sync"
             elif leader.log.first_undecided() is not None:
                 yield f"{entry.topic.name}-{entry.number} has an open transaction"
+        for machine in self._machines.values():
+            broker = None if machine.process is None else machine.process.broker
+            for each in () if broker is None else broker.context.shares.summaries():
+                if each.in_flight or each.backing_off or each.awaiting_dead_letter:
+                    yield f"queue {each.group_id} has unfinished tasks in {each.topic}-{each.partition}"
 
     # -- Simulation -------------------------------------------------------------------------------
 

@@ -11,6 +11,7 @@ from kafkawire.headers import parse_request_header
 from kafkawire.messages import decode_request
 
 WRITES = frozenset({ApiKey.PRODUCE, ApiKey.OFFSET_COMMIT, ApiKey.TXN_OFFSET_COMMIT, ApiKey.END_TXN})
+_OF_QUEUES = (ApiKey.SHARE_FETCH, ApiKey.SHARE_ACKNOWLEDGE)
 CLIENT_TIMEOUT = 35.0
 """Seconds within which a client with the default request timeout closes a silent connection."""
 
@@ -42,7 +43,7 @@ class Traffic:
             if (commit := hash(bytes(body))) in self._commits:
                 return
             self._commits.add(commit)
-        if key in WRITES:
+        if key in WRITES or (key in _OF_QUEUES and _acknowledges(key, header.api_version, body)):
             self.last_work = self._world.now
             self._on_write(end, key)
 
@@ -56,3 +57,8 @@ class Traffic:
         """Whether a client may still wait for a response on a silent connection."""
         earliest = self._world.now - CLIENT_TIMEOUT
         return any(end.silent and not end.closed and at > earliest for end, at in self._last_requests.items())
+
+
+def _acknowledges(key: ApiKey, version: int, body: memoryview) -> bool:
+    topics = decode_request(key, version, body).topics
+    return any(each.acknowledgement_batches for topic in topics for each in topic.partitions)

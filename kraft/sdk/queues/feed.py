@@ -181,8 +181,9 @@ class TaskFeed(Generic[K, V]):
     def _note_loss(self, deliveries: list[Delivery], reason: str) -> None:
         self.lost_outcomes += sum(each.outcome in (Outcome.ACCEPT, Outcome.REJECT) for each in deliveries)
         if lost := [each for each in deliveries if each.outcome is not Outcome.RELEASE]:
-            text = "queue %s has lost %d tasks from %s-%d at offset %d, which may run again: %s"
-            _log.warning(text, self.name, len(lost), *lost[0].partition, lost[0].offset, reason)
+            more = f" and {len(lost) - 1} more" if len(lost) > 1 else ""
+            text = "queue %s has lost the task of %s-%d at offset %d%s, which may run again: %s"
+            _log.warning(text, self.name, *lost[0].partition, lost[0].offset, more, reason)
             if self.observer is not None:
                 self.observer.lost_locks([each.partition for each in lost])
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple
 
@@ -37,8 +37,8 @@ _DEAD_LETTER, _COPIES = "errors.deadletterqueue.topic.name", "errors.deadletterq
 _ENABLED, _PREFIX = "errors.deadletterqueue.group.enable", "errors.deadletterqueue.topic.name.prefix"
 
 _USUAL_BACKOFF = 1.0
-_SILENT_LEADER = 3.0
-"""Seconds to wait for one leader's view of the settings."""
+_SILENT_BROKER = 3.0
+"""Seconds to wait for one broker's view of the settings."""
 
 
 class GroupSettings(NamedTuple):
@@ -77,7 +77,8 @@ async def configure_group(
             if changes := {key: value for key, value in wanted.items() if values[key] != value}:
                 await _alter(cluster, _GROUP, group, changes)
                 values |= changes
-            await _await_leaders(cluster, topic, group, {key: values[key] for key in (_START, *changes)})
+            brokers = cluster.brokers if changes else _leaders(cluster, topic)
+            await _await_brokers(cluster, brokers, group, {key: values[key] for key in (_START, *changes)})
     except KafkaError as error:
         if error.code not in DENIED:
             raise
@@ -173,7 +174,7 @@ async def _dead_letter_setting(
         await _prepare_topic(runtime, name, topic)
     except KafkaError as error:
         is_settled = name == values[_DEAD_LETTER]  # the operator has prepared the topic
-        if error.code.retriable or (_DEAD_LETTER in given and not is_settled):
+        if error.code not in DENIED or (_DEAD_LETTER in given and not is_settled):
             raise
         if not is_settled:
             _log.warning("queue %s has no dead letter topic, and drops failed tasks: %s", group, error)
@@ -186,7 +187,7 @@ async def _dead_letter_prefix(cluster: ClusterClient) -> str | None:
     for broker in sorted(cluster.brokers):
         with suppress(KafkaError, *CONNECTION_FAILURES):
             request = _describing(_BROKER, str(broker), [_PREFIX])
-            response = await cluster.call(broker, ApiKey.DESCRIBE_CONFIGS, request, _SILENT_LEADER)
+            response = await cluster.call(broker, ApiKey.DESCRIBE_CONFIGS, request, _SILENT_BROKER)
             return next((each.value or "" for each in response.results[0].configs), None)
     return None
 
@@ -242,20 +243,25 @@ async def _ask(cluster: ClusterClient, key: ApiKey, request: object, field: str)
         await backoff.pause()
 
 
-async def _await_leaders(cluster: ClusterClient, topic: str, group: str, values: Mapping[str, str]) -> None:
-    """Wait until the leaders know the settings. A leader that lags would start the group at `latest`."""
-    known = cluster.topics.get(topic)
-    leaders = {each.leader for each in known.partitions} if known else set()
+async def _await_brokers(
+    cluster: ClusterClient, brokers: Collection[int], group: str, values: Mapping[str, str]
+) -> None:
+    """Wait until these brokers know the settings. A leader that lags would start the group at `latest`."""
     request = _describing(_GROUP, group, list(values))
 
-    async def await_leader(broker: int) -> None:
+    async def await_broker(broker: int) -> None:
         backoff = Backoff(cluster.options.retry)
         with suppress(*CONNECTION_FAILURES):  # also the timeout: another worker may have changed a value
-            async with asyncio.timeout(_SILENT_LEADER):
+            async with asyncio.timeout(_SILENT_BROKER):
                 while True:
                     (result,) = (await cluster.call(broker, ApiKey.DESCRIBE_CONFIGS, request)).results
                     if {each.name: each.value or "" for each in result.configs} == values:
                         return
                     await backoff.pause()
 
-    await asyncio.gather(*map(await_leader, sorted(leaders & cluster.brokers.keys())))
+    await asyncio.gather(*map(await_broker, sorted(brokers)))
+
+
+def _leaders(cluster: ClusterClient, topic: str) -> set[int]:
+    known = cluster.topics.get(topic)
+    return cluster.brokers.keys() & {each.leader for each in (known.partitions if known else ())}

@@ -197,7 +197,7 @@ class AsyncQueue(Generic[K, V]):
         lost, self._feed.lost_outcomes = self._feed.lost_outcomes, 0
         if lost:
             raise CommitFailedError(
-                f"Queue {self.name!r} has lost {lost} finished tasks, which may run again."
+                f"Queue {self.name!r} has lost the outcome of {lost} of its tasks, which may run again."
             )
 
     def traced(self, task: QueueTask[K, V]) -> AbstractContextManager[None]:

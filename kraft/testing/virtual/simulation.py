@@ -58,7 +58,8 @@ class Simulation(Protocol):
         """Wait until the faults are over and the services have nothing left to do.
 
         All replicas are in sync then, no transaction is open, and the sessions of dead group members have
-        expired. After that, no client has sent a record or committed a new offset for `quiet` seconds.
+        expired. No task of a queue is running or backing off. After that, no client has sent a record,
+        committed a new offset or finished a task for `quiet` seconds.
         """
 
     async def values(self, topic: TypedTopic[K, V]) -> list[V]:

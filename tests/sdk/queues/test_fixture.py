@@ -1,0 +1,44 @@
+"""The fixture `kafka` forgets queues, and a queue says what its ACLs do not allow."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+import kraft
+from kraft.testing import Cluster
+
+pytestmark = pytest.mark.cluster
+
+
+@pytest.mark.kafka(brokers=1)
+async def test_a_reset_removes_a_queue_with_its_settings(kafka: Cluster) -> None:
+    found = []
+    for options in ({"dead_letter": "dlq.other"}, {}):
+        async with kraft.connect(kafka.bootstrap_servers) as k:
+            jobs = k.topic(await kafka.topic("jobs"), value=int)
+            await jobs.send(1)
+            async with jobs.queue("q", **options) as queue:
+                found.append((queue.dead_letter, (await anext(queue)).delivery_count))
+        await asyncio.to_thread(kafka.reset)
+    assert found == [("dlq.other", 1), ("dlq.q", 1)]
+
+
+@pytest.mark.long
+@pytest.mark.xdist_group("secure-kit")
+@pytest.mark.kafka(secure=True)
+async def test_a_worker_that_may_only_read_says_what_it_cannot_set(kafka: Cluster, caplog) -> None:
+    async with kraft.connect(kafka.settings()) as admin, kraft.connect(kafka.settings("reader")) as k:
+        name = await kafka.topic("jobs")
+        await admin.topic(name).send(b"tea")
+        jobs = k.topic(name)
+        with pytest.raises(kraft.SecurityError, match="ALTER_CONFIGS on group 'q'"):
+            await jobs.queue("q", attempts=3).open()
+        async with jobs.queue("other"):
+            assert "may skip the tasks that were sent before now" in caplog.text
+        async with admin.topic(name).queue("q"):
+            caplog.clear()
+        async with jobs.queue("q", configure=False) as queue:
+            assert (await anext(queue)).value == b"tea"
+        assert "cluster's settings" not in caplog.text

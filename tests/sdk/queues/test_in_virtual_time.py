@@ -1,0 +1,233 @@
+"""Rates, locks, stops and faults of queues, where virtual time makes each moment exact."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from contextlib import AsyncExitStack, suppress
+
+import pytest
+
+import kraft
+from kraft.client.sharing.deliveries import Outcome
+from kraft.client.sharing.member import ShareMember, ShareOptions
+from kraft.sdk.queues.group_settings import configure_group
+from kraft.testing import Simulation, simulated
+from tests.sdk.simulated.programs import connect, create
+
+pytestmark = pytest.mark.cluster
+
+healthy = simulated(histories=1, faults=(), duration=0, brokers=1)
+three_brokers = simulated(histories=1, faults=(), duration=0, brokers=3)
+
+
+async def filled(k: kraft.Client, count: int, partitions: int = 1, name: str = "jobs") -> kraft.Topic:
+    topic = k.topic(name, value=int)
+    await topic.create(partitions=partitions)
+    await topic.send_many(range(count), key=lambda number: number)
+    return topic
+
+
+@pytest.mark.parametrize(("members", "concurrency"), [(1, 50), pytest.param(50, 1, marks=pytest.mark.long)])
+@healthy
+async def test_fifty_workers_on_one_partition_are_all_busy(members, concurrency, sim: Simulation) -> None:
+    running, counts = set(), []
+
+    async def work(task: kraft.Task) -> None:
+        running.add(task.value)
+        counts.append(len(running))
+        await sim.elapse(1)
+        running.remove(task.value)
+
+    async with connect() as k, AsyncExitStack() as workers:
+        jobs = await filled(k, 0)
+        for _ in range(members):
+            queue = jobs.queue("q", deliver_delayed=False)
+            await workers.enter_async_context(queue.handle_in_background(work, concurrency=concurrency))
+        await sim.elapse(2)
+        await jobs.send_many(range(200))
+        await sim.elapse(4 / 0.9)
+        assert (len(counts), max(counts), running) == (200, 50, set())
+
+
+@three_brokers
+async def test_one_free_slot_serves_three_brokers_at_once(sim: Simulation) -> None:
+    async with connect() as k:
+        jobs, started = await filled(k, 0, partitions=3), asyncio.Queue()
+        async with jobs.queue("q").handle_in_background(lambda task: started.put_nowait(task.delivery_count)):
+            for partition in (0, 1, 2, 2, 0):
+                await sim.elapse(2.3)
+                before = sim.now
+                await jobs.send(0, partition=partition)
+                sending = sim.now - before
+                assert await started.get() == 1
+                assert sim.now - before < 3 * sending + 0.005
+
+
+@healthy
+async def test_a_long_task_keeps_its_lock_and_outcomes_do_not_wait_for_a_fetch(sim: Simulation) -> None:
+    async with connect() as k:
+        jobs = await filled(k, 1)
+        async with jobs.queue("q", lock=3, backoff=0) as holder, jobs.queue("q") as rival:
+            task = await anext(holder)
+            waiting = asyncio.create_task(holder.poll(30))
+            assert await rival.poll(10.2) == []
+            task.accept()
+            before = sim.now
+            await holder.flush()
+            assert sim.now - before < 0.2
+            holder.stop()
+            assert await waiting == []
+        assert sim.now - before < 0.5
+
+
+@healthy
+async def test_retries_back_off_and_a_hanging_handler_times_out(sim: Simulation) -> None:
+    starts = []
+
+    async def hang(_: kraft.Task) -> None:
+        starts.append(sim.now)
+        await asyncio.Event().wait()
+
+    async with connect() as k, (await filled(k, 1)).queue("q", attempts=3) as queue:
+        await queue.handle(hang, timeout=5, until_end=True)
+    assert [each - starts[0] for each in starts] == pytest.approx([0, 6, 13], abs=0.5)
+
+
+@healthy
+async def test_a_handler_that_ignores_its_timeout_ends_the_worker() -> None:
+    async def stubborn(_: kraft.Task) -> None:
+        with suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
+        await asyncio.Event().wait()
+
+    async with connect() as k, (await filled(k, 1)).queue("q") as queue:
+        with pytest.raises(kraft.HandlerTimeoutError, match="cannot be cancelled"):
+            await queue.handle(stubborn, timeout=1)
+
+
+@pytest.mark.parametrize(
+    "ending",
+    ["cancel", *(pytest.param(each, marks=pytest.mark.long) for each in ("stop", "close", "client"))],
+)
+@healthy
+async def test_a_stop_lets_running_tasks_finish_within_a_bound(ending: str, sim: Simulation) -> None:
+    started = []
+
+    async def work(task: kraft.Task) -> None:
+        started.append(task.value)
+        await sim.elapse(1000 if task.value == 0 else 2)
+
+    async with kraft.connect("localhost:9092") as k:
+        queue = await (await filled(k, 4)).queue("q", drain_timeout_ms=4000, backoff=0).open()
+        handling = asyncio.create_task(queue.handle(work, concurrency=2))
+        await sim.until(lambda: len(started) == 2)
+        before = sim.now
+        if ending in ("cancel", "stop"):
+            (handling.cancel if ending == "cancel" else queue.stop)()
+        else:
+            await (queue if ending == "close" else k).close()
+        (result,) = await asyncio.gather(handling, return_exceptions=True)
+        assert sim.now - before == pytest.approx(4, abs=0.3)
+    kinds = {"cancel": asyncio.CancelledError, "client": kraft.ClientClosedError}
+    assert isinstance(result, kinds.get(ending, type(None)))
+    left = {}
+    async with connect() as k, k.topic("jobs", value=int).queue("q") as queue:
+        await queue.handle(lambda task: left.update({task.value: task.delivery_count}), until_end=True)
+    assert left == {0: 2, 2: 1, 3: 1}
+
+
+@healthy
+async def test_a_lost_lock_is_reported_and_the_task_returns(sim: Simulation) -> None:
+    async with connect() as k, (await filled(k, 1)).queue("q", lock=3, backoff=0) as queue:
+        task = await anext(queue)
+        (session,) = queue._feed.member._sessions.values()
+        session._connection.close()
+        await sim.until(lambda: task.is_lost)
+        task.accept()
+        with pytest.raises(kraft.CommitFailedError, match="outcome of 1 of its tasks"):
+            await queue.flush()
+        with await anext(queue) as again:
+            assert (again.offset, again.delivery_count) == (0, 2)
+        await queue.flush()
+
+
+@healthy
+async def test_tasks_keep_their_attempts_while_the_schemas_are_missing(sim: Simulation) -> None:
+    class Registered(kraft.Serializer):
+        async def prepare_decoding(self, payloads) -> None:
+            if list(payloads) and sim.now < 12:
+                raise kraft.RegistryError("the registry is down")
+
+    async with connect() as k:
+        jobs = k.topic("jobs", value=Registered(str.encode, bytes.decode))
+        await jobs.create()
+        await jobs.send("cat")
+        async with jobs.queue("q", lock=3) as queue:
+            with await anext(queue) as task:
+                assert (task.value, task.delivery_count, sim.now >= 12) == ("cat", 1, True)
+
+
+@healthy
+async def test_a_worker_outlasts_the_deletion_of_its_topic(sim: Simulation) -> None:
+    async with connect() as k:
+        jobs, done = await filled(k, 1), []
+        async with jobs.queue("q").handle_in_background(lambda task: done.append(task.value)):
+            await sim.until(lambda: done)
+            await jobs.delete()
+            await sim.elapse(3)
+            assert [each.state for each in (await k.health()).readers] == ["joining"]
+            await filled(k, 2)
+            await sim.until(lambda: done == [0, 0, 1])
+
+
+@healthy
+async def test_the_engine_changes_its_topics_and_its_limit_while_it_runs(sim: Simulation) -> None:
+    async with connect() as k:
+        for name in "ab":
+            await filled(k, 5, name=name)
+        await configure_group(k.runtime, "a", "q", {}, 2)
+        got, problems = [], []
+        lost = lambda *reason: problems.append(reason)  # noqa: E731
+        member = ShareMember(k.runtime.cluster, ShareOptions("q"), got.extend, lost, problems.append)
+        await member.start()
+        for topics, limit in (("a", 2), ("b", 2), ("b", 3), ("", 9), ("ab", 20)):
+            member.subscribe(topics)
+            member.limit = limit
+            await sim.elapse(2)
+            if topics == "":
+                assert [each.partition.topic for each in got] == ["a", "a", "b"]
+                member.settle(got[0], Outcome.ACCEPT)
+                await member.flush()
+        assert (len(got), member.unsettled, got[0].is_confirmed) == (10, 9, True)
+        await member.close(5)
+        assert (problems, all(each.is_confirmed for each in got)) == ([], True)
+
+
+@pytest.mark.long
+@simulated(histories=3)
+async def test_every_task_is_done_or_set_aside_under_faults(sim: Simulation) -> None:
+    done = Counter[int]()
+
+    async def work(task: kraft.Task) -> None:
+        await sim.elapse(task.value % 5 / 4)
+        if task.value == 13:
+            task.reject()
+        else:
+            done[task.value] += 1
+
+    async def worker() -> None:
+        async with connect() as k, k.topic("jobs", value=int).queue("q", attempts=10, lock=3) as queue:
+            await queue.handle(work, concurrency=3)
+
+    async with kraft.connect("localhost:9092") as k:
+        jobs = k.topic("jobs", value=int)
+        await create(sim, jobs, 3)
+        sim.service(worker, instances=2)
+        for number in range(40):
+            await jobs.send(number, key=number)
+            await sim.elapse(0.2)
+        await sim.settle()
+        letters = await sim.values(k.topic("dlq.q", value=int))
+    assert 13 in letters
+    assert done.keys() | set(letters) == set(range(40))
