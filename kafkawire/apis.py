@@ -227,10 +227,8 @@ _TABLE = (
 APIS: Mapping[int, Api] = MappingProxyType({int(api.key): api for api in _TABLE})
 """Every API that is answered, by its key."""
 
-_ONLY_SENT = ()
-
-CLIENT_APIS: Mapping[int, Api] = MappingProxyType({int(api.key): api for api in _ONLY_SENT})
-"""The APIs that clients send to Apache Kafka. This broker neither answers nor advertises them."""
+CLIENT_APIS: Mapping[int, Api] = MappingProxyType({})
+"""The APIs that clients send to Apache Kafka, and that this broker does not answer. There is none."""
 
 _PRIVATE_CALL = _api(ApiKey.PRIVATE_CALL, "cluster", _CHANGES, _versions(0, 0), 0)
 

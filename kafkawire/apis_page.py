@@ -41,7 +41,6 @@ _NOT_SERVED = (
     ("67", "AllocateProducerIds", "producer id blocks (KIP-730); runs on node links"),
     ("70", "ControllerRegistration", "controller registration (KIP-919); runs on node links"),
     ("73", "AssignReplicasToDirs", "JBOD in KRaft (KIP-858)"),
-    ("78, 79", "ShareFetch, ShareAcknowledge", "queues (KIP-932)"),
     ("82", "UpdateRaftVoter", "a voter's new address (KIP-853); runs on node links"),
     ("83 to 87", "the five ShareGroupState requests", "share coordinator (KIP-932); runs on node links"),
     ("88, 89, 93", "the three StreamsGroup requests", "Streams rebalance protocol (KIP-1071)"),

@@ -139,8 +139,9 @@ class SharePartition:
 
     @property
     def is_at_rest(self) -> bool:
-        """Whether the stored state has everything, so that the share partition can be unloaded."""
-        return self._write is None and not (self.needs_write or self._runs.owned or self.awaiting_dead_letter)
+        """Whether the stored state has everything. Locks, back-offs and suspects are only in memory."""
+        is_plain = (run.phase is Phase.AVAILABLE and not run.losses for run in self._runs.all)
+        return self._write is None and not self.needs_write and all(is_plain)
 
     def records_in(self, phase: Phase) -> int:
         """The number of records in this phase."""

@@ -12,13 +12,12 @@ from collections.abc import Generator
 from datetime import datetime, timedelta
 from typing import Any
 
-import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kafkawire import messages
-from kafkawire.apis import APIS, CLIENT_APIS, DECLARED_APIS, ApiKey
+from kafkawire.apis import APIS, DECLARED_APIS, ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from tests.example_counts import scaled
 from tests.kafkawire.kio_versions import versions_in_kio
@@ -26,11 +25,6 @@ from tests.kafkawire.kio_versions import versions_in_kio
 EVERY_VERSION = [
     pytest.param(key, version, id=f"{api.name}-{version}")
     for key, api in APIS.items()
-    for version in versions_in_kio(api)
-]
-ONLY_SENT = [
-    pytest.param(key, version, id=f"{api.name}-{version}")
-    for key, api in CLIENT_APIS.items()
     for version in versions_in_kio(api)
 ]
 
@@ -97,23 +91,7 @@ def test_request_reads_and_writes_as_in_kio(
     assert messages.encode_request(key, version, 77, stepped, "client") == frame
 
 
-@pytest.mark.parametrize(("key", "version"), ONLY_SENT)
-@settings(max_examples=scaled(10), deadline=None)
-@given(data=st.data())
-def test_request_for_apache_kafka_is_written_as_in_kio_and_not_served(
-    kio_oracle: Any, key: int, version: int, data: st.DataObject
-) -> None:
-    theirs = data.draw(kio_oracle.requests(key, version))
-    body = kio_oracle.encode(theirs)
-    ours = msgspec.convert(theirs, messages.request_class(key), from_attributes=True)
-    if key == ApiKey.SHARE_FETCH:
-        ours.max_wait_ms = round(theirs.max_wait.total_seconds() * 1000)
-    header = struct.pack(">hhihb", key, version, 77, -1, 0)
-    assert messages.encode_request(key, version, 77, ours)[4:] == header + body
-    assert refusal(key, version, body) is ErrorCode.UNSUPPORTED_VERSION
-
-
-@pytest.mark.parametrize(("key", "version"), EVERY_VERSION + ONLY_SENT)
+@pytest.mark.parametrize(("key", "version"), EVERY_VERSION)
 @settings(max_examples=scaled(10), deadline=None)
 @given(data=st.data())
 def test_response_reads_and_writes_as_in_kio(

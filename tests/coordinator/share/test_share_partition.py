@@ -202,6 +202,8 @@ def test_only_the_task_that_kills_its_worker_is_given_up(limit: int, poison: int
         assert not bench.core.has_supply_for("a", 10)
         if any(first <= poison <= last for first, last, _ in held):
             bench.core.release_member("a", is_lost=True)
+            bench.flush()
+            assert not bench.core.is_at_rest, "the suspects must outlast the only worker"
             deaths += 1
         else:
             bench.core.acknowledge("a", [(first, last + 1, ACCEPT) for first, last, _ in sorted(held)], 0)

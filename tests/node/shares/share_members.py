@@ -27,6 +27,11 @@ def eventually(find: Callable[[], T | None]) -> T:
     return found
 
 
+def await_share_groups(wire: Wire) -> None:
+    """Wait until this broker knows the feature level of its new cluster."""
+    eventually(lambda: wire.call(ApiKey.SHARE_ACKNOWLEDGE, 2).error_code == ErrorCode.INVALID_REQUEST)
+
+
 def batch_of(*values: bytes, headers: Any = (), **options: Any) -> bytes:
     now_ms = time.time_ns() // 1_000_000
     return build_batch([(now_ms, b"key", value, headers) for value in values], **options)
@@ -55,6 +60,7 @@ class Queue:
 
     def __init__(self, admin: Wire, brokers: Iterable[int] = (), **configs: str) -> None:
         self.admin = admin
+        await_share_groups(admin)
         self.topic, self.group = f"tasks-{(number := next(_numbers))}", f"workers:{number}"
         if configs:
             configure(admin, self.group, **configs)

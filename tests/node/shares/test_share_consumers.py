@@ -15,7 +15,7 @@ from kafkawire.apis import ApiKey
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
 from tests.forked_nodes import forked_cluster
 from tests.node.protocol.conftest import Wire
-from tests.node.shares.share_members import Queue, create_topic, eventually
+from tests.node.shares.share_members import Queue, await_share_groups, create_topic, eventually
 
 pytestmark = pytest.mark.cluster
 
@@ -73,6 +73,8 @@ def test_a_failover_loses_no_task_no_acceptance_and_no_dead_letter(tmp_path: Pat
     small = {"share.coordinator.state.topic.num.partitions": "3", "offsets.topic.num.partitions": "3"}
     cluster = forked_cluster(plan_cluster(3, 3, tmp_path), small)
     with running(cluster) as wires:
+        for wire in wires.values():
+            await_share_groups(wire)
         keys = {
             "errors_deadletterqueue_topic_name": "dlq.a",
             "errors_deadletterqueue_copy_record_enable": "true",

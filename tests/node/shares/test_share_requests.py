@@ -15,6 +15,7 @@ from coordinator.share.acknowledgements import ACCEPT, REJECT, RELEASE, RENEW
 from kafkawire.apis import ApiKey
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode
+from kafkawire.records import build_batch
 from kraft.launch.local_cluster import plan_cluster
 from tests.forked_nodes import forked_cluster
 from tests.node.protocol.conftest import Wire
@@ -237,6 +238,16 @@ def test_read_committed_gets_no_aborted_record_and_no_marker(connect: Connect) -
     assert member.acquire() == [(2, 2, 1)]
     member.fetch((2, 2, ACCEPT), max_wait_ms=0)
     eventually(lambda: queue.stored() == (4, 0))
+
+
+@pytest.mark.parametrize(("reset", "start"), [("earliest", 0), ("by_duration:PT1H", 1), ("latest", 2)])
+def test_the_start_offset_is_stored_at_the_first_fetch(connect: Connect, reset: str, start: int) -> None:
+    queue = Queue(connect(), share_auto_offset_reset=reset).start_at(-1)
+    configure(queue.admin, queue.topic, TOPIC, retention_ms="-1")
+    assert queue.admin.produce(queue.topic, build_batch([(1, None, b"old")])).error_code == 0
+    queue.send(b"recent")
+    Member(connect(), queue).fetch(max_records=0)
+    eventually(lambda: queue.stored() == (start, 2 - start))
 
 
 def test_a_reset_reaches_a_leader_that_still_has_a_session(connect: Connect, queue: Queue) -> None:

@@ -34,6 +34,7 @@ SETTINGS = {
         f"org.apache.kafka.common.security.plain.PlainLoginModule required {_PASSWORDS};"
     ),
     "offsets.topic.num.partitions": "1",
+    "share.coordinator.state.topic.num.partitions": "1",
     "transaction.state.log.num.partitions": "1",
     "group.initial.rebalance.delay.ms": "0",
     "group.consumer.assignment.interval.ms": "0",

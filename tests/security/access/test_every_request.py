@@ -150,6 +150,10 @@ def test_rights_on_a_group_and_a_transaction_open_no_topic(
     else:
         assert codes_of(node.admin.call(ApiKey.OFFSET_COMMIT, 8, group_id=own, topics=offsets)) == {0}
     message = sample(request_class(api.key), Names(hidden.topic, hidden.topic_id, own, own))
+    if api.key in (ApiKey.SHARE_FETCH, ApiKey.SHARE_ACKNOWLEDGE):  # topics are checked inside a share session
+        assert codes_of(insider.call(ApiKey.SHARE_FETCH, 2, group_id=own, member_id="m")) == {0}
+        message.member_id, message.share_session_epoch = "m", 1
+        message.topics[0].partitions[0].acknowledgement_batches[0].acknowledge_types = [1]
     sent = encode_request(api.key, version, 1, message, "test")
     if api.key is not ApiKey.JOIN_GROUP and (b"hidden-t" in sent or hidden.topic_id.bytes in sent):
         errors = codes_of(exchange(insider, api, version, message)[1]) - {0}

@@ -88,4 +88,5 @@ class ShareCall:
         endpoints = endpoints_of_hints(image, listener, hints) if hints else ()
         lock_ms = self._leader.world.settings(self._session.group_id).record_lock_duration_ms
         results, self._results = self._results, {}
-        self._slot.send(encode_share_response(self._request.header[:3], lock_ms, results, endpoints))
+        response = encode_share_response(self._request.header[:3], lock_ms, results, endpoints)
+        self._request.connection.send_at_once(self._slot, response)
