@@ -88,7 +88,6 @@ async def _compare(bench: Bench, jars: Path, nodes: int) -> list[Figure]:
             for name, load in (("single records", _single), ("tailing readers", _tailing), ("bulk", _bulk)):
                 for is_encrypted in (False, True):
                     title = f"{size}, {'TLS' if is_encrypted else 'plain'}, {name}"
-                    bench.say(title)
                     sides = [_Side(bench, each, each.client(is_encrypted=is_encrypted)) for each in pair]
                     figures += await asyncio.to_thread(_in_turns, title, load, sides)
             figures.append(_memory(f"{size}: memory after the loads", pair))
@@ -139,6 +138,9 @@ def _in_turns(
     for name, unit in costs[0][0]:
         ours, theirs = ([each[name, unit] for each in rounds] for rounds in costs)
         figures.append(ratio(f"{title}: {name}", ours, theirs, unit, BOUNDS.get(f"{title}: {name}")))
+    bench.say(
+        f"{title}: " + ", ".join(f"{each.name.rpartition(': ')[2]} {each.value:.2f}" for each in figures)
+    )
     return figures
 
 
