@@ -32,6 +32,9 @@ SECTIONS: Final[dict[str, dict[str, NounEntry]]] = {
         "groups": NounEntry(
             "cli.commands.clients.groups", "Show the lag and members of consumer groups; reset offsets."
         ),
+        "queues": NounEntry(
+            "cli.commands.clients.queues", "Show the depth and workers of task queues; retry failed tasks."
+        ),
         "transactions": NounEntry(
             "cli.commands.clients.transactions", "Find and abort open or hanging transactions."
         ),

@@ -35,11 +35,21 @@ def complete_topics(ctx: typer.Context, incomplete: str) -> list[str]:
 
 def complete_groups(ctx: typer.Context) -> list[str]:
     """Ids of groups."""
+    return _group_ids(ctx, None)
+
+
+def complete_queues(ctx: typer.Context) -> list[str]:
+    """Ids of share groups."""
+    return _group_ids(ctx, "share")
+
+
+def _group_ids(ctx: typer.Context, group_type: str | None) -> list[str]:
     from kafkawire.protocol.groups.list_groups import ListGroupsRequest, ListGroupsResponse
 
     async def names(target: Target) -> list[str]:
         asked = await ask_all(target, ApiKey.LIST_GROUPS, ListGroupsRequest(), ListGroupsResponse)
-        return [group.group_id for response in asked.responses.values() for group in response.groups]
+        groups = (group for response in asked.responses.values() for group in response.groups)
+        return [each.group_id for each in groups if group_type in (None, each.group_type.lower())]
 
     return live_names(ctx, names)
 

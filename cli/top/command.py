@@ -12,7 +12,7 @@ from typing import Annotated, Final
 
 import typer
 
-from cli.frame.completion import complete_groups, complete_topics
+from cli.frame.completion import complete_groups, complete_queues, complete_topics
 from cli.frame.connection import ConnectionOptions
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
@@ -32,7 +32,8 @@ def _complete_views() -> list[str]:
 
 
 def _complete_names(ctx: typer.Context, incomplete: str) -> list[str]:
-    return complete_groups(ctx) if ctx.params.get("view") == "group" else complete_topics(ctx, incomplete)
+    complete = {"group": complete_groups, "queue": complete_queues}.get(ctx.params.get("view") or "")
+    return complete(ctx) if complete else complete_topics(ctx, incomplete)
 
 
 @noun.command(
@@ -45,12 +46,13 @@ async def top(
     view: Annotated[
         str,
         typer.Argument(
-            help="cluster, topics, groups, nodes, elections, doctor; with a name: topic, messages, group",
+            help="cluster, topics, groups, nodes, elections, doctor, queues; "
+            "with a name: topic, messages, group, queue",
             autocompletion=_complete_views,
         ),
     ] = "cluster",
     name: Annotated[
-        str | None, typer.Argument(help="A topic or a group", autocompletion=_complete_names)
+        str | None, typer.Argument(help="A topic, a group or a queue", autocompletion=_complete_names)
     ] = None,
 ) -> int:
     """Watch and operate a cluster in the terminal.

@@ -19,6 +19,7 @@ from cli.top.views.doctor import DoctorView
 from cli.top.views.groups import GroupsView, LagView
 from cli.top.views.messages import MessagesView
 from cli.top.views.nodes import ElectionsView, NodesView
+from cli.top.views.queues import QueuesView, QueueView
 from cli.top.views.topics import PartitionsView, TopicsView
 from kraft.admin.operations.errors import invalid, suggestion
 from kraft.admin.operations.watching.watcher import ClusterWatcher
@@ -30,12 +31,14 @@ TABS: Final[dict[str, Callable[[Navigator], TopView]]] = {
     "nodes": NodesView,
     "elections": ElectionsView,
     "doctor": DoctorView,
+    "queues": QueuesView,
 }
 LISTS: Final = TABS | {"contexts": ContextsView}
 DETAILS: Final[dict[str, tuple[str, Callable[[Navigator, str], TopView]]]] = {
     "topic": ("topics", PartitionsView),
     "messages": ("topics", MessagesView),
     "group": ("groups", LagView),
+    "queue": ("queues", QueueView),
 }
 """The views that take a name, each with the list to which Esc leads."""
 _QUOTED: Final = re.compile(r"""\\.|'[^']*'|"(?:[^"\\]|\\.)*+\"""")
@@ -78,6 +81,8 @@ async def completions(typed: str, watcher: ClusterWatcher, terminal: Terminal) -
             choices = [each.name for each in watcher.topics.topics]
         case ["group"]:
             choices = [each.group_id for each in watcher.groups.groups]
+        case ["queue"]:
+            choices = [each.name for each in watcher.queues.queues]
         case ["ctx"]:
             choices = complete_contexts()
         case ["kraft", *words] | [*words]:

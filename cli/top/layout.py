@@ -68,7 +68,7 @@ def _tabs(cockpit: Cockpit, width: int) -> Strip:
         )
         for number, name in enumerate(TABS, 1)
     )
-    return spread(tabs, _hint("?", "help "), width)
+    return spread(tabs.crop(0, tabs.cell_length - 1), _hint("?", "help "), width)
 
 
 def _framed(cockpit: Cockpit, width: int, height: int) -> list[Strip]:

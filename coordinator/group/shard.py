@@ -115,6 +115,11 @@ class GroupShard:
         """Whether a share group has this id."""
         return self._shares is not None and group_id in self._shares.groups
 
+    def share_members(self) -> dict[str, int]:
+        """The number of members of each share group."""
+        groups = {} if self._shares is None else self._shares.groups
+        return {group_id: len(group.members) for group_id, group in groups.items()}
+
     def _is_consumers(self, group_id: str) -> bool:
         return group_id in self.classic.groups or self.consumer.has(group_id) or self.offsets.has(group_id)
 

@@ -164,6 +164,39 @@ groups:
         annotations:
           summary: "{{ $labels.consumergroup }} has an offset outside the log of {{ $labels.topic }}, and misses records. Run kraft groups describe."
 
+      - alert: KafkaQueueWithoutWorkers
+        expr: sum by (job, queue) (kraft_queue_depth) > 0 and max by (job, queue) (kraft_queue_workers) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Tasks wait in {{ $labels.queue }}, and no worker runs. Start a worker."
+
+      # Adapt the times if your tasks take longer.
+      - alert: KafkaTaskStuck
+        expr: |
+          max by (job, queue, topic, partition) (kraft_queue_oldest_task_age_seconds) > 600
+          and sum by (job, queue, topic, partition) (changes(kraft_queue_start_offset[10m])) == 0
+          and on (job, queue) kraft_queue_workers > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The oldest task of {{ $labels.queue }} in {{ $labels.topic }}-{{ $labels.partition }} does not finish. Run kraft queues describe."
+
+      - alert: KafkaDeadLettersBlocked
+        expr: |
+          sum by (job, queue) (kraft_queue_awaiting_dead_letter) > 0
+          and sum by (job, queue) (changes(kraft_queue_dead_lettered_total[5m])) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.queue }} cannot write its dead letters. Run kraft queues describe."
+
+      - alert: KafkaDeadLettersGrow
+        expr: max by (job, queue) (kraft_queue_dead_letters) > max by (job, queue) (kraft_queue_dead_letters offset 15m)
+        labels: {severity: warning}
+        annotations:
+          summary: "Tasks of {{ $labels.queue }} have failed. Run kraft queues dead-letters."
+
       - alert: KafkaCertificateExpiresSoon
         expr: min by (job, instance, subject) (kraft_certificate_expiry_timestamp_seconds) - time() < 30 * 86400
         labels: {severity: warning}

@@ -341,6 +341,66 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: kraft_queue_depth{job="kafka",queue="resize",topic="images",partition="0"}
+        values: 3x30
+      - series: kraft_queue_workers{job="kafka",queue="resize"}
+        values: 1x10 0x20
+    alert_rule_test:
+      - {alertname: KafkaQueueWithoutWorkers, eval_time: 12m}
+      - alertname: KafkaQueueWithoutWorkers
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kafka, queue: resize}
+            exp_annotations:
+              summary: "Tasks wait in resize, and no worker runs. Start a worker."
+
+  - interval: 1m
+    input_series:
+      - series: kraft_queue_oldest_task_age_seconds{job="kafka",queue="resize",topic="images",partition="0"}
+        values: 900x60
+      - series: kraft_queue_start_offset{job="kafka",queue="resize",topic="images",partition="0"}
+        values: 0+5x20 100x40
+      - series: kraft_queue_workers{job="kafka",queue="resize"}
+        values: 2x60
+    alert_rule_test:
+      - {alertname: KafkaTaskStuck, eval_time: 25m}
+      - alertname: KafkaTaskStuck
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kafka, queue: resize, topic: images, partition: "0"}
+            exp_annotations:
+              summary: "The oldest task of resize in images-0 does not finish. Run kraft queues describe."
+
+  - interval: 1m
+    input_series:
+      - series: kraft_queue_awaiting_dead_letter{job="kafka",queue="resize",topic="images",partition="0"}
+        values: 1x40
+      - series: kraft_queue_dead_lettered_total{job="kafka",queue="resize",topic="images",partition="0"}
+        values: 0+1x15 15x25
+    alert_rule_test:
+      - {alertname: KafkaDeadLettersBlocked, eval_time: 15m}
+      - alertname: KafkaDeadLettersBlocked
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kafka, queue: resize}
+            exp_annotations:
+              summary: "resize cannot write its dead letters. Run kraft queues describe."
+
+  - interval: 1m
+    input_series:
+      - series: kraft_queue_dead_letters{job="kafka",queue="resize",topic="dlq.resize"}
+        values: 4x20 5x10
+    alert_rule_test:
+      - {alertname: KafkaDeadLettersGrow, eval_time: 18m}
+      - alertname: KafkaDeadLettersGrow
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kafka, queue: resize}
+            exp_annotations:
+              summary: "Tasks of resize have failed. Run kraft queues dead-letters."
+
+  - interval: 1m
+    input_series:
       - series: kraft_certificate_expiry_timestamp_seconds{job="kafka",instance="a",listener="SSL",store="keystore",subject="CN=a"}
         values: 2593800x60
     alert_rule_test:

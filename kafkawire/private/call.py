@@ -27,7 +27,8 @@ class PrivateCall(msgspec.Struct, Generic[A, R], frozen=True):
     """A call, and the operation on the cluster that the caller needs.
 
     The argument of a call that `changes` something goes to the audit log, and must hold no secret. A call may
-    arrive twice, since brokers send it again after a lost reply.
+    arrive twice, since brokers send it again after a lost reply. A call that `is_on_groups` needs the
+    operation on each of its groups instead, which its handler checks.
     """
 
     name: str
@@ -35,6 +36,7 @@ class PrivateCall(msgspec.Struct, Generic[A, R], frozen=True):
     reply: type[R]
     needs: AclOperation
     changes: bool
+    is_on_groups: bool = False
 
     def decode_argument(self, data: bytes) -> A:
         """Raises KafkaError(INVALID_REQUEST)."""

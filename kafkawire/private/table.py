@@ -9,6 +9,7 @@ from kafkawire.private.autopilot import DESCRIBE_AUTOPILOT, DRAIN_BROKER, PAUSE_
 from kafkawire.private.call import PrivateCall
 from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
 from kafkawire.private.joining import ROTATE_JOIN_TOKEN
+from kafkawire.private.queues import DESCRIBE_TASKS
 
 _CALLS: Final[list[PrivateCall[Any, Any]]] = [
     # the autopilot
@@ -22,6 +23,8 @@ _CALLS: Final[list[PrivateCall[Any, Any]]] = [
     DESCRIBE_SPACE,
     LIST_STRAYS,
     REMOVE_STRAYS,
+    # queues
+    DESCRIBE_TASKS,
     # the quorum
 ]
 

@@ -21,6 +21,7 @@ from kraft.admin.operations.topics.changes import create_topic
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import HOST, ClusterPlan, NodePlan, plan_cluster
 from tests.admin.commands.clients.scenes import fill_topic, join_classic, open_transaction
+from tests.admin.queues.scenes import fail_one_task
 from tests.admin.records.registry import SubjectRegistry, avro_record, serving_registry
 from tests.admin.support import PATIENCE, settled, until
 from tests.joining.nodes import Machine
@@ -81,6 +82,9 @@ class Stage:
 
     async def add_dead_letters(self) -> None:
         await fill_topic(self._target, "orders.dead-letters", partitions=1)
+
+    async def add_failed_task(self) -> None:
+        await fail_one_task(self._target, "resize", "orders")
 
     async def add_member(self) -> None:
         await join_classic(self._target, "billing", "orders")
@@ -154,6 +158,7 @@ class Stage:
 
 PREPARATIONS: dict[str, Callable[[Stage], Awaitable[None]]] = {
     "a topic of dead letters": Stage.add_dead_letters,
+    "a failed task": Stage.add_failed_task,
     "a member with this instance id": Stage.add_member,
     "a producer with this transactional.id": Stage.add_transaction,
     "an ongoing transaction": Stage.add_transaction,

@@ -26,6 +26,7 @@ from tests.admin.support import PATIENCE, until
 SETTINGS = {
     "broker.session.timeout.ms": "60000",
     "offsets.topic.num.partitions": "2",
+    "share.coordinator.state.topic.num.partitions": "1",
     "group.initial.rebalance.delay.ms": "0",
 }
 BATCH = build_batch([(time.time_ns() // 10**6, None, b"value")] * 5)

@@ -16,6 +16,7 @@ from kraft.server.metrics.catalogue import (
     CertificateMetrics,
     ClusterMetrics,
     LoginMetrics,
+    QueueMetrics,
     metrics_of,
 )
 from kraft.server.metrics.collectors.requests import MAX_SAMPLES, RequestTimes
@@ -27,8 +28,11 @@ from kraft.server.stepping.budgets import SCRAPED_ITEMS_PER_STEP
 from tests.metrics.scraping import Samples
 
 HERE = Path(__file__).parent
-PLAIN_SECTIONS = [each for each in SECTIONS if each not in {CertificateMetrics, LoginMetrics}]
-"""tests/cli/test_certificate_expiry.py has a node with certificates, and tests/security/sasl/ has logins."""
+PLAIN_SECTIONS = [each for each in SECTIONS if each not in {CertificateMetrics, LoginMetrics, QueueMetrics}]
+"""tests/cli/test_certificate_expiry.py has a node with certificates, and tests/security/sasl/ has logins.
+
+tests/admin/queues/ has queues.
+"""
 CATALOGUE = [metric for section in PLAIN_SECTIONS for metric in metrics_of(section).values()]
 
 

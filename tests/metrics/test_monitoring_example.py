@@ -14,11 +14,13 @@ import aiohttp
 import pytest
 import yaml
 
+from kraft.admin.operations.target import Target
 from kraft.client.cluster import ClusterClient
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import HOST, ClusterPlan, LocalCluster, plan_cluster
 from kraft.server.metrics.catalogue import CertificateMetrics
-from tests.admin.support import until
+from tests.admin.queues.scenes import create_queue, worker
+from tests.admin.support import PATIENCE, until
 from tests.metrics.scraping import SETTINGS, ScrapedCluster
 
 pytestmark = [pytest.mark.tools, pytest.mark.cluster]
@@ -82,7 +84,11 @@ def test_promtool_accepts_the_configuration_and_each_alert_passes_its_test() -> 
 
 async def test_every_query_has_data_and_a_killed_broker_raises_alerts(tmp_path: Path) -> None:
     plan = plan_cluster(1, 2, tmp_path)
-    async with LocalCluster(plan, SETTINGS) as nodes, prometheus(plan) as query:
+    async with (
+        LocalCluster(plan, SETTINGS) as nodes,
+        prometheus(plan) as query,
+        contextlib.AsyncExitStack() as working,
+    ):
         await nodes.start()
         async with ClusterClient(plan.bootstrap) as client:
             cluster = ScrapedCluster(plan, client)
@@ -92,6 +98,9 @@ async def test_every_query_has_data_and_a_killed_broker_raises_alerts(tmp_path: 
             for group in "ab":  # one group on each broker
                 await cluster.commit(group, "orders", 2)
                 await cluster.commit(group, "lonely", 0)
+        target = await working.enter_async_context(Target(plan.bootstrap, timeout=PATIENCE))
+        await create_queue(target, "resize", "orders", "dlq.resize")
+        await (await working.enter_async_context(worker(target, "resize", "orders"))).take(1)
         in_alerts = re.findall(r"(?:kafka|kraft)_\w+", " ".join(rule["expr"] for rule in alert_rules()))
         for expression in (
             "sum(up) == 3",
@@ -102,6 +111,7 @@ async def test_every_query_has_data_and_a_killed_broker_raises_alerts(tmp_path: 
             print(expression)
             await until(partial(query, f"last_over_time(({expression})[5m:1s])"))
 
+        await working.aclose()
         nodes.processes[2].send_signal(signal.SIGSTOP)
         del cluster.urls[2]
         # Only the lag at the paused leader is missing.

@@ -54,6 +54,14 @@ groups reset: trial --topic orders --to end --execute
 groups delete: trial
 groups remove-member: billing worker-1  # needs a member with this instance id
 groups delete-offsets: billing orders
+queues create: resize --topic orders --dead-letters dlq.resize
+queues alter: resize --deliveries 3
+queues list:  # needs a failed task
+queues describe: resize
+queues dead-letters: resize
+queues replay: resize --execute
+queues purge: resize --execute
+queues delete: resize
 transactions list:  # needs an ongoing transaction
 transactions describe: checkout-1
 transactions hanging:

@@ -7,7 +7,7 @@ from typing import Final
 
 from cli.terminal.tables import Block, Cell, Fields, Heading, Remark, Styled, Table, age, bound, count
 from kraft.admin.operations.groups.listing import GroupDetails, PartitionLag
-from kraft.admin.operations.groups.members import SHARE
+from kraft.admin.operations.groups.members import SHARE, GroupMember
 from kraft.admin.operations.groups.reset import ResetPlan
 from kraft.admin.operations.groups.reset_goals import OffsetChange
 from kraft.admin.operations.safe_text import counted
@@ -32,7 +32,7 @@ def list_view(groups: Sequence[GroupDetails]) -> Iterator[Block]:
         for each in groups
     )
     header = ("group", "type", "state", "members", "lag", "topics", "lag time", "idle", "note")
-    yield _without_blanks(
+    yield without_blanks(
         Table(header, rows, Remark("no groups"), ("type", "topics", "members")), "idle", "note"
     )
 
@@ -60,11 +60,11 @@ def group_view(group: GroupDetails) -> Iterator[Block]:
         (
             each.topic,
             each.partition,
-            _offset(each.committed),
-            _offset(each.end),
+            offset_cell(each.committed),
+            offset_cell(each.end),
             count(each.lag),
             ",".join(owners[member_id] for member_id in each.member_ids) or None,
-            _offset(each.start),
+            offset_cell(each.start),
             age(each.lag_ms),
             note_cell(each),
         )
@@ -73,21 +73,33 @@ def group_view(group: GroupDetails) -> Iterator[Block]:
     position = "start" if group.type == SHARE else "committed"
     header = ("topic", "partition", position, "end", "lag", "consumer", "log start", "lag time", "note")
     optional = ("consumer", "end") if group.deleted else ("log start", "end", "consumer")
-    yield _without_blanks(Table(header, rows, Remark("no offsets"), optional), "note")
+    yield without_blanks(Table(header, rows, Remark("no offsets"), optional), "note")
     if group.members:
         yield Heading("Members")
-        members = (
-            (each.member_id, each.instance_id, each.client_id, each.host, partitions_cell(each.assignment))
-            for each in group.members
-        )
-        columns = ("member", "instance", "client", "host", "partitions")
-        yield Table(columns, members, optional=("client", "instance", "partitions"))
+        yield members_table(group.members)
+
+
+def members_table(members: Sequence[GroupMember]) -> Table:
+    """A row for each member."""
+    rows = (
+        (each.member_id, each.instance_id, each.client_id, each.host, partitions_cell(each.assignment))
+        for each in members
+    )
+    columns = ("member", "instance", "client", "host", "partitions")
+    return Table(columns, rows, optional=("client", "instance", "partitions"))
 
 
 def reset_view(plan: ResetPlan, *, executed: bool) -> Iterator[Block]:
     """The old and the new offsets, and the consequence."""
     rows = (
-        (each.topic, each.partition, _offset(each.current), _offset(each.new), count(each.lag), _effect(each))
+        (
+            each.topic,
+            each.partition,
+            offset_cell(each.current),
+            offset_cell(each.new),
+            count(each.lag),
+            _effect(each),
+        )
         for each in plan.changes
     )
     yield Table(("topic", "partition", "old", "new", "new lag", "effect"), rows)
@@ -132,7 +144,7 @@ def _idle_cell(group: GroupDetails) -> Styled | None:
     return None if group.idle_ms is None else bound(">=", age(group.idle_ms), group.idle_is_minimum)
 
 
-def _without_blanks(table: Table, *titles: str) -> Table:
+def without_blanks(table: Table, *titles: str) -> Table:
     """The table without those of the named columns that have no value."""
     rows = list(table.rows)
     kept = [
@@ -145,7 +157,7 @@ def _without_blanks(table: Table, *titles: str) -> Table:
     )
 
 
-def _offset(offset: int | None) -> Styled:
+def offset_cell(offset: int | None) -> Styled:
     """Offsets have no separators, so that they can be pasted into a command."""
     return count(None) if offset is None else Styled(str(offset), is_quantity=True)
 

@@ -21,14 +21,14 @@ Observe = Annotated[
 
 
 async def observed(
-    session: Invocation, groups: Sequence[GroupDetails], observe_ms: int
+    session: Invocation, groups: Sequence[GroupDetails], observe_ms: int, sign: str = "a commit"
 ) -> list[GroupDetails]:
-    """The groups with their lag as time, and with their stuck partitions."""
+    """The groups with their lag as time, and with their stuck partitions. `sign` names a progress."""
     from kraft.admin.operations.groups.observation import observe_groups
 
     def announce() -> None:
         session.note(
-            f"Old records are unread. A partition without a commit in the next {format_duration(observe_ms)} "
+            f"Old records are unread. A partition without {sign} in the next {format_duration(observe_ms)} "
             "counts as stuck; --observe changes that time."
         )
 

@@ -12,6 +12,7 @@ from prometheus_client import Metric, generate_latest
 from prometheus_client.registry import Collector
 
 from kraft.admin.operations.groups.listing import GroupDetails, GroupList, PartitionLag
+from kraft.admin.operations.queues.figures import QueueDetails, QueueList
 from kraft.admin.operations.topics.listing import TopicList, TopicMeasures
 from kraft.admin.operations.watching.watcher import ClusterView
 from kraft.client.cluster import CachedTopic
@@ -36,9 +37,22 @@ GAUGES: Final = {
     "kraft_consumergroup_stuck": "1 if records wait, and the partition's owner commits nothing.",
     "kraft_consumergroup_deleted_unread": "Offsets between the committed offset and the log's start.",
     "kraft_consumergroup_beyond_end": "Offsets by which the committed offset exceeds the log's end.",
+    "kraft_queue_workers": "Members of a share group.",
+    "kraft_queue_start_offset": "Offset of the oldest unfinished task.",
+    "kraft_queue_depth": "Unfinished tasks, including those in flight.",
+    "kraft_queue_oldest_task_age_seconds": "Age of the oldest unfinished task; 0 without any.",
+    "kraft_queue_in_flight": "Tasks that workers have acquired.",
+    "kraft_queue_backing_off": "Tasks that wait for the end of their back-off.",
+    "kraft_queue_awaiting_dead_letter": "Failed tasks whose dead letters are not written yet.",
+    "kraft_queue_dead_letters": "Records in the queue's dead letter topic.",
     "kraft_topic_local_size_bytes": "Bytes of one replica of each partition, without remote segments.",
     "kraft_console_sample_age_seconds": "Time since the offsets were read.",
     "kraft_console_sample_gaps": "Reasons for which series are missing.",
+}
+COUNTERS: Final = {
+    "kraft_queue_redeliveries_total": "Deliveries after a task's first.",
+    "kraft_queue_failed_total": "Tasks that were rejected, or have reached the delivery limit.",
+    "kraft_queue_dead_lettered_total": "Dead letters that were written.",
 }
 
 _Series = tuple[str, dict[str, str], float | None]
@@ -52,11 +66,14 @@ class ClusterSample(NamedTuple):
     measures: TopicMeasures
     topics: TopicList
     groups: GroupList
+    queues: QueueList
 
 
-class _Gauges(Collector):
+class _Families(Collector):
     def __init__(self, series: Iterable[_Series]) -> None:
         self._metrics = {name: Metric(name, text, "gauge") for name, text in GAUGES.items()}
+        for name, text in COUNTERS.items():
+            self._metrics[name] = Metric(name.removesuffix("_total"), text, "counter")
         for name, labels, value in series:
             if value is not None:
                 self._metrics[name].add_sample(name, labels, float(value))
@@ -67,7 +84,7 @@ class _Gauges(Collector):
 
 def exposition(sample: ClusterSample, now_ms: int) -> bytes:
     """The text of a scrape."""
-    return generate_latest(_Gauges(_series(sample, now_ms)))
+    return generate_latest(_Families(_series(sample, now_ms)))
 
 
 def _series(sample: ClusterSample, now_ms: int) -> Iterator[_Series]:
@@ -82,6 +99,8 @@ def _series(sample: ClusterSample, now_ms: int) -> Iterator[_Series]:
         yield "kraft_topic_local_size_bytes", {"topic": summary.name}, summary.size
     for group in sample.groups.groups:
         yield from _of_group(group)
+    for queue in sample.queues.queues:
+        yield from _of_queue(queue)
     if view.measured_ms is not None:
         yield "kraft_console_sample_age_seconds", {}, max(0, now_ms - view.measured_ms) / 1000
     yield "kraft_console_sample_gaps", {}, len(view.gaps)
@@ -98,6 +117,24 @@ def _of_topic(topic: CachedTopic, measures: TopicMeasures) -> Iterator[_Series]:
         yield "kafka_topic_partition_under_replicated_partition", labels, len(each.isr) < len(each.replicas)
         yield "kafka_topic_partition_current_offset", labels, measures.ends.get(key)
         yield "kafka_topic_partition_oldest_offset", labels, measures.starts.get(key)
+
+
+def _of_queue(queue: QueueDetails) -> Iterator[_Series]:
+    named = {"queue": queue.name}
+    yield "kraft_queue_workers", named, queue.workers
+    if (letters := queue.dead_letters) is not None:
+        yield "kraft_queue_dead_letters", {**named, "topic": letters.name}, letters.count
+    for each in queue.partitions:
+        labels = {**named, "topic": each.topic, "partition": str(each.partition)}
+        yield "kraft_queue_start_offset", labels, each.start_offset
+        yield "kraft_queue_depth", labels, each.depth
+        yield "kraft_queue_oldest_task_age_seconds", labels, each.oldest_ms and each.oldest_ms / 1000
+        yield "kraft_queue_in_flight", labels, each.in_flight
+        yield "kraft_queue_backing_off", labels, each.backing_off
+        yield "kraft_queue_awaiting_dead_letter", labels, each.awaiting_dead_letter
+        yield "kraft_queue_redeliveries_total", labels, each.redeliveries
+        yield "kraft_queue_failed_total", labels, each.failed
+        yield "kraft_queue_dead_lettered_total", labels, each.dead_lettered
 
 
 def _of_group(group: GroupDetails) -> Iterator[_Series]:

@@ -23,7 +23,7 @@ from kraft.server.broker.coordination.internal_topic_growth import InternalTopic
 from kraft.server.broker.coordination.internal_topics import InternalTopics
 from kraft.server.broker.coordination.producer_ids import ProducerIds
 from kraft.server.broker.coordination.share_wiring import ShareCoordination
-from kraft.server.broker.coordination.share_world import ShareWorld
+from kraft.server.broker.coordination.share_world import TASKS, ShareWorld
 from kraft.server.broker.coordination.transaction_wiring import Transactions, TransactionWorld
 from kraft.server.broker.disks.directory_watch import DirectoryWatch
 from kraft.server.broker.disks.durability import Durability, DurabilitySettings
@@ -79,6 +79,7 @@ from kraft.server.stepping.spread import spread
 from kraft.server.stepping.turns import Turns
 from kraft.server.system.loop_watch import LoopWatch
 from kraft.server.transport.client.client import MakePeer
+from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from metadata.calls import other_metadata
 from metadata.delta import MetadataDelta
@@ -435,6 +436,7 @@ class BrokerServer:
         own.handle(CHECKSUMS, self._replication.fetch_server.checksums)
         own.handle(COPY, self._replication.copy_server.copy)
         self.high_watermarks.register(own)
+        own.handle(TASKS, self._count_tasks)
         own.handle(PING, self._membership.isolation.answer)
         self.transactions.register(own)
         own.handle(WRITE_DEAD_LETTERS, partial(write_dead_letters, self.context))
@@ -444,6 +446,11 @@ class BrokerServer:
         check = self._base.neighbours.check_registered
         handlers.handle_channel(STREAM, partial(self._replication.fetch_server.stream, check))
         handlers.handle_notify(NUDGE, self._replication.fetch_server.nudge)
+
+    def _count_tasks(self, _link: object, questions: object) -> CallResult:
+        from kraft.server.broker.monitoring.share_tasks import answer_coordinator
+
+        return CallResult(answer_coordinator(self.context, questions))
 
     @property
     def lifecycle(self) -> BrokerLifecycle:

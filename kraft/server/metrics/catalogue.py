@@ -12,6 +12,7 @@ _CONTROLLER: Final = "controller.KafkaController"
 _RAFT: Final = "kafka_server_raftmetrics"
 _CHANNEL: Final = "kafka_server_raftchannelmetrics"
 _PARTITION: Final = ("topic", "partition")
+_SHARE_PARTITION: Final = ("queue", *_PARTITION)
 
 
 class NodeMetrics:
@@ -381,6 +382,46 @@ class GroupMetrics:
     )
 
 
+class QueueMetrics:
+    """Queues.
+
+    Scope `groups`, on the coordinator of a share group. An unknown number has no series. The counters begin
+    when workers fetch from a partition's leader, and are absent without workers.
+    """
+
+    WORKERS = plain("kraft_queue_workers", "Members of a share group.", "queue")
+    START = plain("kraft_queue_start_offset", "Offset of the oldest unfinished task.", *_SHARE_PARTITION)
+    DEPTH = plain("kraft_queue_depth", "Unfinished tasks, including those in flight.", *_SHARE_PARTITION)
+    OLDEST = plain(
+        "kraft_queue_oldest_task_age_seconds",
+        "Age of the oldest unfinished task; 0 without any.",
+        *_SHARE_PARTITION,
+    )
+    IN_FLIGHT = plain("kraft_queue_in_flight", "Tasks that workers have acquired.", *_SHARE_PARTITION)
+    BACKING_OFF = plain(
+        "kraft_queue_backing_off", "Tasks that wait for the end of their back-off.", *_SHARE_PARTITION
+    )
+    AWAITING_DEAD_LETTER = plain(
+        "kraft_queue_awaiting_dead_letter",
+        "Failed tasks whose dead letters are not written yet.",
+        *_SHARE_PARTITION,
+    )
+    REDELIVERIES = plain(
+        "kraft_queue_redeliveries_total", "Deliveries after a task's first.", *_SHARE_PARTITION
+    )
+    FAILED = plain(
+        "kraft_queue_failed_total",
+        "Tasks that were rejected, or have reached the delivery limit.",
+        *_SHARE_PARTITION,
+    )
+    DEAD_LETTERED = plain(
+        "kraft_queue_dead_lettered_total", "Dead letters that were written.", *_SHARE_PARTITION
+    )
+    DEAD_LETTERS = plain(
+        "kraft_queue_dead_letters", "Records in the queue's dead letter topic.", "queue", "topic"
+    )
+
+
 SECTIONS: Final = (
     NodeMetrics,
     CertificateMetrics,
@@ -395,6 +436,7 @@ SECTIONS: Final = (
     LeaderMetrics,
     ClusterMetrics,
     GroupMetrics,
+    QueueMetrics,
 )
 
 

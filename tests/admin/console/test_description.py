@@ -16,6 +16,7 @@ from kraft.admin.console.routes import ROUTES
 from kraft.admin.operations.target import REGISTRY_URL, Target
 from tests.admin.commands.clients.scenes import open_transaction
 from tests.admin.console.calling import ApiClient, console_of
+from tests.admin.queues.scenes import create_queue
 from tests.admin.records.registry import avro_record, serving_registry
 from tests.admin.support import PATIENCE
 from tests.example_counts import scaled
@@ -25,6 +26,7 @@ EXAMPLES = 15
 EXISTING = {
     "topic": "orders",
     "group": "billing",
+    "queue": "resize",
     "type": "topic",
     "name": "orders",
     "partition": 0,
@@ -93,6 +95,7 @@ async def test_generated_requests_get_described_responses(own_api: ApiClient, ow
     await own_api.apply(await own_api.post("acls/create", **VALID_BODIES["preview_acl_creation"]))
     preview = await own_api.post("groups/billing/reset", to="0", topics=["orders"])
     await own_api.apply(preview)
+    await create_queue(own_target, "resize", "orders", "dlq.resize")
     await asyncio.to_thread(
         exercise,
         own_api.url,

@@ -69,6 +69,8 @@ async def test_routes_need_the_permissions_of_kafkas_requests(api: ApiClient, se
         ("groups/g", None, "DESCRIBE on GROUP g"),
         ("groups/-?group=..", None, "DESCRIBE on GROUP .."),
         ("groups/g/delete", {}, "DELETE on GROUP g"),
+        ("queues/q", None, "DESCRIBE on GROUP q"),
+        ("queues/q/replay", {}, "DESCRIBE_CONFIGS on GROUP q"),
         ("brokers/1", None, "DESCRIBE on TOPIC *"),
         ("moves", None, "DESCRIBE on TOPIC *"),
         ("moves/cancel", {}, "ALTER on CLUSTER kafka-cluster"),

@@ -35,17 +35,18 @@ CHANGING = {name for name, flags in FLAGS.items() if "--dry-run" in flags}
 READING_VERBS = {"list", "describe", "get", "diff", "check", "show", "status", "explain", "hanging"}
 UNCHANGING = {
     *("cluster", "doctor", "autopilot", "log-dirs", "quorum", "export", "join-token create"),
-    *("run", "dev", "top", "console"),
+    *("run", "dev", "top", "console", "queues dead-letters"),
 }
 """Commands that only read or print, and those that run a program."""
 DESTROYING = {
     *("topics delete", "topics truncate", "groups reset", "groups delete", "groups delete-offsets"),
     *("transactions abort", "quotas delete", "users delete", "quorum remove", "join-token rotate"),
-    *("brokers unregister", "context delete", "schemas delete"),
+    *("brokers unregister", "context delete", "schemas delete", "queues purge", "queues delete"),
 }
 WITHOUT_PATTERNS = {
     *("topics create name", "users set user", "produce topic", "replay destination"),
     *("groups reset to_group", "transactions abort topic", "consume topic", "consume group"),
+    *("queues create letters", "queues alter letters"),
 }
 """Parameters that name something new, a destination, or one source."""
 

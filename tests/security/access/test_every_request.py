@@ -183,7 +183,9 @@ def test_each_private_call_needs_describe_and_each_that_changes_needs_more(node:
         asked = {name: wire.call(ApiKey.PRIVATE_CALL, 0, name=name) for name in PRIVATE_CALLS}
         return {name for name, response in asked.items() if response.error_code == CLUSTER_DENIED}
 
-    assert refused(node.connect("stranger")) == set(PRIVATE_CALLS)
+    assert refused(node.connect("stranger")) == {
+        name for name, call in PRIVATE_CALLS.items() if not call.is_on_groups
+    }
     _, describer = node.user(("DESCRIBE", "CLUSTER"))
     assert refused(describer) == {name for name, call in PRIVATE_CALLS.items() if call.changes}
 

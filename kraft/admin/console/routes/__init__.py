@@ -19,6 +19,7 @@ from kraft.admin.console.routes import (
     login,
     metrics,
     moves,
+    queues,
     quotas,
     records,
     session,
@@ -76,6 +77,7 @@ _ALL_NAMES: Final = (*_OVERVIEW, *_group(Acl.DESCRIBE, EVERY))
 _ABORT: Final = (ResourceAction(Acl.WRITE, "TRANSACTIONAL_ID", "{transactional_id}"),)
 _CANCELLATION: Final = (*_OVERVIEW, *_cluster(Acl.ALTER, Acl.ALTER_CONFIGS))
 _READ: Final = _topic(Acl.READ)
+_QUEUE: Final = _group(Acl.DESCRIBE, "{queue}")
 _TOPIC: Final = "/api/topics/{topic}"
 
 ROUTES: Final[tuple[ApiRoute, ...]] = (
@@ -113,6 +115,9 @@ ROUTES: Final[tuple[ApiRoute, ...]] = (
     ApiRoute("GET", "/api/groups/{group}", groups.get_group, _group(Acl.DESCRIBE)),
     ApiRoute("POST", "/api/groups/{group}/reset", groups.preview_reset, _group(Acl.READ)),
     ApiRoute("POST", "/api/groups/{group}/delete", groups.preview_group_deletion, _group(Acl.DELETE)),
+    ApiRoute("GET", "/api/queues", queues.get_queues, _USERS),
+    ApiRoute("GET", "/api/queues/{queue}", queues.get_queue, _QUEUE),
+    ApiRoute("POST", "/api/queues/{queue}/replay", queues.preview_letter_replay, _QUEUE),
     ApiRoute("GET", "/api/subjects", subjects.get_subjects, _USERS),
     ApiRoute("GET", "/api/subjects/{subject}", subjects.get_subject, _USERS),
     ApiRoute("GET", "/api/users", users.get_users, _cluster(Acl.DESCRIBE)),

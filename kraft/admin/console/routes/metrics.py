@@ -15,7 +15,7 @@ TEXT: Final = "text/plain"
 
 
 async def get_metrics(call: ApiCall) -> StreamedBody:
-    """Serve the brokers, offsets and lags in Prometheus' text format.
+    """Serve the brokers, offsets, lags and queues in Prometheus' text format.
 
     The status is 503 while the cluster is unreachable. A node serves its own metrics at this path.
     """
@@ -25,7 +25,9 @@ async def get_metrics(call: ApiCall) -> StreamedBody:
     if view.error is not None:
         raise OperationError(FailureKind.UNAVAILABLE, view.error, "See `kraft cluster`.")
     watcher = call.console.sampling.watcher
-    sample = ClusterSample(view, watcher.metadata, watcher.traffic.measures, watcher.topics, watcher.groups)
+    sample = ClusterSample(
+        view, watcher.metadata, watcher.traffic.measures, watcher.topics, watcher.groups, watcher.queues
+    )
 
     async def chunks() -> AsyncGenerator[bytes]:
         yield await asyncio.to_thread(exposition, sample, SystemClock().wall_ms())

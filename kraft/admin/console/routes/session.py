@@ -11,6 +11,7 @@ from kraft.admin.console.routes.users import UserCredentials
 from kraft.admin.operations.access.quotas import ClientQuotas
 from kraft.admin.operations.groups.removal import GroupDeletionPlan
 from kraft.admin.operations.groups.reset import ResetPlan
+from kraft.admin.operations.queues.dead_letters import LetterReplay
 from kraft.admin.operations.reassignment.status import MoveList
 from kraft.admin.operations.records.producing import ProduceReport
 from kraft.admin.operations.target import REGISTRY_URL
@@ -20,7 +21,8 @@ from kraft.admin.operations.transactions.listing import TransactionDetails
 from kraft.version import __version__
 
 PlanOutcome = (
-    ProduceReport
+    LetterReplay
+    | ProduceReport
     | ResetPlan
     | TopicChangePlan
     | TopicDeletionPlan

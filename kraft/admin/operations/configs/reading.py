@@ -142,6 +142,21 @@ async def topic_values(target: Target, names: Sequence[str], keys: Sequence[str]
     return ConfigList(ConfigScope.TOPIC, resources, _gaps(failures))
 
 
+async def resource_values(
+    target: Target, scope: ConfigScope, names: Sequence[str], keys: Sequence[str]
+) -> tuple[dict[str, dict[str, str]], dict[str, OperationError]]:
+    """The effective values of `keys` for each topic or group, and the failures of the other names."""
+    if not names:
+        return {}, {}
+    request = describe_request(scope, names, keys)
+    request.include_synonyms = False
+    results = (await ask_any(target, ApiKey.DESCRIBE_CONFIGS, request, DescribeConfigsResponse)).results
+    return (
+        {each.resource_name: resource_configs(each).values() for each in results if not each.error_code},
+        {each.resource_name: _failure(scope, each) for each in results if each.error_code},
+    )
+
+
 def _gaps(failures: Iterable[OperationError]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(each.reason for each in failures if each.kind is not FailureKind.NOT_FOUND))
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 from kraft.admin.operations.doctor.findings import Evidence, Finding, Severity, partly_covered, topic_flags
-from kraft.admin.operations.groups.members import Roster
+from kraft.admin.operations.groups.members import SHARE, Roster
 from kraft.admin.operations.groups.progress import GroupDetails, PartitionLag
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_age, format_duration
@@ -43,7 +43,7 @@ def group_lag(evidence: Evidence) -> Iterator[Finding]:
         summary = f"{counted(len(active), 'group')} more than {limit:,} records behind."
         advice = "Add consumers if all partitions lag. Otherwise look for a stuck member or a hot key."
         yield _about(active, "group-lags", "warning", summary, _lags(active), advice)
-    if idle := [each for each in behind if not each.is_active]:
+    if idle := [each for each in behind if not each.is_active and each.type != SHARE]:
         summary = f"{counted(len(idle), 'group')} without members, and more than {limit:,} records behind."
         advice = "Start the consumers before retention deletes the records, or delete the group."
         yield _about(idle, "group-stopped", "note", summary, _lags(idle), advice)
@@ -51,7 +51,7 @@ def group_lag(evidence: Evidence) -> Iterator[Finding]:
 
 def stuck_groups(evidence: Evidence) -> Iterator[Finding]:
     """Finds partitions in which a member commits nothing, although records wait."""
-    if stuck := [each for each in evidence.groups if each.stuck]:
+    if stuck := [each for each in evidence.groups if each.stuck and each.type != SHARE]:
         watched = format_duration(evidence.limits.watch_ms)
         summary = f"{counted(len(stuck), 'group')} stuck: records wait, and no offset moved within {watched}."
         advice = (

@@ -20,12 +20,13 @@ from kraft.admin.operations.cluster.overview import overview_of
 from kraft.admin.operations.cluster.survey import Survey, Unknown, take_survey
 from kraft.admin.operations.configs.reading import topic_values
 from kraft.admin.operations.coordinators import Coordinators
-from kraft.admin.operations.doctor import client_rules, node_rules, topic_rules
+from kraft.admin.operations.doctor import client_rules, node_rules, queue_rules, topic_rules
 from kraft.admin.operations.doctor.findings import DoctorLimits, Evidence, Finding, Severity
 from kraft.admin.operations.errors import FAILURES, FailureKind, explain_failure
 from kraft.admin.operations.groups.listing import GroupList, list_groups
 from kraft.admin.operations.groups.members import Roster, fetch_rosters
 from kraft.admin.operations.groups.observation import observe_groups
+from kraft.admin.operations.queues.listing import QueueReader
 from kraft.admin.operations.reassignment.status import ongoing_moves
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.offsets import list_offsets
@@ -60,6 +61,8 @@ RULES: Final = {
     "group offsets": client_rules.offsets_outside_logs,
     "group lag": client_rules.group_lag,
     "rebalances": client_rules.rebalances,
+    "queues": queue_rules.waiting_tasks,
+    "dead letters": queue_rules.dead_letters,
 }
 FUTURE_MS: Final = 600_000
 """A timestamp counts as wrong this far in the future."""
@@ -127,7 +130,9 @@ async def _with_details(target: Target, evidence: Evidence, now_ms: int, gaps: l
         *(attempt(partial(read_certificate, target, each)) for each in reachable)
     )
     moves = None if evidence.lacks_quorum else await attempt(lambda: ongoing_moves(target))
-    gaps += (gap for each in (configs, disks, features, hanging, future, groups) if each for gap in each.gaps)
+    queues = await attempt(lambda: QueueReader(target).listed(groups or GroupList(())))
+    parts = (configs, disks, features, hanging, future, groups, queues)
+    gaps += (gap for each in parts if each for gap in each.gaps)
     return replace(
         evidence,
         configs={each.name: each.values() for each in configs.resources} if configs else {},
@@ -140,6 +145,7 @@ async def _with_details(target: Target, evidence: Evidence, now_ms: int, gaps: l
         hanging=hanging.transactions if hanging else (),
         groups=groups.groups if groups else (),
         rebalances=rebalances or {},
+        queues=queues.queues if queues else (),
         future_topics=sorted({topic for (topic, _), at in future.offsets.items() if at >= 0})
         if future
         else (),

@@ -14,6 +14,7 @@ from kraft.admin.operations.cluster.log_dirs import BrokerDirectory
 from kraft.admin.operations.cluster.overview import ClusterOverview
 from kraft.admin.operations.groups.listing import GroupDetails
 from kraft.admin.operations.groups.stalls import SHORTEST_WATCH_MS, STUCK_AFTER_MS
+from kraft.admin.operations.queues.figures import QueueDetails
 from kraft.admin.operations.reassignment.status import PartitionMove
 from kraft.admin.operations.transactions.hanging import DEFAULT_AGE_MS, PartitionTransaction
 from kraft.client.cluster import CachedTopic
@@ -78,6 +79,7 @@ class Evidence(msgspec.Struct, frozen=True):
     now_ms: int = 0
     authorizers: Mapping[int, bool] = {}
     """Whether each broker enforces ACLs."""
+    queues: Sequence[QueueDetails] = ()
 
 
 def partly_covered(advice: str, covered: int, subjects: int, noun: str) -> str:

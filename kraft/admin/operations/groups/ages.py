@@ -38,10 +38,7 @@ class RecordAges:
     async def add_to(
         self, groups: Sequence[GroupDetails], topics: Sequence[CachedTopic] = ()
     ) -> list[GroupDetails]:
-        """The groups with `lag_ms` and `markers`. An age stays unknown without READ on its topic.
-
-        A share group gets no age, because its start offset may trail its acknowledgements.
-        """
+        """The groups with `lag_ms` and `markers`. An age stays unknown without READ on its topic."""
         lagging = _in_turns(groups)
         if not lagging:
             return list(groups)
@@ -50,12 +47,14 @@ class RecordAges:
         await self._look_up([each for each in lagging if each.topic in ids], topics, ids)
         now_ms = self._clock.wall_ms()
 
-        def aged(partition: PartitionLag) -> PartitionLag:
+        def aged(group: GroupDetails, partition: PartitionLag) -> PartitionLag:
             known = self._known.get((ids.get(partition.topic, b""), _position(partition)))
-            return with_age(partition, known[0], now_ms) if known and partition.lag else partition
+            return (
+                with_age(partition, known[0], now_ms) if known and _needs_age(group, partition) else partition
+            )
 
         return [
-            with_offsets(group, map(aged, group.offsets)) if group.lag and group.type != SHARE else group
+            with_offsets(group, (aged(group, each) for each in group.offsets)) if group.lag else group
             for group in groups
         ]
 
@@ -93,12 +92,24 @@ def with_age(partition: PartitionLag, first: FirstUnread, now_ms: int) -> Partit
     return replace(partition, lag_ms=max(0, now_ms - first.timestamp_ms))
 
 
+def _needs_age(group: GroupDetails, partition: PartitionLag) -> bool:
+    """Whether the partition's oldest unread record is at its offset, and no broker has reported the age.
+
+    The start offset of a share group on Apache Kafka may trail its acknowledgements. The record there is
+    known to be unfinished only if the lag includes every later offset.
+    """
+    if group.type == SHARE and (
+        partition.tasks or partition.position + (partition.lag or 0) != partition.end
+    ):
+        return False
+    return bool(partition.lag)
+
+
 def _in_turns(groups: Sequence[GroupDetails]) -> list[PartitionLag]:
     """The lagging partitions: each group's largest lag, then each group's second largest, and so on."""
     ranked = (
-        sorted((each for each in group.offsets if each.lag), key=lambda each: -(each.lag or 0))
+        sorted((each for each in group.offsets if _needs_age(group, each)), key=lambda each: -(each.lag or 0))
         for group in groups
-        if group.type != SHARE
     )
     return [each for turn in zip_longest(*ranked) for each in turn if each is not None]
 

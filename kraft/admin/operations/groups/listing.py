@@ -179,13 +179,15 @@ def _combine(
 ) -> GroupDetails:
     owners, offsets, gaps = _owners(roster), [], list(group.gaps)
     for key in sorted(stored.keys() | owners.keys()):
-        (committed, lag), end = stored.get(key, _NO_OFFSET), ends.offsets.get(key)
+        (committed, lag, lag_ms, tasks), end = stored.get(key, _NO_OFFSET), ends.offsets.get(key)
         partition = with_lag(PartitionLag(*key, committed, end, lag, owners.get(key, ()), starts.get(key)))
-        if group.type == SHARE:  # the start offset may trail the acknowledgements
-            lag = partition.lag if lag is None else lag
-            partition = replace(partition, lag=lag, lag_ms=0 if lag == 0 else None, deleted=0)
+        if group.type == SHARE:  # Kafka's start offset may trail the acknowledgements
+            lag = partition.lag if lag is None and tasks is None else lag
+            partition = replace(partition, lag=lag, lag_ms=0 if lag == 0 else lag_ms, deleted=0, tasks=tasks)
         if key in ends.failures:
             gaps.append(ends.failures[key].reason)
+        elif tasks is not None and tasks.in_flight is None:
+            gaps.append("a partition's leader has not reported its tasks to the coordinator")
         offsets.append(partition)
     described = replace(
         group,

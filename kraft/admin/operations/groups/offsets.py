@@ -5,10 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
+import msgspec
+
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.frequent.group_client import OffsetCommitResponse
 from kafkawire.frequent.group_traffic import CommittedPartition, CommittedTopic, OffsetCommitRequest
+from kafkawire.private.queues import DESCRIBE_TASKS, TaskCounts
+from kafkawire.protocol.cluster.private_call import PrivateCallRequest, PrivateCallResponse
 from kafkawire.protocol.groups.offset_delete import OffsetDeleteRequest, OffsetDeleteResponse
 from kafkawire.protocol.groups.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from kafkawire.protocol.share_groups.alter_share_group_offsets import (
@@ -24,7 +28,7 @@ from kafkawire.protocol.share_groups.describe_share_group_offsets import (
     DescribeShareGroupOffsetsResponse,
 )
 from kraft.admin.operations.coordinators import RETRIABLE, CoordinatorQuery, CoordinatorResults, Coordinators
-from kraft.admin.operations.errors import FailureKind, OperationError, refusal
+from kraft.admin.operations.errors import FailureKind, OperationError, refusal, translated
 from kraft.admin.operations.groups.members import SHARE
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import PartitionKey
@@ -37,10 +41,15 @@ _IN_USE: Final = frozenset(
 
 
 class StoredOffset(NamedTuple):
-    """A group's offset in a partition. Only the coordinator of a share group reports a lag."""
+    """A group's offset in a partition. Only the coordinator of a share group reports a lag.
+
+    Only kraft-node reports the age of the oldest task, and `tasks`.
+    """
 
     offset: int | None
     lag: int | None = None
+    lag_ms: int | None = None
+    tasks: TaskCounts | None = None
 
 
 StoredOffsets = dict[PartitionKey, StoredOffset]
@@ -51,8 +60,19 @@ async def fetch_offsets(
 ) -> CoordinatorResults[StoredOffsets]:
     """All offsets of groups, whose `types` are given by id."""
     committed = await coordinators.ask([name for name in types if types[name] != SHARE], _FETCH_COMMITTED)
-    shared = await coordinators.ask([name for name in types if types[name] == SHARE], _FETCH_SHARED)
+    shared = await _fetch_shared(coordinators, [name for name in types if types[name] == SHARE])
     return CoordinatorResults(committed.values | shared.values, committed.failures | shared.failures)
+
+
+async def _fetch_shared(coordinators: Coordinators, ids: list[str]) -> CoordinatorResults[StoredOffsets]:
+    """Make the private call, and send Kafka's request to the coordinators that do not serve the call."""
+    own = await coordinators.ask(ids, _FETCH_TASKS)
+    failures = {
+        name: error for name, error in own.failures.items() if error.code is not ErrorCode.UNSUPPORTED_VERSION
+    }
+    answered = own.values.keys() | failures.keys()
+    rest = await coordinators.ask([name for name in ids if name not in answered], _FETCH_SHARED)
+    return CoordinatorResults(own.values | rest.values, failures | rest.failures)
 
 
 async def commit_offsets(target: Target, group_id: str, offsets: Mapping[PartitionKey, int]) -> None:
@@ -165,6 +185,17 @@ def _shared(response: DescribeShareGroupOffsetsResponse) -> Iterator[tuple[str, 
         yield group.group_id, code, offsets
 
 
+def _tasks(response: PrivateCallResponse) -> Iterator[tuple[str, int, StoredOffsets]]:
+    with translated():
+        groups = () if response.error_code else DESCRIBE_TASKS.decode_reply(bytes(response.reply))
+    for group in groups:
+        offsets = {
+            (p.topic, p.partition): StoredOffset(p.start_offset, p.depth, p.oldest_ms, p.counts)
+            for p in group.partitions
+        }
+        yield group.group_id, group.error_code, offsets
+
+
 def _known(number: int) -> int | None:
     return number if number >= 0 else None
 
@@ -179,6 +210,11 @@ def _shared_request(ids: list[str]) -> DescribeShareGroupOffsetsRequest:
     return DescribeShareGroupOffsetsRequest([group(group_id, topics=None) for group_id in ids])
 
 
+def _tasks_request(ids: list[str]) -> PrivateCallRequest:
+    return PrivateCallRequest(DESCRIBE_TASKS.name, msgspec.json.encode(ids))
+
+
+_FETCH_TASKS: Final = CoordinatorQuery(ApiKey.PRIVATE_CALL, _tasks_request, PrivateCallResponse, _tasks)
 _FETCH_COMMITTED: Final = CoordinatorQuery(
     ApiKey.OFFSET_FETCH, _committed_request, OffsetFetchResponse, _committed, since=2, batched_since=8
 )

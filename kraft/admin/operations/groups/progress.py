@@ -7,6 +7,7 @@ from collections.abc import Iterable
 import msgspec
 from msgspec.structs import replace
 
+from kafkawire.private.queues import TaskCounts
 from kraft.admin.operations.groups.members import GroupMember
 from kraft.admin.operations.safe_text import counted
 
@@ -18,6 +19,7 @@ class PartitionLag(msgspec.Struct, frozen=True):
     `beyond_end` is the distance of an offset that the log has not reached. `markers` counts the unread
     offsets if they hold only transaction markers and aborted records; the lag is then 0.
     `lag_ms` is the age of the oldest unread record. `note` has the marks in words.
+    Only a share group of kraft-node has `tasks`.
     """
 
     topic: str
@@ -33,6 +35,7 @@ class PartitionLag(msgspec.Struct, frozen=True):
     lag_ms: int | None = None
     stuck: bool = False
     note: str = ""
+    tasks: TaskCounts | None = None
 
     @property
     def position(self) -> int:
@@ -93,7 +96,7 @@ def with_offsets(group: GroupDetails, partitions: Iterable[PartitionLag]) -> Gro
     lags = [each.lag for each in offsets if each.lag is not None]
     ages = [each.lag_ms for each in offsets if each.lag_ms is not None]
     # Without a gap, a missing end means that the partition was deleted.
-    lacks_lag = bool(group.gaps) and any(each.end is None for each in offsets)
+    lacks_lag = bool(group.gaps) and any(map(_lacks_lag, offsets))
     lacks_age = lacks_lag or any(each.lag and each.lag_ms is None for each in offsets)
     age = max(ages) if ages and (any(ages) or not lacks_age) else None
     stuck, beyond = sum(each.stuck for each in offsets), sum(each.beyond_end > 0 for each in offsets)
@@ -116,6 +119,10 @@ def with_offsets(group: GroupDetails, partitions: Iterable[PartitionLag]) -> Gro
         stuck=stuck,
         note=", ".join(text for text, applies in notes.items() if applies),
     )
+
+
+def _lacks_lag(partition: PartitionLag) -> bool:
+    return partition.end is None or (partition.tasks is not None and partition.lag is None)
 
 
 def within_topic(group: GroupDetails, topic: str) -> GroupDetails:

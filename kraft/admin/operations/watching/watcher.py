@@ -24,6 +24,8 @@ from kraft.admin.operations.errors import FAILURES, OperationError, explain_fail
 from kraft.admin.operations.groups.ages import RecordAges
 from kraft.admin.operations.groups.listing import GroupDetails, GroupList, describe_group, list_groups
 from kraft.admin.operations.groups.stalls import StallTracker
+from kraft.admin.operations.queues.figures import QueueDetails, QueueList
+from kraft.admin.operations.queues.listing import QueueReader, share_group
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.listing import TopicList, measure_topics, topic_list
 from kraft.admin.operations.topics.lookup import fetch_topics
@@ -73,6 +75,7 @@ class ClusterWatcher:
         self.traffic = TrafficSeries()
         self.topics = TopicList((), ())
         self.groups = GroupList(())
+        self.queues = QueueList(())
         self._target = target
         self._clock = SystemClock()
         self._timeline = Timeline()
@@ -94,6 +97,7 @@ class ClusterWatcher:
         self._visibility_due = 0.0
         self._ages = RecordAges(target, _AGE_BYTES)
         self._stalls = StallTracker()
+        self._queue_reader = QueueReader(target)
         self._marks = NodeMarks()
         self._marks_due = 0.0
 
@@ -106,6 +110,12 @@ class ClusterWatcher:
         """A group's present state, with its ages, and with the partitions that the samples show as stuck."""
         (group,) = await self._ages.add_to([await describe_group(self._target, group_id)])
         return self._stalls.marked(group)
+
+    async def describe_queue(self, name: str) -> QueueDetails:
+        """A queue's present state, as in `describe_group`."""
+        (group,) = await self._ages.add_to([await share_group(self._target, name)])
+        (queue,) = await self._queue_reader.read([self._stalls.marked(group)], self.groups.groups)
+        return queue
 
     async def run(self) -> None:
         """Watch until cancelled. Failures appear in the view. A later run continues the time series."""
@@ -246,6 +256,7 @@ class ClusterWatcher:
         self._stalls.take(groups, round(now * 1000))
         self.groups = GroupList(tuple(map(self._stalls.marked, groups)), self._hidden_groups + listed.gaps)
         self.traffic.take_groups(self.groups, now_ms)
+        self.queues = await self._queue_reader.listed(self.groups)
         self._measured_ms, self._gaps = now_ms, tuple(dict.fromkeys(self.topics.gaps + self.groups.gaps))
 
     async def _read_marks(self, surveyor: Surveyor) -> None:

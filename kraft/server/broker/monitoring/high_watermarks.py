@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
 from kafkawire.aliases import TopicIdPartition
@@ -39,6 +39,15 @@ class HighWatermarks:
             HIGH_WATERMARKS,
             lambda _link, keys: CallResult([each and each[1] for each in self._local_ranges(keys)]),
         )
+
+    async def ask_each(
+        self, by_leader: Mapping[int, Iterable[TopicIdPartition]]
+    ) -> dict[TopicIdPartition, OffsetRange | None]:
+        """The ranges at several leaders, as in `ask`."""
+        found: dict[TopicIdPartition, OffsetRange | None] = {}
+        for reply in await asyncio.gather(*(self.ask(each, list(keys)) for each, keys in by_leader.items())):
+            found |= reply
+        return found
 
     async def ask(
         self, leader: int, keys: Sequence[TopicIdPartition]

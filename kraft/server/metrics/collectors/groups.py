@@ -6,7 +6,6 @@ watermarks, so a consumer never seems to be ahead of its partition.
 
 from __future__ import annotations
 
-import asyncio
 from collections import defaultdict
 from collections.abc import Mapping
 from typing import Final
@@ -45,6 +44,7 @@ async def collect_groups(broker: BrokerServer, out: Exposition) -> None:
     """Add the series of each group."""
     runtime = broker.groups.runtime
     committed: list[_TopicOffsets] = []
+    workers: dict[str, int] = {}
     for index in runtime.indices():
         try:
             runtime.check_contact(index)
@@ -53,9 +53,16 @@ async def collect_groups(broker: BrokerServer, out: Exposition) -> None:
         if (shard := runtime.shard(index)) is not None:
             for group_id in shard.classic.groups.keys() | shard.consumer.groups.keys():
                 committed += await _read_group(shard, group_id, broker.metadata.image.topics, out)
+            workers |= shard.share_members()
     ends = await _high_watermarks(broker, committed, out)
     while committed:
         await _add_lag(committed.pop(), ends, out)
+    if workers:
+        from kraft.server.metrics.collectors.queues import collect_queues
+
+        named = {name: count for name, count in workers.items() if len(name) <= LONGEST_GROUP_ID}
+        out.dropped += len(workers) - len(named)
+        await collect_queues(broker, named, out)
 
 
 async def _read_group(
@@ -93,11 +100,7 @@ async def _high_watermarks(
         async for chunk in out.chunks(each.offsets):
             for index in chunk:
                 by_leader[each.topic.partitions[index].leader].add((topic_id, index))
-    ends: dict[TopicIdPartition, OffsetRange | None] = {}
-    calls = (broker.high_watermarks.ask(leader, list(keys)) for leader, keys in by_leader.items())
-    for reply in await asyncio.gather(*calls):
-        ends |= reply
-    return ends
+    return await broker.high_watermarks.ask_each(by_leader)
 
 
 async def _add_lag(

@@ -6,7 +6,7 @@ import { redraw } from "./render.js";
 /** @typedef {string | number | boolean | null | undefined} Value */
 
 /** The parameters that name what a view is about. */
-const SUBJECTS = ["group", "topic", "broker", "subject"];
+const SUBJECTS = ["group", "queue", "topic", "broker", "subject"];
 
 let current = parse(location.hash);
 
@@ -18,7 +18,7 @@ addEventListener("click", (event) => {
   go(href);
 });
 
-/** Returns the topic, group, broker or registry's subject that the view is about, or null. */
+/** Returns the topic, group, queue, broker or registry's subject that the view is about, or null. */
 export function subject() {
   const name = SUBJECTS.find(hasParam);
   return name ? param(name) : null;

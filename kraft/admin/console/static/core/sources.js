@@ -56,6 +56,12 @@ export const groupList = () => resource(apiUrl("groups"), OFTEN_MS);
 /** @type {(group: string) => Resource<Api.GroupPage>} */
 export const groupPage = (group) => resource(apiUrl("groups", { group }), OFTEN_MS);
 
+/** @type {() => Resource<Api.QueuesPage>} */
+export const queueList = () => resource(apiUrl("queues"), OFTEN_MS);
+
+/** @type {(queue: string) => Resource<Api.QueuePage>} */
+export const queuePage = (queue) => resource(apiUrl("queues", { queue }), OFTEN_MS);
+
 /** @type {(type: Api.ConfigScope) => Resource<Api.ConfigComparison>} */
 export const configComparison = (type) => resource(apiUrl("configs") + queryString({ type }), RARELY_MS);
 

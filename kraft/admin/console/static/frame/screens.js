@@ -6,6 +6,7 @@ import { autopilotScreen } from "../screens/autopilot/screen.js";
 import { clusterScreen } from "../screens/cluster/screen.js";
 import { configurationScreen } from "../screens/configuration/screen.js";
 import { groupsScreen } from "../screens/groups/screen.js";
+import { queuesScreen } from "../screens/queues/screen.js";
 import { schemasScreen } from "../screens/schemas/screen.js";
 import { messagesScreen, topicsScreen } from "../screens/topics/screen.js";
 
@@ -18,6 +19,7 @@ export const SCREENS = /** @type {const} */ ([
   { name: "access", title: "Access", view: accessScreen },
   { name: "autopilot", title: "Autopilot", view: autopilotScreen },
   { name: "schemas", title: "Schemas", view: schemasScreen },
+  { name: "queues", title: "Queues", view: queuesScreen },
 ]);
 
 /** The screens of the navigation. Schemas needs a registry. */

@@ -11,7 +11,7 @@ import { openFinder } from "./finder.js";
 import { SCREENS } from "./screens.js";
 
 const HELP = {
-  "1 … 8": "Open a screen",
+  "1 … 9": "Open a screen",
   "Ctrl K": "Go to a topic or group",
   "/": "Filter or search",
   j: "Next row",

@@ -102,7 +102,9 @@ def _cluster_operations(call: Screening) -> frozenset[AclOperation]:
     return call.operations(ResourceType.CLUSTER, CLUSTER_NAME)
 
 
-def private_call(_: Screening, message: PrivateCallRequest) -> Action:
+def private_call(_: Screening, message: PrivateCallRequest) -> Action | None:
     """The permission of the named call. An unknown name needs ALTER."""
     call = PRIVATE_CALLS.get(message.name)
+    if call is not None and call.is_on_groups:
+        return None
     return Action(AclOperation.ALTER if call is None else call.needs, ResourceType.CLUSTER, CLUSTER_NAME)

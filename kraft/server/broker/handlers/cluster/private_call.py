@@ -1,6 +1,7 @@
 """PrivateCall (key 10000): the calls of `kafkawire.private`. Version 0.
 
-The broker answers the calls in `_OWN_CALLS`, and forwards every other call to the active controller.
+The broker answers the calls in `_OWN_CALLS` and DESCRIBE_TASKS. It forwards every other call to the active
+controller.
 """
 
 from __future__ import annotations
@@ -10,9 +11,11 @@ from typing import Any, Final
 
 import msgspec
 
+from kafkawire.access.acls import ResourceType
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.call import MAX_ARGUMENT_BYTES
 from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
+from kafkawire.private.queues import DESCRIBE_TASKS, GroupTasks
 from kafkawire.private.table import PRIVATE_CALLS
 from kafkawire.protocol.cluster.private_call import PrivateCallRequest, PrivateCallResponse
 from kraft.server.broker.context import BrokerContext
@@ -20,6 +23,8 @@ from kraft.server.broker.handlers.cluster.disk_calls import describe_space, list
 from kraft.server.broker.network.dispatch import Request
 
 MAX_TIMEOUT = 60.0
+MAX_GROUPS: Final = 2000
+"""Groups in one DESCRIBE_TASKS."""
 
 _OWN_CALLS: Final[Mapping[str, Callable[[BrokerContext, Any], Awaitable[object]]]] = {
     DESCRIBE_SPACE.name: describe_space,
@@ -37,18 +42,35 @@ class PrivateCallHandler:
 
     async def __call__(self, request: Request, message: PrivateCallRequest) -> PrivateCallResponse:
         try:
-            return PrivateCallResponse(reply=await self._reply(message))
+            return PrivateCallResponse(reply=await self._reply(request, message))
         except KafkaError as error:
             return PrivateCallResponse(error_code=error.code, error_message=error.message or None)
 
-    async def _reply(self, message: PrivateCallRequest) -> bytes:
+    async def _reply(self, request: Request, message: PrivateCallRequest) -> bytes:
         call = PRIVATE_CALLS.get(message.name)
         if call is None:
             raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, f"this node does not know {message.name[:100]!r}")
         if len(message.argument) > MAX_ARGUMENT_BYTES:
             raise KafkaError(ErrorCode.INVALID_REQUEST, f"an argument has at most {MAX_ARGUMENT_BYTES} bytes")
         argument = bytes(message.argument)
+        if call is DESCRIBE_TASKS:
+            return msgspec.json.encode(await self._tasks(request, DESCRIBE_TASKS.decode_argument(argument)))
         if answer := _OWN_CALLS.get(call.name):
             return msgspec.json.encode(await answer(self._context, call.decode_argument(argument)))
         timeout = min(MAX_TIMEOUT, max(1.0, message.timeout_ms / 1000))
         return await self._context.controller.forward_private(call.name, argument, timeout)
+
+    async def _tasks(self, request: Request, group_ids: list[str]) -> list[GroupTasks]:
+        from kraft.server.broker.monitoring.share_tasks import count_tasks
+
+        if len(group_ids) > MAX_GROUPS:
+            raise KafkaError(ErrorCode.INVALID_REQUEST, f"a call names at most {MAX_GROUPS} groups")
+        rights = self._context.rights
+        allowed = {
+            each: rights.allows(request, DESCRIBE_TASKS.needs, ResourceType.GROUP, each) for each in group_ids
+        }
+        found = await count_tasks(
+            self._context, list(filter(allowed.get, allowed)), rights.topic_filter(request)
+        )
+        denied = ErrorCode.GROUP_AUTHORIZATION_FAILED
+        return found + [GroupTasks(each, denied) for each, is_allowed in allowed.items() if not is_allowed]

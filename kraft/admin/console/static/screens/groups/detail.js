@@ -4,7 +4,7 @@
 /** @import { Column } from "../../parts/table.js" */
 import { h } from "../../core/dom.js";
 import { compact, count, duration, plural, rate, UNKNOWN, visibleName } from "../../core/format.js";
-import { topicHref } from "../../core/links.js";
+import { queueHref, topicHref } from "../../core/links.js";
 import { link } from "../../core/route.js";
 import { groupPage } from "../../core/sources.js";
 import { isWritable } from "../../parts/change.js";
@@ -18,10 +18,12 @@ import { numbers, table } from "../../parts/table.js";
 import { openGroupDeletion } from "./deletion.js";
 import { openReset } from "./reset.js";
 
+/** @typedef {{ lag: number | null, lag_is_partial: boolean }} Present */
+
 const TREND_POINTS = 10;
 
 /** @type {Column<Api.GroupMember>[]} */
-const MEMBER_COLUMNS = [
+export const MEMBER_COLUMNS = [
   {
     title: "Client",
     class: "name",
@@ -63,7 +65,7 @@ export function groupDetail(id) {
         ["Behind", behindText(group), group.stuck > 0 && "bad"],
         ["Members", group.members.length],
         ["Partitions", count(group.offsets.length)],
-        ["Type", group.type],
+        ["Type", group.type === "share" ? h("a", { href: queueHref(id) }, "share") : group.type],
         ["Assignor", group.assignor || UNKNOWN],
         ["Coordinator", brokerLink(group.coordinator)],
       ),
@@ -99,9 +101,9 @@ function troubleNotice(group) {
 
 /**
  * The sampled lag, and then the present lag if it is complete. A large cluster's samples are minutes apart.
- * @type {(history: Api.LagPoint[], group: Api.GroupDetails, times: Api.SampleTimes) => Point[]}
+ * @type {(history: Api.LagPoint[], now: Present, times: Api.SampleTimes) => Point[]}
  */
-function lagPoints(history, { lag, lag_is_partial }, times) {
+export function lagPoints(history, { lag, lag_is_partial }, times) {
   const time_ms = Math.max(times.now_ms, history.at(-1)?.time_ms ?? 0);
   const points = lag === null || lag_is_partial ? history : [...history, { time_ms, lag }];
   return points.map((point) => [point.time_ms, point.lag]);
@@ -111,7 +113,7 @@ function lagPoints(history, { lag, lag_is_partial }, times) {
  * Describes the direction of the lag. Lag that goes up and down, as between commits, has no direction.
  * @param {Api.LagPoint[]} history
  */
-function outlook(history) {
+export function outlook(history) {
   const points = history.slice(-TREND_POINTS);
   const steps = points.slice(1).map((point, index) => Math.sign(point.lag - points[index].lag));
   if (steps.filter(Boolean).length < 3 || (steps.includes(1) && steps.includes(-1))) return "";

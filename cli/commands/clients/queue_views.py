@@ -1,0 +1,180 @@
+"""The tables of `kraft queues`, and the cells that `kraft top` shares."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from cli.commands.clients.group_views import members_table, offset_cell, without_blanks
+from cli.commands.cluster.config_views import change_table
+from cli.commands.records.rendering import RecordLayout
+from cli.terminal.tables import Block, Cell, Fields, Heading, Remark, Styled, Table, age, bound, count
+from kraft.admin.operations.configs.changes import ConfigPlan
+from kraft.admin.operations.configs.reading import ConfigScope
+from kraft.admin.operations.queues.changes import QueuePlan
+from kraft.admin.operations.queues.dead_letters import DeadLetterPage, LetterReplay
+from kraft.admin.operations.queues.figures import QueueDetails
+from kraft.admin.operations.safe_text import counted
+from kraft.admin.operations.units import format_config_value, format_time
+
+
+def sum_cell(queue: QueueDetails, number: int | None) -> Styled:
+    """A sum that lacks partitions is marked as a lower bound."""
+    return bound(">=", count(number), queue.is_partial)
+
+
+def oldest_cell(queue: QueueDetails) -> Styled:
+    """The age of the oldest task; a lower bound if some ages are unknown."""
+    return bound(">=", age(queue.oldest_ms), queue.oldest_is_partial)
+
+
+def letters_cell(queue: QueueDetails) -> Styled:
+    """The number of dead letters; an upper bound in a topic of several queues."""
+    if (letters := queue.dead_letters) is None:
+        return Styled("off", "dim", is_quantity=True) if queue.are_settings_known else count(None)
+    return bound(
+        "<=", count(letters.count, "yellow" * bool(letters.count)), letters.is_shared and bool(letters.count)
+    )
+
+
+def queue_note(queue: QueueDetails) -> Styled | None:
+    """The marks of a queue; red unless the queue only lacks workers."""
+    return Styled(queue.note, "yellow" if queue.note == "no workers" else "bold red") if queue.note else None
+
+
+def totals(queue: QueueDetails) -> dict[str, Cell]:
+    """The figures of a queue by their labels. A figure that does not apply is left out."""
+    letters = queue.dead_letters
+    optional = {
+        "of the last hour": count(letters.recent) if letters and letters.count else None,
+        "backing off": sum_cell(queue, queue.backing_off) if queue.backing_off else None,
+        "awaiting dead letter": sum_cell(queue, queue.awaiting_dead_letter)
+        if queue.awaiting_dead_letter
+        else None,
+        "note": queue_note(queue),
+        "problem": Styled(letters.problem, "red") if letters and letters.problem else None,
+    }
+    return {
+        "workers": count(queue.workers),
+        "depth": sum_cell(queue, queue.depth),
+        "oldest": oldest_cell(queue),
+        "in flight": sum_cell(queue, queue.in_flight),
+        "redeliveries": sum_cell(queue, queue.redeliveries),
+        "failed": sum_cell(queue, queue.failed),
+        "dead letters": letters_cell(queue),
+        **{label: cell for label, cell in optional.items() if cell is not None},
+    }
+
+
+def list_view(queues: Sequence[QueueDetails]) -> Iterator[Block]:
+    """A row for each queue."""
+    rows = (
+        (
+            each.name,
+            count(each.workers),
+            sum_cell(each, each.depth),
+            oldest_cell(each),
+            sum_cell(each, each.in_flight),
+            sum_cell(each, each.redeliveries),
+            letters_cell(each),
+            ",".join(each.topics) or None,
+            queue_note(each),
+        )
+        for each in queues
+    )
+    header = (
+        "queue",
+        "workers",
+        "depth",
+        "oldest",
+        "in flight",
+        "redeliveries",
+        "dead letters",
+        "topics",
+        "note",
+    )
+    yield without_blanks(Table(header, rows, Remark("no queues"), ("topics", "redeliveries")), "note")
+
+
+def queue_view(queue: QueueDetails) -> Iterator[Block]:
+    """A queue, its partitions, its settings and its workers."""
+    yield Fields({"queue": queue.name, **totals(queue)})
+    yield Heading("Partitions")
+    rows = (
+        (
+            each.topic,
+            each.partition,
+            offset_cell(each.start_offset),
+            offset_cell(each.end_offset),
+            count(each.depth),
+            age(each.oldest_ms),
+            count(each.in_flight),
+            count(each.redeliveries),
+            count(each.workers),
+            Styled("stuck", "bold red") if each.stuck else None,
+        )
+        for each in queue.partitions
+    )
+    header = (
+        "topic",
+        "partition",
+        "start",
+        "end",
+        "depth",
+        "oldest",
+        "in flight",
+        "redeliveries",
+        "workers",
+        "note",
+    )
+    yield without_blanks(
+        Table(header, rows, Remark("no partitions"), ("end", "workers", "redeliveries")), "note"
+    )
+    if queue.settings:
+        yield Heading("Settings")
+        yield Fields({key: format_config_value(key, value) or None for key, value in queue.settings.items()})
+    if queue.members:
+        yield Heading("Workers")
+        yield without_blanks(members_table(queue.members), "instance")
+
+
+def plan_view(plan: QueuePlan, *, executed: bool) -> Iterator[Block]:
+    """The settings that change, and a line for each other step."""
+    create, make = ("created", "made") if executed else ("would create", "would make")
+    if plan.settings:
+        yield change_table(ConfigPlan(ConfigScope.GROUP, plan.settings))
+    if plan.new_topic:
+        yield f"{create} topic {plan.new_topic} for dead letters"
+    if plan.opened_topic:
+        yield f"{make} topic {plan.opened_topic} take dead letters"
+    if plan.starts:
+        tasks = counted(sum(each.lag for each in plan.starts), "task")
+        yield f"{create} queue {plan.name}, with {tasks} in {counted(len(plan.starts), 'partition')}"
+
+
+def letters_view(page: DeadLetterPage) -> Iterator[Block]:
+    """A row for each dead letter."""
+    text = RecordLayout(None).value
+    rows = (
+        (
+            format_time(each.timestamp),
+            f"{each.topic}-{each.partition}@{each.offset}" if each.topic else None,
+            count(each.deliveries),
+            each.reason,
+            text(each.key),
+            text(each.value),
+        )
+        for each in page.letters
+    )
+    header = ("time", "task", "deliveries", "reason", "key", "value")
+    yield Table(header, rows, Remark("no dead letters"), ("time", "deliveries", "key"))
+
+
+def replay_view(plan: LetterReplay, *, executed: bool) -> Iterator[Block]:
+    """A line for each destination, and for the removal."""
+    send, remove = ("sent", "removed") if executed else ("would send", "would remove")
+    if not plan.count:
+        yield f"{plan.topic} has no letter to replay"
+    for topic, tasks in plan.destinations.items():
+        yield f"{send} {counted(tasks, 'task')} to {topic} again"
+    if plan.removed:
+        yield f"{remove} {counted(plan.removed, 'letter')} from {plan.topic}"

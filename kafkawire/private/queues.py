@@ -1,0 +1,54 @@
+"""The call that describes the tasks of share groups. None stands for an unknown number."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from kafkawire.access.acls import AclOperation
+from kafkawire.private.call import PrivateCall
+
+
+class TaskCounts(msgspec.Struct, frozen=True):
+    """The tasks of a share partition by their state, and three counters.
+
+    The counters begin when the leader loads the share partition for a worker, and are unknown without a
+    worker. `failed` counts the tasks that were rejected, or have reached the delivery limit.
+    """
+
+    in_flight: int | None = None
+    backing_off: int | None = None
+    awaiting_dead_letter: int | None = None
+    redeliveries: int | None = None
+    failed: int | None = None
+    dead_lettered: int | None = None
+    dead_letter_problem: str = ""
+
+
+class PartitionTasks(msgspec.Struct, frozen=True):
+    """A share partition. `depth` counts the unfinished tasks, the oldest of which is at `start_offset`.
+
+    If no count is known, the partition's leader has not answered, and `start_offset` is the stored offset.
+    """
+
+    topic: str
+    partition: int
+    start_offset: int | None = None
+    depth: int | None = None
+    oldest_ms: int | None = None
+    counts: TaskCounts = TaskCounts()
+
+
+class GroupTasks(msgspec.Struct, frozen=True):
+    """The partitions of a share group, or the coordinator's error."""
+
+    group_id: str
+    error_code: int = 0
+    partitions: tuple[PartitionTasks, ...] = ()
+
+
+DESCRIBE_TASKS: Final = PrivateCall(
+    "queues.tasks", list[str], list[GroupTasks], AclOperation.DESCRIBE, changes=False, is_on_groups=True
+)
+"""Goes to the groups' coordinator. As in DescribeShareGroupOffsets, ACLs may hide some topics."""

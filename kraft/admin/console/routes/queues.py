@@ -1,0 +1,132 @@
+"""Routes that show queues, and preview the replay of their dead letters."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import msgspec
+from msgspec.structs import replace
+
+from kafkawire.authorized_operations import AclOperation
+from kraft.admin.console.api.call import ApiCall, PlanPreview
+from kraft.admin.console.api.route import ClientName, RouteArguments
+from kraft.admin.console.permissions import ResourceAction
+from kraft.admin.console.routes.records import MAX_RECORDS, SCAN_SECONDS
+from kraft.admin.console.routes.sampled import (
+    SampleChoice,
+    SampleTimes,
+    list_gaps,
+    sample_times,
+    trend,
+    visible_gaps,
+)
+from kraft.admin.operations.queues.dead_letters import (
+    LetterReplay,
+    apply_letter_replay,
+    dead_letter_topic,
+    plan_letter_replay,
+)
+from kraft.admin.operations.queues.figures import QueueDetails, QueueSummary
+from kraft.admin.operations.queues.listing import share_group
+from kraft.admin.operations.watching.traffic import LagPoint
+
+
+class QueueLine(QueueSummary, frozen=True, kw_only=True):
+    """A queue in a list. `trend` has the latest depths, oldest first."""
+
+    trend: tuple[int, ...]
+
+
+class QueuesPage(msgspec.Struct, frozen=True):
+    """The queues as sampled at `measured_ms`."""
+
+    queues: tuple[QueueLine, ...]
+    measured_ms: int | None
+    gaps: tuple[str, ...]
+
+
+class QueuePage(msgspec.Struct, frozen=True):
+    """A queue's present state, and its sampled depth, oldest first."""
+
+    queue: QueueDetails
+    history: tuple[LagPoint, ...]
+    times: SampleTimes
+
+
+class _OneQueue(RouteArguments, frozen=True):
+    queue: ClientName
+
+
+class _LetterReplay(_OneQueue, frozen=True):
+    limit: Annotated[int, msgspec.Meta(ge=1, le=MAX_RECORDS, description="Only the oldest letters.")] = (
+        MAX_RECORDS
+    )
+    keep: Annotated[bool, msgspec.Meta(description="Leave the letters in the dead letter topic.")] = False
+
+
+async def get_queues(call: ApiCall, given: SampleChoice) -> QueuesPage:
+    """List the queues with their depth, oldest task, tasks in flight, redeliveries and dead letters.
+
+    A queue is listed if the user has DESCRIBE on its group, and on each of its topics.
+    """
+    view = await call.console.sampling.view(fresh=given.fresh)
+    watcher = call.console.sampling.watcher
+    depths, gap_ms = watcher.traffic.group_lags, sample_times(view).gap_ms
+    lines = tuple(
+        QueueLine(
+            **{name: getattr(each, name) for name in QueueSummary.__struct_fields__},
+            trend=tuple(point.lag for point in trend(depths.get(each.name, ()), gap_ms)),
+        )
+        for each in (_visible_part(call, queue) for queue in watcher.queues.queues)
+        if call.may_describe("GROUP", each.name) and all(call.may_describe("TOPIC", it) for it in each.topics)
+    )
+    gaps = (*list_gaps(view, watcher.groups.gaps, watcher.topics.gaps), *watcher.queues.gaps)
+    return QueuesPage(lines, view.measured_ms, visible_gaps(call, dict.fromkeys(gaps)))
+
+
+async def get_queue(call: ApiCall, given: _OneQueue) -> QueuePage:
+    """Show a queue's partitions, workers, settings, and depth over time.
+
+    Also needs DESCRIBE on each of the queue's topics. Settings and dead letters need DESCRIBE_CONFIGS on the
+    group, and DESCRIBE on the dead letter topic.
+    """
+    view, watcher = await call.console.sampling.view(), call.console.sampling.watcher
+    queue = await watcher.describe_queue(given.queue)
+    call.require_on_topics(AclOperation.DESCRIBE, queue.topics, "queue")
+    history = tuple(watcher.traffic.group_lags.get(given.queue, ()))
+    return QueuePage(_visible_part(call, queue), history, sample_times(view))
+
+
+async def preview_letter_replay(call: ApiCall, given: _LetterReplay) -> PlanPreview[LetterReplay]:
+    """Preview moving a queue's dead letters back into its topics.
+
+    Also needs DESCRIBE_CONFIGS on the group, READ and WRITE on the queue's topics, and READ on the dead
+    letter topic. Without `keep`, that topic needs DELETE too.
+    """
+    call.require(ResourceAction(AclOperation.DESCRIBE_CONFIGS, "GROUP", given.queue))
+    topics = (await share_group(call.target, given.queue)).topics
+    letters = await dead_letter_topic(call.target, given.queue)
+    call.require_on_topics(AclOperation.READ, (*topics, letters), "queue")
+    call.require_on_topics(AclOperation.WRITE, topics, "queue")
+    call.require_on_topics(AclOperation.DELETE, () if given.keep else [letters], "queue")
+    with call.console.searches:
+        plan = await plan_letter_replay(
+            call.target,
+            given.queue,
+            limit=given.limit,
+            keeps_letters=given.keep,
+            max_seconds=SCAN_SECONDS,
+        )
+    call.require_on_topics(AclOperation.WRITE, plan.destinations, "queue")
+    return call.preview(plan, apply_letter_replay)
+
+
+def _visible_part(call: ApiCall, queue: QueueDetails) -> QueueDetails:
+    """The queue without settings and dead letters, unless the user may see both."""
+    letters = queue.dead_letters
+    if call.may(ResourceAction(AclOperation.DESCRIBE_CONFIGS, "GROUP", queue.name)) and (
+        letters is None or call.may_describe("TOPIC", letters.name)
+    ):
+        return queue
+    partitions = tuple(replace(each, dead_letter_problem="") for each in queue.partitions)
+    return replace(queue, settings={}, dead_letters=None, are_settings_known=False, partitions=partitions)

@@ -1,0 +1,37 @@
+/** The dialog that moves a queue's dead letters back into the queue. */
+
+import { apiUrl, post } from "../../core/api.js";
+import { count, plural, visibleName } from "../../core/format.js";
+import { optionalNumber } from "../../core/typed_text.js";
+import { openChange } from "../../parts/change.js";
+import { checkbox, field, input } from "../../parts/controls.js";
+import { figures, notice, prose } from "../../parts/page.js";
+import { sentence } from "../../parts/states.js";
+
+/** @param {string} queue */
+export function openLetterReplay(queue) {
+  openChange({
+    title: `Replay the dead letters of ${visibleName(queue)}`,
+    verb: "Replay",
+    fields: () => [
+      field(
+        "Letters",
+        input("limit", { type: "number", min: 1, placeholder: "All" }),
+        "The oldest go first.",
+      ),
+      checkbox("Keep the letters in the dead letter topic", { name: "keep" }),
+    ],
+    async preview(values, signal) {
+      const options = { limit: optionalNumber(values.limit), keep: Boolean(values.keep) };
+      /** @type {{ id: string, plan: Api.LetterReplay }} */
+      const { id, plan } = await post(apiUrl("queues", { queue }, "replay"), options, signal);
+      const view = () => [
+        figures(["Tasks to send again", count(plan.count)], ["Letters to remove", count(plan.removed)]),
+        plan.notes.map((note) => notice("warn", prose(sentence(note)))),
+      ];
+      /** @param {Api.LetterReplay} done */
+      const outcome = (done) => ({ message: `Sent ${plural(done.count, "task")} again.` });
+      return { id, blocked: plan.count === 0, view, outcome };
+    },
+  });
+}

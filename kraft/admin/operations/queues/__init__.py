@@ -1,0 +1,1 @@
+"""Task queues, which are share groups: their figures, settings and dead letters."""

@@ -1,0 +1,156 @@
+"""Creates queues, changes their settings, and discards their tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from kafkawire.apis import ApiKey
+from kraft.admin.operations.configs.changes import (
+    ConfigChange,
+    ConfigPlan,
+    alter_configs,
+    apply_config_change,
+    plan_config_change,
+)
+from kraft.admin.operations.configs.reading import ConfigScope, resource_values
+from kraft.admin.operations.errors import FailureKind, OperationError, invalid
+from kraft.admin.operations.groups.listing import GroupDetails, find_group
+from kraft.admin.operations.groups.offsets import alter_share_offsets
+from kraft.admin.operations.groups.reset import ResetPlan, plan_reset
+from kraft.admin.operations.groups.reset_goals import OffsetChange, ResetGoal, ToTime
+from kraft.admin.operations.queues.listing import share_group
+from kraft.admin.operations.queues.settings import (
+    COPIES_RECORDS,
+    DEAD_LETTER_TOPIC,
+    TAKES_DEAD_LETTERS,
+    dead_letter_rules,
+)
+from kraft.admin.operations.requests import api_version
+from kraft.admin.operations.target import Target
+from kraft.admin.operations.topics.changes import create_topic
+from kraft.admin.operations.topics.lookup import fetch_topics
+from kraft.admin.operations.topics.offsets import LATEST
+
+_OPEN: Final = {TAKES_DEAD_LETTERS: "true"}
+_LASTING: Final = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
+_MAX_BYTES: Final = "max.message.bytes"
+_HEADER_BYTES: Final = 64 * 1024
+"""Room for the headers that a dead letter adds to its task."""
+
+
+class QueuePlan(msgspec.Struct, frozen=True):
+    """A validated change of a queue. Only a new queue has `starts`.
+
+    The dead letter topic `new_topic` is created. `opened_topic` exists, and begins to take dead letters.
+    """
+
+    name: str
+    settings: tuple[ConfigChange, ...]
+    new_topic: str | None = None
+    new_topic_configs: dict[str, str] = {}
+    opened_topic: str | None = None
+    starts: tuple[OffsetChange, ...] = ()
+
+
+class PurgePlan(msgspec.Struct, frozen=True):
+    """The reset that discards the unfinished `tasks` of a queue."""
+
+    name: str
+    tasks: int | None
+    reset: ResetPlan
+
+
+async def plan_queue(
+    target: Target, name: str, topics: Sequence[str], start: ResetGoal, settings: Mapping[str, str | None]
+) -> QueuePlan:
+    """Preview a new queue, whose tasks are the records of `topics` from `start` on."""
+    if not name:
+        raise invalid("the queue's name is empty", "Name the queue.")
+    if await api_version(target, ApiKey.ALTER_SHARE_GROUP_OFFSETS) < 0:
+        advice = "Use kraft-node 0.5.0 or Apache Kafka 4.2, and see `kraft features list`."
+        raise OperationError(FailureKind.UNSUPPORTED, "the cluster has no share groups", advice)
+    await _require_unused(target, name)
+    starts = (await plan_reset(target, name, start, topics)).changes
+    return replace(await _plan_settings(target, name, topics, settings), starts=starts)
+
+
+async def plan_queue_change(target: Target, name: str, settings: Mapping[str, str | None]) -> QueuePlan:
+    """Preview new settings, by Kafka's keys. None removes a key."""
+    if not settings:
+        raise invalid("no setting is given", "See `kraft queues alter --help`.")
+    return await _plan_settings(target, name, (await share_group(target, name)).topics, settings)
+
+
+async def apply_queue_plan(target: Target, plan: QueuePlan) -> None:
+    """Prepare the dead letter topic, then write the settings. A new queue comes last, and so is complete."""
+    if plan.starts:
+        await _require_unused(target, plan.name)
+    if plan.new_topic is not None:
+        await create_topic(target, plan.new_topic, configs=plan.new_topic_configs)
+    if plan.opened_topic is not None:
+        await alter_configs(target, ConfigScope.TOPIC, {plan.opened_topic: _OPEN})
+    await apply_config_change(target, ConfigPlan(ConfigScope.GROUP, plan.settings))
+    if plan.starts:
+        offsets = {(each.topic, each.partition): each.new for each in plan.starts}
+        await alter_share_offsets(target, plan.name, offsets)
+
+
+async def plan_purge(target: Target, name: str) -> PurgePlan:
+    """Preview a reset to the end of each partition. Apply `reset` with `apply_reset`."""
+    group = await share_group(target, name)
+    require_no_workers(group)
+    return PurgePlan(name, group.lag, await plan_reset(target, name, ToTime(LATEST)))
+
+
+def require_no_workers(group: GroupDetails) -> None:
+    """Raise OperationError if the share group has members."""
+    if group.is_active:
+        advice = "Stop the workers first; `kraft queues describe` shows their hosts."
+        raise OperationError(FailureKind.CONFLICT, f"queue {group.group_id!r} has workers", advice)
+
+
+async def _require_unused(target: Target, name: str) -> None:
+    if (group := await find_group(target, name)) is not None:
+        advice = "Choose another name, or see `kraft queues alter`."
+        raise OperationError(FailureKind.CONFLICT, f"a {group.type} group {name!r} exists", advice)
+
+
+async def _plan_settings(
+    target: Target, name: str, topics: Sequence[str], settings: Mapping[str, str | None]
+) -> QueuePlan:
+    if not settings:
+        return QueuePlan(name, ())
+    if (letters := settings.get(DEAD_LETTER_TOPIC)) is not None:
+        await _check_dead_letter_name(target, name, letters, topics)
+        settings = {**settings, COPIES_RECORDS: "true"}
+    plan = QueuePlan(name, (await plan_config_change(target, ConfigScope.GROUP, [name], settings)).changes)
+    if letters is None:
+        return plan
+    names = [letters, *(each.partition(":")[0] for each in topics)]
+    values, _ = await resource_values(target, ConfigScope.TOPIC, names, [TAKES_DEAD_LETTERS, _MAX_BYTES])
+    if not await fetch_topics(target, [letters]):
+        sizes = [int(each[_MAX_BYTES]) for each in values.values() if _MAX_BYTES in each]
+        room = {_MAX_BYTES: str(min(max(sizes) + _HEADER_BYTES, 2**31 - 1))} if sizes else {}
+        configs = _OPEN | _LASTING | room
+        await create_topic(target, letters, configs=configs, validate_only=True)
+        return replace(plan, new_topic=letters, new_topic_configs=configs)
+    if values.get(letters, {}).get(TAKES_DEAD_LETTERS) == "true":
+        return plan
+    await alter_configs(target, ConfigScope.TOPIC, {letters: _OPEN}, validate_only=True)
+    return replace(plan, opened_topic=letters)
+
+
+async def _check_dead_letter_name(target: Target, queue: str, name: str, topics: Sequence[str]) -> None:
+    prefix = (await dead_letter_rules(target)).prefix
+    example = f"Name it like {prefix or 'dlq.'}{queue}."
+    if not name or not name.startswith(prefix):
+        reason = f"a dead letter topic's name begins with {prefix!r}" if name else "the topic's name is empty"
+        raise invalid(reason, example)
+    if name in (each.partition(":")[0] for each in topics):
+        raise invalid(
+            f"the queue reads {name}, and would get its own dead letters as tasks", "Name another topic."
+        )

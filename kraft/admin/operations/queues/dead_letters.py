@@ -1,0 +1,313 @@
+"""Reads the dead letters of a queue, and moves them back into the queue's topics."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import AsyncExitStack, aclosing
+from typing import Final, NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from kafkawire.access.acls import AclOperation
+from kafkawire.errors import ErrorCode
+from kafkawire.records import DecodedRecord
+from kraft.admin.operations.configs.reading import ConfigScope, describe_configs
+from kraft.admin.operations.errors import FailureKind, OperationError, denial, invalid, translated
+from kraft.admin.operations.groups.listing import list_groups
+from kraft.admin.operations.queues.listing import share_group
+from kraft.admin.operations.queues.settings import DEAD_LETTER_TOPIC
+from kraft.admin.operations.records.decoding.values import DecodedValue
+from kraft.admin.operations.records.producing import RecordDraft, TopicWriter
+from kraft.admin.operations.records.query import RecordFilter, RecordQuery
+from kraft.admin.operations.records.scanning.range_reader import SMALL_FETCH, RangeReader, ReadTrail
+from kraft.admin.operations.records.scanning.ranges import format_cursor, parse_cursor, require_online
+from kraft.admin.operations.records.scanning.scan import TopicScan
+from kraft.admin.operations.records.search import MAX_PAGE, FoundRecord, find_records
+from kraft.admin.operations.safe_text import counted
+from kraft.admin.operations.target import Target
+from kraft.admin.operations.topics.lookup import (
+    PartitionKey,
+    fetch_topics,
+    require_topic,
+    require_topics,
+    topic_id_of,
+)
+from kraft.admin.operations.topics.offsets import EARLIEST, list_offsets
+from kraft.admin.operations.topics.removal import PartitionCut, TruncationPlan, apply_truncation
+from kraft.admin.operations.visibility import lacks_on_topic
+from kraft.client.cluster import CachedTopic
+from kraft.client.producing.outbox import ignore
+
+HEADER_PREFIX: Final = "__dlq.errors."
+GROUP_HEADER: Final = f"{HEADER_PREFIX}group"
+
+
+class DeadLetter(msgspec.Struct, frozen=True):
+    """A task that has failed. `topic`, `partition` and `offset` are those of the task, not of the letter."""
+
+    timestamp: int
+    topic: str | None
+    partition: int | None
+    offset: int | None
+    deliveries: int | None
+    reason: str | None
+    key: DecodedValue
+    value: DecodedValue
+
+
+class DeadLetterPage(msgspec.Struct, frozen=True):
+    """The latest dead letters of a queue, oldest first. `notes` explain unread records."""
+
+    queue: str
+    topic: str
+    letters: tuple[DeadLetter, ...]
+    notes: tuple[str, ...]
+
+
+class LetterReplay(msgspec.Struct, frozen=True):
+    """A replay of `count` dead letters of `topic`, of which `removed` then leave that topic.
+
+    `destinations` has the count for each of the queue's topics. `cursor` fixes the offsets, so letters that
+    arrive after the preview stay.
+    """
+
+    queue: str
+    topic: str
+    topic_id: str
+    count: int
+    removed: int
+    destinations: dict[str, int]
+    cursor: str | None
+    keeps_letters: bool
+    notes: tuple[str, ...]
+
+
+async def dead_letter_topic(target: Target, queue: str) -> str:
+    """The name of a queue's dead letter topic. Raises OperationError if the queue has none."""
+    found = await describe_configs(target, ConfigScope.GROUP, [queue], [DEAD_LETTER_TOPIC])
+    if not (name := found.resources[0].values().get(DEAD_LETTER_TOPIC)):
+        advice = "Name one with `kraft queues alter --dead-letters`."
+        raise OperationError(FailureKind.NOT_FOUND, f"queue {queue!r} has no dead letter topic", advice)
+    if not await require_topics(target, [name], missing_ok=True):
+        advice = "Create it with `kraft queues alter --dead-letters`."
+        raise OperationError(
+            FailureKind.NOT_FOUND, f"the dead letter topic of {queue!r} does not exist", advice
+        )
+    return name
+
+
+async def latest_dead_letters(target: Target, queue: str, last: int, max_text: int | None) -> DeadLetterPage:
+    """The `last` dead letters, with keys and values of at most `max_text` characters."""
+    if not 0 < last <= MAX_PAGE:
+        raise invalid(f"cannot show the last {last:,} dead letters", f"Ask for 1 to {MAX_PAGE:,} letters.")
+    await share_group(target, queue)
+    topic = await dead_letter_topic(target, queue)
+    own = RecordFilter(headers=(f"{GROUP_HEADER}={queue}",))
+    page = await find_records(target, RecordQuery(topic, last=last, filter=own, max_text=max_text))
+    return DeadLetterPage(queue, topic, tuple(map(_letter, page.records)), page.notes if page.offline else ())
+
+
+def _letter(record: FoundRecord) -> DeadLetter:
+    texts = {
+        each.name.removeprefix(HEADER_PREFIX): each.value.text
+        for each in record.headers
+        if _is_mark(each.name)
+    }
+    partition, offset, deliveries = (
+        _number(texts.get(name)) for name in ("partition", "offset", "delivery.count")
+    )
+    source, reason = texts.get("topic"), texts.get("message")
+    return DeadLetter(
+        record.timestamp, source, partition, offset, deliveries, reason, record.key, record.value
+    )
+
+
+def _is_mark(header: str) -> bool:
+    return header.startswith(HEADER_PREFIX)
+
+
+def _number(text: str | None) -> int | None:
+    return int(text) if text and text.isascii() and text.isdecimal() and len(text) < 19 else None
+
+
+class _Source(NamedTuple):
+    """The place of a dead letter's task."""
+
+    topic: str
+    partition: int
+    offset: int
+
+
+def _is_bare(letter: DecodedRecord) -> bool:
+    """Whether the letter may lack its task's key and value, as by Kafka's default."""
+    return letter.key is None and letter.value is None
+
+
+class _Sorter:
+    """Decides which letters are replayed. A log loses only its start, so removal ends at a letter that stays.
+
+    A letter goes only to a topic of the queue, whatever its headers say.
+    """
+
+    def __init__(self, queue: str, starts: Mapping[PartitionKey, int]) -> None:
+        self.destinations = Counter[str]()
+        self.seen: dict[int, range] = {}
+        self.removable = 0
+        self.cuts: dict[int, int] = {}
+        self.foreign = self.orphans = 0
+        self._queue = queue
+        self._starts = starts
+        self._blocked: set[int] = set()
+
+    def source_of(self, letter: DecodedRecord) -> _Source | None:
+        """The task of one of the queue's letters, if the task can be sent again."""
+        marks = {
+            name: (value or b"").decode(errors="replace") for name, value in letter.headers if _is_mark(name)
+        }
+        if marks.get(GROUP_HEADER) != self._queue:
+            self.foreign += 1
+            return None
+        partition, offset = (_number(marks.get(HEADER_PREFIX + name)) for name in ("partition", "offset"))
+        topic = marks.get(f"{HEADER_PREFIX}topic", "")
+        if partition is not None and offset is not None:
+            start = self._starts.get((topic, partition))
+            if start is not None and (offset >= start or not _is_bare(letter)):
+                return _Source(topic, partition, offset)
+        self.orphans += 1
+        return None
+
+    def take(self, partition: int, offset: int, source: _Source | None) -> None:
+        """Count a letter, which stays unless it has a `source`."""
+        self.seen[partition] = range(self.seen.get(partition, range(offset, offset)).start, offset + 1)
+        if source is None:
+            self._blocked.add(partition)
+            return
+        self.destinations[source.topic] += 1
+        if partition not in self._blocked:
+            self.cuts[partition], self.removable = offset + 1, self.removable + 1
+
+    def notes(self, *, keeps_letters: bool) -> Iterable[str]:
+        if self.foreign:
+            yield f"{counted(self.foreign, 'record')} of other queues will stay"
+        if self.orphans:
+            yield f"{counted(self.orphans, 'letter')} will stay: the task or its topic is gone"
+        if staying := self.destinations.total() - (0 if keeps_letters else self.removable):
+            yield f"{counted(staying, 'replayed letter')} will stay, and another replay sends them again"
+
+
+async def plan_letter_replay(
+    target: Target,
+    queue: str,
+    *,
+    limit: int | None = None,
+    keeps_letters: bool = False,
+    max_seconds: float | None = None,
+) -> LetterReplay:
+    """Preview the replay of all dead letters, or of the oldest `limit`."""
+    if limit is not None and limit < 1:
+        raise invalid(f"the limit is {limit}", "Ask for one letter or more.")
+    topics = await fetch_topics(target, (await share_group(target, queue)).topics)
+    topic = await require_topic(target, await dead_letter_topic(target, queue))
+    if not keeps_letters and await lacks_on_topic(target, topic.name, AclOperation.DELETE):
+        raise denial(ErrorCode.TOPIC_AUTHORIZATION_FAILED, "DELETE", f"replayed letters leave {topic.name}")
+    sorter = _Sorter(queue, (await list_offsets(target, topics, EARLIEST)).complete())
+    scan = await TopicScan.prepare(target, RecordQuery(topic.name, max_seconds=max_seconds))
+    require_online(topic.name, scan.resolved.offline)
+    async with aclosing(scan.matches()) as steps:
+        async for matches in steps:
+            for partition, letter in matches:
+                if sorter.destinations.total() != limit:
+                    sorter.take(partition, letter.offset, sorter.source_of(letter))
+            if sorter.destinations.total() == limit:
+                break
+    notes = [
+        *sorter.notes(keeps_letters=keeps_letters),
+        *await _other_readers(target, queue, sorter.destinations),
+    ]
+    if scan.cursor and sorter.destinations.total() != limit:
+        notes.append(f"the search stopped after {scan.done:,} of {scan.total:,} letters; the rest stays")
+    return LetterReplay(
+        queue,
+        topic.name,
+        topic_id_of(topic),
+        sorter.destinations.total(),
+        0 if keeps_letters else sorter.removable,
+        dict(sorter.destinations),
+        format_cursor(sorter.seen),
+        keeps_letters,
+        tuple(notes),
+    )
+
+
+async def _other_readers(target: Target, queue: str, topics: Mapping[str, int]) -> list[str]:
+    others = (await list_groups(target, where=lambda each: each.group_id != queue)).groups if topics else ()
+    readers = sum(not topics.keys().isdisjoint(each.topics) for each in others)
+    return [
+        f"{counted(readers, 'other group')} will read the tasks again too; see `kraft groups list --topic`"
+    ] * bool(readers)
+
+
+async def apply_letter_replay(
+    target: Target, plan: LetterReplay, on_progress: Callable[[int], None] = ignore
+) -> LetterReplay:
+    """Send the tasks again, and remove their letters once all tasks are stored. Returns the final counts."""
+    if plan.cursor is None or not plan.count:
+        return plan
+    scan = await TopicScan.prepare(target, RecordQuery(plan.topic, cursor=plan.cursor))
+    require_online(plan.topic, scan.resolved.offline)
+    ranges = parse_cursor(plan.cursor)
+    if (topic_id_of(scan.resolved.topic), scan.resolved.ranges) != (plan.topic_id, ranges):
+        reason = f"letters of {plan.topic} were removed after the preview"
+        raise OperationError(FailureKind.CONFLICT, reason, "Preview the replay again.")
+    topics = await fetch_topics(target, plan.destinations)
+    sorter = _Sorter(plan.queue, (await list_offsets(target, topics, EARLIEST)).complete())
+    async with AsyncExitStack() as stack:
+        senders = {each.name: await _Sender.open(stack, target, each) for each in topics}
+        async for matches in await stack.enter_async_context(aclosing(scan.matches())):
+            for partition, letter in matches:
+                source = sorter.source_of(letter)
+                is_sent = source is not None and await senders[source.topic].send(source, letter)
+                sorter.take(partition, letter.offset, source if is_sent else None)
+            on_progress(sorter.destinations.total())
+    count, removed = sorter.destinations.total(), 0 if plan.keeps_letters else sorter.removable
+    if removed:
+        cuts = tuple(PartitionCut(each, ranges[each].start, cut, cut) for each, cut in sorter.cuts.items())
+        try:
+            await apply_truncation(target, TruncationPlan(plan.topic, plan.topic_id, removed, cuts))
+        except OperationError as error:
+            error.reason = (
+                f"{counted(count, 'task')} sent again, but letters stay in {plan.topic}: {error.reason}"
+            )
+            raise
+    return replace(plan, count=count, removed=removed, destinations=dict(sorter.destinations))
+
+
+class _Sender(NamedTuple):
+    """Sends the tasks of one topic again."""
+
+    writer: TopicWriter
+    reader: RangeReader
+
+    @staticmethod
+    async def open(stack: AsyncExitStack, target: Target, topic: CachedTopic) -> _Sender:
+        reader = RangeReader(target, topic, SMALL_FETCH, ReadTrail(), uncommitted=True)
+        stack.push_async_callback(reader.aclose)
+        return _Sender(await stack.enter_async_context(TopicWriter(target, topic.name)), reader)
+
+    async def send(self, source: _Source, letter: DecodedRecord) -> bool:
+        """Queue a task for its former partition. Returns False if the task is gone."""
+        task = await self._original(source) if _is_bare(letter) else letter
+        if task is not None:
+            headers = tuple(each for each in task.headers if not _is_mark(each[0]))
+            await self.writer.send(RecordDraft(task.value, task.key, headers, source.partition))
+        return task is not None
+
+    async def _original(self, source: _Source) -> DecodedRecord | None:
+        found: list[DecodedRecord] = []
+        with translated():
+            self.reader.read(source.partition, range(source.offset, source.offset + 1))
+            while self.reader.unread:
+                found += (each for part in await self.reader.poll() for step in part.steps() for each in step)
+        return found[0] if found else None

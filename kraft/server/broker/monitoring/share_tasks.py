@@ -1,0 +1,198 @@
+"""Counts the tasks of the share groups that this broker coordinates. Imported at first use.
+
+1. The group's coordinator reads the stored state of each share partition.
+2. It passes that state to the partition's leader, in the call TASKS.
+3. The leader answers from memory. A share partition without workers is not loaded, so the leader then
+   compares the stored state with its log. Counting loads nothing, and changes nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Final, NamedTuple
+from uuid import UUID
+
+import msgspec
+from msgspec.structs import replace
+
+from coordinator.group.shard import GroupShard
+from coordinator.share_state.values import UNSET, ShareKey, StoredState
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.private.queues import GroupTasks, PartitionTasks, TaskCounts
+from kraft.server.broker.context import BrokerContext
+from kraft.server.broker.coordination.share_world import TASKS
+from kraft.server.broker.shares.oldest import timestamp_at
+from kraft.server.transport.errors import PeerError
+from metadata.configs.share_settings import ShareSettings, share_settings
+
+if TYPE_CHECKING:
+    from coordinator.share.summary import ShareSummary
+    from replication.partition import LocalReplica
+
+PARTITIONS_PER_CALL: Final = 100
+"""A leader reads a batch of each partition with tasks, without a pause."""
+TIMEOUT: Final = 1.0
+"""Seconds for the stored states, and for one call. A paused broker must not hide the other partitions."""
+
+
+class _Question(NamedTuple):
+    """A share partition with its stored state. `start_offset` is None if the state could not be read."""
+
+    group_id: str
+    topic: str
+    topic_id: bytes
+    partition: int
+    start_offset: int | None
+    finished: int
+
+    def unanswered(self) -> PartitionTasks:
+        start = None if self.start_offset == UNSET else self.start_offset
+        return PartitionTasks(self.topic, self.partition, start)
+
+
+async def count_tasks(
+    context: BrokerContext, group_ids: Sequence[str], is_visible: Callable[[str], bool] = lambda _: True
+) -> list[GroupTasks]:
+    """The tasks of each group in its visible topics, and an error if a coordinator has not answered."""
+    owned = await asyncio.gather(*(_partitions_of(context, each) for each in group_ids))
+    errors = {name: each for name, each in zip(group_ids, owned, strict=True) if isinstance(each, ErrorCode)}
+    keys = [key for each in owned if isinstance(each, list) for key in each]
+    states = await _stored_states(context, keys)
+    by_leader: dict[int, list[_Question]] = defaultdict(list)
+    for key, stored in zip(keys, states, strict=True):
+        topic = context.metadata.image.topics.by_id.get(key.topic_id)
+        partition = None if topic is None else topic.partition(key.partition)
+        if topic is not None and partition is not None and is_visible(topic.name):
+            question = _Question(key.group_id, topic.name, key.topic_id.bytes, key.partition, *stored)
+            by_leader[partition.leader].append(question)
+    found: dict[str, list[PartitionTasks]] = defaultdict(list)
+    replies = await asyncio.gather(*(_ask(context, *each) for each in by_leader.items()))
+    for questions, answers in zip(by_leader.values(), replies, strict=True):
+        for question, answer in zip(questions, answers, strict=True):
+            found[question.group_id].append(answer)
+            if question.start_offset is None and answer.start_offset is None:
+                errors[question.group_id] = ErrorCode.COORDINATOR_NOT_AVAILABLE
+    return [GroupTasks(each, errors.get(each, 0), tuple(found[each])) for each in group_ids]
+
+
+async def _partitions_of(context: BrokerContext, group_id: str) -> list[ShareKey] | ErrorCode:
+    """The initialized share partitions of a group. Any other group has none."""
+
+    def read(shard: GroupShard, *_: float) -> list[ShareKey]:
+        topics = shard.shares().stored(group_id).initialized if shard.is_share(group_id) else {}
+        ids = {UUID(bytes=topic_id): each.partitions for topic_id, each in topics.items()}
+        return [ShareKey(group_id, topic_id, index) for topic_id, indexes in ids.items() for index in indexes]
+
+    try:
+        async with asyncio.timeout(TIMEOUT):
+            return await context.groups.observe(group_id, read)
+    except TimeoutError:
+        return ErrorCode.COORDINATOR_NOT_AVAILABLE
+    except KafkaError as error:
+        return error.code
+
+
+async def _stored_states(context: BrokerContext, keys: Sequence[ShareKey]) -> list[tuple[int | None, int]]:
+    """The start offset of each key, None if it is unknown, and the finished tasks from that offset on."""
+    try:
+        async with asyncio.timeout(TIMEOUT):
+            states = await context.share_states().summaries(keys) if keys else []
+    except TimeoutError:
+        return [(None, 0)] * len(keys)
+    return [
+        (each.start_offset, max(0, each.delivery_complete_count))
+        if isinstance(each, StoredState)
+        else (UNSET if each is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION else None, 0)
+        for each in states
+    ]
+
+
+async def _ask(context: BrokerContext, leader: int, questions: list[_Question]) -> list[PartitionTasks]:
+    """An answer for each question. After a failed call, the remaining questions stay unanswered."""
+    answers: list[PartitionTasks] = []
+    for start in range(0, len(questions), PARTITIONS_PER_CALL):
+        some = questions[start : start + PARTITIONS_PER_CALL]
+        if leader == context.node_id:
+            await asyncio.sleep(0)
+            answers += _answers(context, some)
+        elif (peer := context.shares.peer(leader)) is not None:
+            try:
+                reply = await peer.call(TASKS, list(map(tuple, some)), timeout=TIMEOUT)
+            except (PeerError, KafkaError):
+                break
+            answers += msgspec.convert(reply.value, list[PartitionTasks])
+        else:
+            break
+    return answers + [each.unanswered() for each in questions[len(answers) :]]
+
+
+def answer_coordinator(context: BrokerContext, questions: object) -> object:
+    """The leader's reply to TASKS. Raises KafkaError."""
+    try:
+        asked = msgspec.convert(questions, list[_Question])
+    except msgspec.ValidationError as error:
+        raise KafkaError(ErrorCode.INVALID_REQUEST, str(error)) from None
+    if len(asked) > PARTITIONS_PER_CALL:
+        raise KafkaError(ErrorCode.INVALID_REQUEST, f"more than {PARTITIONS_PER_CALL} partitions")
+    return msgspec.to_builtins(_answers(context, asked))
+
+
+def _answers(context: BrokerContext, questions: Sequence[_Question]) -> list[PartitionTasks]:
+    answers = []
+    for question in questions:
+        replica = context.replicas.by_key((question.topic_id, question.partition))
+        try:
+            answers.append(question.unanswered() if replica is None else _answer(context, replica, question))
+        except KafkaError:  # the leader has changed
+            answers.append(question.unanswered())
+    return answers
+
+
+def _answer(context: BrokerContext, replica: LocalReplica, question: _Question) -> PartitionTasks:
+    now_ms = context.clock.wall_ms()
+    if (
+        summary := context.shares.summary(question.group_id, question.topic_id, question.partition)
+    ) is not None:
+        return _of_loaded(summary, now_ms)
+    settings = share_settings(context.configuration.group_layers(context.metadata.image, question.group_id))
+    end, log_start = replica.latest_offset(read_committed=settings.read_committed), replica.log.start_offset
+    stored = _stored_start(question, settings, range(log_start, end))
+    if stored is None:
+        return replace(question.unanswered(), counts=TaskCounts(0, 0))
+    start = max(stored, log_start)
+    finished = max(0, question.finished - (start - stored))  # retention may have deleted finished tasks
+    depth = max(0, end - start - finished)
+    oldest_ms = _age(timestamp_at(replica, start), now_ms) if depth else 0
+    shown = None if question.start_offset == UNSET else start
+    return PartitionTasks(question.topic, question.partition, shown, depth, oldest_ms, TaskCounts(0, 0))
+
+
+def _stored_start(question: _Question, settings: ShareSettings, log: range) -> int | None:
+    """The stored start offset, or else the offset at which a first worker would start."""
+    if question.start_offset != UNSET:
+        return question.start_offset
+    starts: dict[str | int, int] = {"earliest": log.start, "latest": log.stop}
+    return starts.get(settings.auto_offset_reset)
+
+
+def _of_loaded(summary: ShareSummary, now_ms: int) -> PartitionTasks:
+    counters = summary.counters
+    counts = TaskCounts(
+        summary.in_flight,
+        summary.backing_off,
+        summary.awaiting_dead_letter,
+        counters.redelivered,
+        counters.rejected + counters.exhausted,
+        counters.dead_lettered,
+        summary.dead_letter_problem,
+    )
+    oldest_ms = _age(summary.oldest_timestamp_ms, now_ms) if summary.depth else 0
+    return PartitionTasks(
+        summary.topic, summary.partition, summary.start_offset, summary.depth, oldest_ms, counts
+    )
+
+
+def _age(timestamp_ms: int, now_ms: int) -> int | None:
+    return max(0, now_ms - timestamp_ms) if timestamp_ms >= 0 else None

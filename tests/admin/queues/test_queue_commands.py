@@ -1,0 +1,240 @@
+"""`kraft queues`, and the other commands on queues."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import pytest
+import yaml
+
+from kraft.admin.operations.access.acl_selection import AclSelection
+from kraft.admin.operations.access.acls import create_acls
+from kraft.admin.operations.configs.changes import alter_configs
+from kraft.admin.operations.configs.reading import ConfigScope
+from kraft.admin.operations.coordinators import Coordinators
+from kraft.admin.operations.errors import OperationError
+from kraft.admin.operations.groups.offsets import commit_offsets, fetch_offsets
+from kraft.admin.operations.groups.removal import apply_group_deletion, plan_group_deletion
+from kraft.admin.operations.records.producing import RecordDraft, produce_records
+from kraft.admin.operations.records.query import RecordQuery
+from kraft.admin.operations.records.search import find_records
+from kraft.admin.operations.target import Target
+from kraft.client.coordinators import CoordinatorType
+from kraft.client.sharing.deliveries import Outcome
+from kraft.launch.local_cluster import plan_cluster
+from tests.admin.queues.scenes import HOUR_MS, busy_queue, create_queue, figures, fill_tasks, worker
+from tests.admin.support import PATIENCE, only_apache, only_kraft, settled, until
+from tests.forked_nodes import forked_cluster
+
+
+async def stored(target: Target, topic: str) -> list[tuple[str, str, list[str]]]:
+    records = (await find_records(target, RecordQuery(topic))).records
+    return [(each.key.text, each.value.text, [header.name for header in each.headers]) for each in records]
+
+
+def letter(queue: str, topic: str, offset: int, value: bytes | None = None) -> RecordDraft:
+    """A dead letter as Apache Kafka writes it: by default without key and value."""
+    marks = {"group": queue, "topic": topic, "partition": 0, "offset": offset}
+    headers = tuple((f"__dlq.errors.{name}", str(text).encode()) for name, text in marks.items())
+    return RecordDraft(value, headers=headers, partition=0)
+
+
+@only_kraft
+async def test_a_busy_queue_shows_its_figures_and_keeps_depth_and_age_without_workers(cli, target, queue):
+    async with busy_queue(target, queue):
+        row = (await cli.run("queues list --observe 0", queue)).rows[1].split()
+        assert row[:3] + row[4:] == [queue, "1", "4", "2", "1", "1", queue]
+        assert row[3].startswith("4h")
+        found = await cli.run_json("queues describe --observe 0", queue)
+        assert (found["failed"], found["dead_letters"]["recent"], found["gaps"]) == (1, 1, [])
+        assert [each["start_offset"] for each in found["partitions"]] == [2]
+        group = await cli.run_json("groups describe --observe 0", queue)
+        assert (group["lag"], group["lag_ms"] // HOUR_MS) == (4, 4)
+        assert "stuck" in (await cli.run("queues describe --observe 1ms", queue)).stdout
+        for verb in ("purge --execute", "delete"):
+            assert "has workers" in (await cli.run(f"queues {verb}", queue, status=1)).stderr
+    idle = await figures(target, queue, lambda each: each.workers == 0 and each.in_flight == 0)
+    assert (idle.depth, idle.oldest_ms // HOUR_MS, idle.note) == (4, 4, "no workers")
+
+    await cli.run("topics truncate --before-offset 5 --execute", queue)
+    await figures(target, queue, lambda each: (each.depth, (each.oldest_ms or 0) // HOUR_MS) == (1, 1))
+
+
+async def test_a_queue_is_created_altered_purged_reset_and_deleted(cli, target, queue):
+    await fill_tasks(target, queue)
+    creation = f"queues create {queue} --topic {queue} --from 1 --lock 20s"
+    assert (await cli.run(creation, "--dry-run")).rows[-1].startswith("would create")
+    await cli.run("queues describe", queue, status=1)
+    assert (await cli.run(creation)).rows[-1] == f"created queue {queue}, with 5 tasks in 1 partition"
+    assert "exists" in (await cli.run(creation, status=1)).stderr
+    await figures(target, queue, lambda each: each.depth == 5)
+    assert (await cli.run_json("queues describe", queue))["oldest_ms"] // HOUR_MS == 5
+
+    await cli.run("queues alter --lock 45s", f"{queue[:-1]}?")
+    assert "share.record.lock.duration.ms 45s" in (await cli.run("queues describe", queue)).rows
+    exported = yaml.safe_load((await cli.run("export --only configs", queue)).stdout)
+    assert exported["configs"]["groups"][queue] == {"share.record.lock.duration.ms": "45s"}
+
+    assert (await cli.run("queues purge", queue)).rows == [f"would discard 5 tasks of queue {queue}"]
+    await cli.run("queues purge --execute", queue)
+    await figures(target, queue, lambda each: (each.depth, each.oldest_ms) == (0, 0))
+    await cli.run("groups reset --to 4 --execute", queue)
+    await figures(target, queue, lambda each: each.depth == 2)
+    assert (await cli.run("queues delete", queue)).rows == [f"deleted queue {queue} with 2 unfinished tasks"]
+    assert (await cli.run("queues list -o name", queue)).stdout == ""
+
+
+@only_apache
+async def test_figures_that_apache_kafka_lacks_are_unknown(cli, target, queue):
+    await fill_tasks(target, queue)
+    await create_queue(target, queue, queue)
+    await figures(target, queue, lambda each: each.depth == 6)
+    found = await cli.run_json("queues describe", queue)
+    assert [found[each] for each in ("in_flight", "redeliveries", "failed")] == [None] * 3
+    assert (await cli.run("queues list", queue)).rows[1].split()[4:6] == ["-", "-"]
+
+
+@only_kraft
+async def test_dead_letters_are_shown_and_move_back_once(cli, target, queue):
+    async with busy_queue(target, queue) as working:
+        (shown,) = (await cli.run_json("queues dead-letters", queue))["letters"]
+        assert (shown["offset"], shown["deliveries"], shown["value"]["text"]) == (1, 1, "task-1")
+        assert (await cli.run("queues replay", queue)).rows[0] == f"would send 1 task to {queue} again"
+        assert len(await stored(target, queue)) == 6
+        assert (await cli.run_json("queues replay --execute", queue))["removed"] == 1
+        assert (await cli.run_json("queues replay --execute", queue))["count"] == 0
+        assert (await stored(target, queue))[6:] == [("key-1", "task-1", ["trace"])]
+        assert (await working.take(3))[-1].value == b"task-1"
+    assert (await cli.run("queues dead-letters", queue)).stderr == "no dead letters\n"
+
+
+@only_kraft
+async def test_a_replay_reads_bare_letters_from_the_topic_and_removes_no_letter_that_it_has_not_sent(
+    cli, target, queue
+):
+    letters, other = f"dlq.{queue}", f"{queue}-other"
+    await fill_tasks(target, queue)
+    await fill_tasks(target, other, 1)
+    await create_queue(target, queue, queue, letters)
+    await commit_offsets(target, other, {(queue, 0): 0})
+    await cli.run("topics truncate --before-offset 1 --execute", queue)
+    drafts = [
+        letter(queue, queue, 3),
+        letter(queue, queue, 4),
+        letter(other, queue, 2, b"of another queue"),
+        letter(queue, queue, 0),
+        letter(queue, other, 0, b"for a topic that the queue does not read"),
+        letter(queue, queue, 0, b"copied"),
+    ]
+    await produce_records(target, letters, drafts)
+
+    first = await cli.run_json("queues replay --limit 1 --execute", queue)
+    assert (first["count"], first["removed"]) == (1, 1)
+    rest = await cli.run_json("queues replay --execute", queue)
+    assert (rest["count"], rest["removed"]) == (2, 1)
+    assert [note.split(" will ")[0] for note in rest["notes"]] == [
+        "1 record of other queues",
+        "2 letters",
+        "1 replayed letter",
+        "1 other group",
+    ]
+    assert [value for _, value, _ in (await stored(target, queue))[5:]] == ["task-3", "task-4", "copied"]
+    assert len(await stored(target, letters)) == 4
+    assert len(await stored(target, other)) == 1
+
+
+@only_kraft
+async def test_bad_input_gets_one_line_and_changes_nothing(cli, target, queue):
+    await fill_tasks(target, queue)
+    await create_queue(target, queue, queue)
+    await commit_offsets(target, f"{queue}-group", {(queue, 0): 0})
+    new = f"create {queue}-new --topic"
+    for line, words in {
+        f"describe {queue}x": f"Did you mean '{queue}'?",
+        f"describe {queue}-group": "is a classic group, and no queue",
+        f"{new} {queue}x": "does not exist",
+        f"{new} {queue} --lock soon": "is not a duration",
+        f"{new} {queue} --lock 9h --dead-letters dlq.{queue}": "share.record.lock.duration.ms",
+        f"{new} {queue} --dead-letters {queue}.failed": "begins with 'dlq.'",
+        f"alter {queue}": "no setting is given",
+        f"alter {queue} --dead-letters dlq.a --no-dead-letters": "contradict",
+        f"dead-letters {queue}": "has no dead letter topic",
+        f"dead-letters {queue} --last 0": "Ask for 1 to",
+        f"replay {queue} --limit 0": "the limit is 0",
+    }.items():
+        result = await cli.run(f"queues {line}", status=None)
+        assert (result.status in (1, 2), result.stdout, result.stderr.count("\n")) == (True, "", 1), line
+        assert words in result.stderr, line
+    assert (await cli.run("queues list -o name", f"{queue}*")).rows == [queue]
+    await cli.run("topics describe", f"dlq.{queue}", status=1)
+
+
+@only_kraft
+async def test_the_doctor_names_each_trouble_of_a_queue(cli, target, queue):
+    async def rules() -> set[str]:
+        report = await cli.run_json("doctor --observe 0", status=None)
+        named = (each for each in report["findings"] if f"{queue} (" in " ".join(each["subjects"]))
+        return {each["rule"] for each in named}
+
+    async with busy_queue(target, queue) as working:
+        assert await rules() == {"dead-letters-grow"}
+        closed = {f"dlq.{queue}": {"errors.deadletterqueue.group.enable": "false"}}
+        await alter_configs(target, ConfigScope.TOPIC, closed)
+        working.member.settle((await working.take(1))[0], Outcome.REJECT)
+        await figures(target, queue, lambda each: each.partitions[0].dead_letter_problem)
+        assert await rules() == {"dead-letters-grow", "dead-letters-blocked"}
+        await cli.run("queues alter --dead-letters", f"dlq.{queue}", queue)
+        await figures(target, queue, lambda each: each.dead_letters.count == 2 and not each.note)
+    await figures(target, queue, lambda each: each.workers == 0)
+    assert await rules() == {"dead-letters-grow", "queue-without-workers"}
+
+
+@pytest.mark.cluster
+async def test_the_figures_need_describe_on_the_group_and_its_topics(secured, name):
+    async def offsets() -> object:
+        found = await fetch_offsets(Coordinators(user, CoordinatorType.GROUP, known), {name: "share"})
+        return found.failures[name].code.name if found.failures else found.values[name]
+
+    await secured.add_user(name)
+    async with secured.target() as admin, secured.target(name) as user:
+        known = {name: 1}
+        await fill_tasks(admin, name)
+        await create_queue(admin, name, name)
+        assert await offsets() == "GROUP_AUTHORIZATION_FAILED"
+        await create_acls(admin, AclSelection([name], [("group", name)], ["describe"]).expand())
+        assert await offsets() == {}
+        await create_acls(admin, AclSelection([name], [("topic", name)], ["describe"]).expand())
+        found = await figures(user, name, lambda each: each.depth == 6)
+        assert (found.oldest_ms // HOUR_MS, found.in_flight, found.are_settings_known) == (6, 0, False)
+        assert "you lack DESCRIBE_CONFIGS" in found.gaps[0]
+        await apply_group_deletion(admin, await plan_group_deletion(admin, [name]))
+
+
+@pytest.mark.cluster
+@pytest.mark.long
+async def test_depth_and_age_survive_a_failover_without_workers(tmp_path):
+    plan = plan_cluster(1, 3, tmp_path)
+    settings = {
+        f"{each}.num.partitions": "1"
+        for each in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")
+    }
+    async with forked_cluster(plan, settings) as nodes:
+        await nodes.start(PATIENCE)
+        async with Target(plan.bootstrap, timeout=PATIENCE) as target:
+            for address in plan.bootstrap.split(","):
+                await settled(address)
+            await fill_tasks(target, "images", replicas=3)
+            await create_queue(target, "resize", "images")
+            async with worker(target, "resize", "images") as working:
+                first, _, third = await working.take(3)
+                await working.settle(Outcome.ACCEPT, first, third)
+            await nodes.processes[(await target.cluster.leader("images", 0)).node_id].kill()
+
+            async def is_known() -> bool:
+                with suppress(OperationError):
+                    found = await figures(target, "resize", lambda each: each.in_flight is not None)
+                    assert (found.depth, found.oldest_ms // HOUR_MS, found.in_flight) == (4, 5, 0)
+                    return True
+                return False
+
+            await until(is_known)
