@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -243,8 +244,8 @@ def test_read_committed_gets_no_aborted_record_and_no_marker(connect: Connect) -
 @pytest.mark.parametrize(("reset", "start"), [("earliest", 0), ("by_duration:PT1H", 1), ("latest", 2)])
 def test_the_start_offset_is_stored_at_the_first_fetch(connect: Connect, reset: str, start: int) -> None:
     queue = Queue(connect(), share_auto_offset_reset=reset).start_at(-1)
-    configure(queue.admin, queue.topic, TOPIC, retention_ms="-1")
-    assert queue.admin.produce(queue.topic, build_batch([(1, None, b"old")])).error_code == 0
+    two_hours_ago = (int(time.time()) - 7200) * 1000
+    assert queue.admin.produce(queue.topic, build_batch([(two_hours_ago, None, b"old")])).error_code == 0
     queue.send(b"recent")
     Member(connect(), queue).fetch(max_records=0)
     eventually(lambda: queue.stored() == (start, 2 - start))
@@ -375,6 +376,8 @@ def test_a_throttled_fetch_acquires_nothing_and_its_acknowledgements_count(
         entity = [{"entity_type": "client-id", "entity_name": "test"}]
         entries = [{"entity": entity, "ops": [{"key": "consumer_byte_rate", **change}]}]
         assert queue.admin.call(ApiKey.ALTER_CLIENT_QUOTAS, 1, entries=entries).entries[0].error_code == 0
+        count = 0 if "remove" in change else 1
+        eventually(lambda: len(queue.admin.call(ApiKey.DESCRIBE_CLIENT_QUOTAS, 1).entries or []) == count)
 
     for _ in range(2):
         queue.send(bytes(500_000))
