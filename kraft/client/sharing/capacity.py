@@ -4,10 +4,9 @@ A fetch may acquire as many records as it asks for, so a waiting fetch ties up c
 
 1. Brokers that probably have records share the capacity, in fetches that do not wait.
 2. A member's only broker gets a waiting fetch for the whole capacity.
-3. Each of several kraft-node brokers gets a watch: a fetch that acquires nothing, and ends when a record is
-   available.
-4. Each of several Apache Kafka brokers gets a waiting fetch for one record. They take turns if the capacity
-   is small.
+3. Each of several brokers gets a waiting fetch for one record, while the capacity is ample.
+4. Otherwise a kraft-node broker gets a watch: a fetch that acquires nothing, and ends when a record is
+   available. Apache Kafka has no watch, so its brokers take turns.
 """
 
 from __future__ import annotations
@@ -54,8 +53,9 @@ def allot(sources: Sequence[Source], free: int, now: float, max_wait: float) -> 
             ask = Ask(-(-free // promising), 0.0)
             promising -= 1
         elif each.is_interruptible:
-            ask = Ask(free if is_alone else 0, max(max_wait, _INTERRUPTIBLE_WAIT))
-            if not is_alone:
+            ask = Ask(free if is_alone else 1, max(max_wait, _INTERRUPTIBLE_WAIT))
+            if not is_alone and (is_scarce or is_busy):
+                ask = ask._replace(records=0)
                 asks[each.broker] = ask
         elif is_busy:
             ask = Ask(int(now >= each.asked_at + SHORT_WAIT), 0.0)

@@ -251,13 +251,15 @@ class ShareMember:
     def _send(self, now: float) -> None:
         sessions = self._sessions.values()
         sources = [source for each in sessions if (source := each.source(now)) is not None]
-        free = min(self._limit - len(self._unsettled), _MOST_RECORDS) - sum(
-            each.promised for each in sessions
-        )
-        asks = allot(sources, max(0, free), now, self.options.max_wait)
+        room = min(self._limit - len(self._unsettled), _MOST_RECORDS)
+        free = max(0, room - sum(each.promised for each in sessions))
+        asks = allot(sources, free, now, self.options.max_wait)
+        # Waiting fetches may tie up all room only if no other broker could use that room.
+        spare = room - sum(each.promised for each in sessions if each.is_waiting)
+        recall = spare < 0 or (spare == 0 and len(sources) > 1)
         for each in sessions:
             try:
-                each.proceed(asks.get(each.broker), now, recall=free < 0 or len(sources) > 1)
+                each.proceed(asks.get(each.broker), now, recall=recall)
                 if self._is_closing and each.is_open and each.is_quiet:
                     each.end(now)
             except KafkaError as error:

@@ -109,6 +109,11 @@ class ShareSession:
         return self._sent[0].ask.records if self._sent and self._sent[0].ask else 0
 
     @property
+    def is_waiting(self) -> bool:
+        """Whether the request in flight is a fetch that waits for records."""
+        return bool(self._sent and self._sent[0].ask and self._sent[0].ask.wait)
+
+    @property
     def is_quiet(self) -> bool:
         """Whether no request is in flight, and no acknowledgement waits."""
         return not self._sent and not self.locks.unsent
@@ -269,9 +274,10 @@ class ShareSession:
     def _note_supply(self, sent: _Sent, ask: Ask, count: int | None, now: float) -> None:
         """Guess whether the broker has more records. Waits that end early without records are paced."""
         was_interrupted = bool(self._sent)
-        self._may_have_records = count is None or (
-            count >= ask.records and not (was_interrupted and not count)
-        )
+        if ask.records:
+            self._may_have_records = count is None or count >= ask.records
+        else:
+            self._may_have_records = not was_interrupted and now < sent.at + ask.wait
         if count != 0 or now - sent.at > _ALARM_PAUSE:
             self._false_alarms, self._waits_from = 0, -math.inf
         elif ask.wait and not was_interrupted:
@@ -300,10 +306,9 @@ class ShareSession:
             self._start_over(failure, now)
 
     def _must_interrupt(self, *, recall: bool) -> bool:
-        ask = self._sent[0].ask
-        if len(self._sent) > 1 or ask is None or not ask.wait or not self._is_own:
+        if len(self._sent) > 1 or not self.is_waiting or not self._is_own:
             return False
-        return bool(self.locks.unsent) or (recall and ask.records > 0) or self._names != self.wanted
+        return bool(self.locks.unsent) or (recall and self.promised > 0) or self._names != self.wanted
 
     def end(self, now: float) -> None:
         """Close the share session. The session must be quiet, and want no partitions."""

@@ -88,6 +88,7 @@ def test_one_free_slot_watches_all_own_brokers_and_visits_other_brokers_in_turn(
         return [Source(n, True, False, is_own, False, asked_at) for n, asked_at in enumerate((3, 1, 2))]
 
     assert allot(idle(is_own=True), 1, 5, 0.5) == dict.fromkeys(range(3), Ask(0, 2))
+    assert allot(idle(is_own=True), 50, 5, 0.5) == dict.fromkeys(range(3), Ask(1, 2))
     assert allot(idle(is_own=False), 1, 5, 0.5) == {1: Ask(1, SHORT_WAIT)}
     assert allot(idle(is_own=False), 50, 5, 0.5) == dict.fromkeys(range(3), Ask(1, 0.5))
 

@@ -13,7 +13,7 @@ from kraft.client.sharing.deliveries import Outcome
 from kraft.client.sharing.member import ShareMember, ShareOptions
 from kraft.sdk.queues.group_settings import configure_group
 from kraft.testing import Simulation, simulated
-from tests.sdk.simulated.programs import connect, create
+from tests.sdk.simulated.programs import HISTORIES, connect, create
 
 pytestmark = pytest.mark.cluster
 
@@ -62,6 +62,27 @@ async def test_one_free_slot_serves_three_brokers_at_once(sim: Simulation) -> No
                 sending = sim.now - before
                 assert await started.get() == 1
                 assert sim.now - before < 3 * sending + 0.005
+
+
+@three_brokers
+async def test_idle_brokers_give_their_slots_back_and_get_few_requests(sim: Simulation) -> None:
+    async with connect() as k:
+        jobs, started = await filled(k, 0, partitions=3), []
+
+        async def work(task: kraft.Task) -> None:
+            started.append(task.value)
+            await sim.elapse(5)
+
+        queue = jobs.queue("q")
+        async with queue.handle_in_background(work, concurrency=8):
+            await sim.elapse(3)
+            sessions = queue._feed.member._sessions.values()
+            before = sum(each._requests._epoch for each in sessions)
+            await sim.elapse(10)
+            assert 0 < sum(each._requests._epoch for each in sessions) - before <= 3 * 5
+            await jobs.send_many(range(9), partition=1)
+            await sim.elapse(0.3)
+            assert started == list(range(8))
 
 
 @healthy
@@ -205,7 +226,7 @@ async def test_the_engine_changes_its_topics_and_its_limit_while_it_runs(sim: Si
 
 
 @pytest.mark.long
-@simulated(histories=3)
+@simulated(histories=HISTORIES)
 async def test_every_task_is_done_or_set_aside_under_faults(sim: Simulation) -> None:
     done = Counter[int]()
 
