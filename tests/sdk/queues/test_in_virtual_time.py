@@ -14,6 +14,7 @@ from kraft.client.sharing.member import ShareMember, ShareOptions
 from kraft.sdk.queues.group_settings import configure_group
 from kraft.testing import Simulation, simulated
 from tests.sdk.simulated.programs import HISTORIES, connect, create
+from tests.sdk.telemetry.recorded import Recorded
 
 pytestmark = pytest.mark.cluster
 
@@ -160,7 +161,8 @@ async def test_a_stop_lets_running_tasks_finish_within_a_bound(ending: str, sim:
 
 @healthy
 async def test_a_lost_lock_is_reported_and_the_task_returns(sim: Simulation) -> None:
-    async with connect() as k, (await filled(k, 1)).queue("q", lock=3, backoff=0) as queue:
+    recorded = Recorded()
+    async with connect(telemetry=recorded.telemetry) as k, (await filled(k, 1)).queue("q", lock=3) as queue:
         task = await anext(queue)
         (session,) = queue._feed.member._sessions.values()
         session._connection.close()
@@ -171,6 +173,7 @@ async def test_a_lost_lock_is_reported_and_the_task_returns(sim: Simulation) -> 
         with await anext(queue) as again:
             assert (again.offset, again.delivery_count) == (0, 2)
         await queue.flush()
+    assert recorded.total("kraft.client.lost_locks") == 1
 
 
 @healthy
