@@ -7,6 +7,7 @@ from contextlib import suppress
 import pytest
 import yaml
 
+from kafkawire.apis import ApiKey
 from kraft.admin.operations.access.acl_selection import AclSelection
 from kraft.admin.operations.access.acls import create_acls
 from kraft.admin.operations.configs.changes import alter_configs
@@ -19,11 +20,12 @@ from kraft.admin.operations.records.producing import RecordDraft, produce_record
 from kraft.admin.operations.records.query import RecordQuery
 from kraft.admin.operations.records.search import find_records
 from kraft.admin.operations.target import Target
+from kraft.client import connections
 from kraft.client.coordinators import CoordinatorType
 from kraft.client.sharing.deliveries import Outcome
 from kraft.launch.local_cluster import plan_cluster
 from tests.admin.queues.scenes import HOUR_MS, busy_queue, create_queue, figures, fill_tasks, worker
-from tests.admin.support import PATIENCE, only_apache, only_kraft, settled, until
+from tests.admin.support import PATIENCE, only_kraft, settled, until
 from tests.forked_nodes import forked_cluster
 
 
@@ -84,12 +86,18 @@ async def test_a_queue_is_created_altered_purged_reset_and_deleted(cli, target, 
     assert (await cli.run("queues list -o name", queue)).stdout == ""
 
 
-@only_apache
-async def test_figures_that_apache_kafka_lacks_are_unknown(cli, target, queue):
+async def test_without_the_private_call_its_figures_are_unknown(cli, target, queue, monkeypatch):
+    choose = connections._newest_versions
     await fill_tasks(target, queue)
     await create_queue(target, queue, queue)
     await figures(target, queue, lambda each: each.depth == 6)
+    monkeypatch.setattr(
+        connections,
+        "_newest_versions",
+        lambda theirs: choose(tuple(each for each in theirs if each[0] != ApiKey.PRIVATE_CALL)),
+    )
     found = await cli.run_json("queues describe", queue)
+    assert (found["depth"], found["oldest_ms"] // HOUR_MS, found["gaps"]) == (6, 6, [])
     assert [found[each] for each in ("in_flight", "redeliveries", "failed")] == [None] * 3
     assert (await cli.run("queues list", queue)).rows[1].split()[4:6] == ["-", "-"]
 

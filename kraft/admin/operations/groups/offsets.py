@@ -103,7 +103,9 @@ async def alter_share_offsets(target: Target, group_id: str, offsets: Mapping[Pa
         ApiKey.ALTER_SHARE_GROUP_OFFSETS,
         AlterShareGroupOffsetsRequest(group_id, topics),
         AlterShareGroupOffsetsResponse,
-        lambda got: got.error_code,
+        lambda got: (
+            got.error_code or _first_retriable(p.error_code for t in got.responses for p in t.partitions)
+        ),
     )
     _check_all(
         {
