@@ -80,7 +80,7 @@ class DelayedSending:
             raise UsageError(f"The delay topic {name!r} exceeds 249 characters. Use a shorter topic name.")
         async with self._in_order:
             await runtime.lookup.partition_count(topic, partition, create=True)
-            await runtime.part(SideTopics).ensure(name, topic, _CONFIG)
+            await ensure_delay_topic(runtime, topic)
         runtime.check()
         self._start_relay(topic, max(0, delay - _RELAY_LEAD_TIME))
         return due_ms
@@ -103,10 +103,15 @@ class DelayedSending:
         await self._relays.close()
 
 
+async def ensure_delay_topic(runtime: ClientRuntime, topic: str) -> None:
+    """Create the topic's delay topic if it is missing."""
+    await runtime.part(SideTopics).ensure(delay_topic(topic), topic, _CONFIG)
+
+
 async def deliver_delayed(runtime: ClientRuntime, topic: str) -> None:
     """Run a relay until the task is cancelled; raises permanent failures and ClientClosedError."""
     await runtime.partition_count(topic)
-    await runtime.part(SideTopics).ensure(delay_topic(topic), topic, _CONFIG)
+    await ensure_delay_topic(runtime, topic)
     task = asyncio.create_task(relay(runtime, topic))
 
     async def stop() -> None:
