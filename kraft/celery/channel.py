@@ -292,7 +292,7 @@ class Channel(StdChannel):  # type: ignore[misc]
         try:
             message = decode(delivery.value, self, tag, redelivered=redelivered)
         except ValueError as error:
-            _log.error("offset %d of %s-%d is rejected: %s", delivery.offset, *delivery.partition, error)  # noqa: TRY400
+            _log.error("offset %d of %s-%d is rejected: %s", delivery.offset, *delivery.partition, error)
             intake.settle(delivery, Outcome.REJECT)
             return False
         if consumer.no_ack:

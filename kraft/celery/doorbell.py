@@ -31,7 +31,7 @@ class Doorbell:
                 self._writer.send(b"!")
 
     def clear(self) -> None:
-        """Undo `ring`. The caller must look for messages afterwards, because a ring may get lost meanwhile."""
+        """Undo `ring`. Look for messages afterwards, because a ring may get lost meanwhile."""
         with suppress(OSError):
             self._reader.recv(4096)
         self._is_rung = False

@@ -237,7 +237,10 @@ class ShareMember:
 
     def _route(self, now: float) -> None:
         self._needs_routes, membership = False, self._membership
-        led = self._routes.by_leader(membership.topics, membership.assignment, now)
+        places = membership.assignment
+        if places and self.options.ignores_assignment:
+            places = tuple(sorted({*places, *self._routes.partitions_of(membership.topics)}))
+        led = self._routes.by_leader(membership.topics, places, now)
         if self._is_closing or self.error is not None:
             led = {}
         for broker in led:

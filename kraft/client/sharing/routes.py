@@ -67,6 +67,13 @@ class Routes:
             self.doubt()
         return led
 
+    def partitions_of(self, topics: Sequence[str]) -> list[PartitionId]:
+        """All partitions of these topics that the metadata list."""
+        known = [self._cluster.topics[name] for name in topics if name in self._cluster.topics]
+        return [
+            PartitionId(UUID(bytes=each.topic_id), n) for each in known for n in range(len(each.partitions))
+        ]
+
     def _take_names(self, topics: Sequence[str]) -> None:
         known = self._cluster.topics
         for name in self._names.values():

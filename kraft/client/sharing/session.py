@@ -52,12 +52,15 @@ class ShareOptions(msgspec.Struct, frozen=True):
     """A member's group, and the limits of its fetches.
 
     `max_wait` is seconds. `renews` must be false for a group with `share.renew.acknowledge.enable=false`.
+    With `ignores_assignment`, the member fetches from all partitions of its topics. Leaders allow that, and
+    no partition then depends on one busy member.
     """
 
     group_id: str
     max_wait: float = 0.5
     max_bytes: int = 50 * 1024 * 1024
     renews: bool = True
+    ignores_assignment: bool = False
 
 
 class SessionOwner(Protocol):

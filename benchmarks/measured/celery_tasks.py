@@ -1,0 +1,137 @@
+"""Celery's tasks a second on one node, over those on Redis with `appendonly yes`.
+
+Both brokers run at once, each with a worker and a client of the same app, and get the load in turns. A round
+pauses the worker by SIGSTOP, sends a backlog, and lets the worker complete the backlog. Then the client sends
+while the worker runs. Each ratio is the median of the rounds.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+
+from benchmarks.bench import Bench, node_pids
+from benchmarks.figures import Figure, ratio
+from kraft.launch.children import reserve_port
+
+ROOT = Path(__file__).resolve().parents[2]
+TASKS = 1500
+PATIENCE = 60.0
+_WORKER = ("-m", "celery", "-A", "benchmarks.celery_app", "--quiet", "worker", "--pool=prefork")
+_OPTIONS = ("--concurrency=2", "--without-gossip", "--without-mingle", "--loglevel=error")
+
+
+async def measure(bench: Bench) -> Sequence[Figure]:
+    """Measure a backlog, and a client beside a running worker."""
+    if shutil.which("redis-server") is None:
+        bench.say("skipped: redis-server is not installed")
+        return []
+    async with bench.cluster(1, 1) as cluster:
+        url, pids = f"kraft://{cluster.plan.bootstrap}", node_pids(cluster)
+        own, redis = await asyncio.to_thread(_rounds, bench, url, pids)
+
+    def compared(name: str, key: str, unit: str, bound: float | None = None) -> Figure:
+        figure = ratio(f"{name}, over Redis's", own[key], redis[key], unit, bound)
+        return dataclasses.replace(figure, at_least=True)
+
+    return [
+        compared("Celery's completed tasks, from a backlog", "backlog", "tasks/s", 1),
+        compared("Celery's completed tasks, while a client sends", "stream", "tasks/s", 1),
+        compared("calls of `delay()` by one thread", "sending", "calls/s"),
+        *(
+            compared(f"CPU of the {part} for each task, while a client sends", part, "µs")
+            for part in ("broker", "worker's main process", "client")
+        ),
+    ]
+
+
+def _rounds(bench: Bench, url: str, pids: Mapping[str, int]) -> list[dict[str, list[float]]]:
+    with contextlib.ExitStack() as stack:
+        directory, port = stack.enter_context(bench.directory()), reserve_port()
+        settings = ("--bind", "127.0.0.1", "--port", str(port), "--dir", str(directory), "--save", "")
+        logging = ("--logfile", str(directory / "redis.log"))
+        redis = stack.enter_context(_running(["redis-server", *settings, *logging, "--appendonly", "yes"]))
+        (node,) = pids.values()
+        sides = [
+            _Side(stack, url, node, directory / "own"),
+            _Side(stack, f"redis://127.0.0.1:{port}", redis.pid, directory / "redis"),
+        ]
+        for side in sides:
+            side.send(200)
+            side.await_completion()
+        for _ in range(bench.rounds(5, 2)):
+            for side in sides:
+                side.run_round(bench)
+        return [side.results for side in sides]
+
+
+@contextlib.contextmanager
+def _running(command: Sequence[str], **environment: str) -> Iterator[subprocess.Popen[str]]:
+    """A program in its own session, as the nodes are: Linux divides the cores among sessions."""
+    pipe, variables = subprocess.PIPE, {**os.environ, "C_FORCE_ROOT": "1", **environment}
+    with subprocess.Popen(
+        command, cwd=ROOT, env=variables, stdin=pipe, stdout=pipe, text=True, start_new_session=True
+    ) as process:
+        try:
+            yield process
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+
+
+class _Side:
+    """One broker's worker and client."""
+
+    def __init__(self, stack: contextlib.ExitStack, url: str, broker_pid: int, count: Path) -> None:
+        self.results: dict[str, list[float]] = defaultdict(list)
+        count.touch()
+        self._count, self._sent, self._name = count, 0, url.partition(":")[0]
+        variables = {"BENCHMARK_BROKER": url, "BENCHMARK_COUNT": str(count)}
+        self._worker = stack.enter_context(_running([sys.executable, *_WORKER, *_OPTIONS], **variables))
+        client = [sys.executable, "-m", "benchmarks.celery_app"]
+        self._client = stack.enter_context(_running(client, **variables))
+        self._pids = {
+            "broker": broker_pid,
+            "worker's main process": self._worker.pid,
+            "client": self._client.pid,
+        }
+
+    def send(self, tasks: int) -> float:
+        """Send tasks one by one, and return the seconds that the calls took."""
+        assert self._client.stdin is not None and self._client.stdout is not None  # noqa: PT018
+        print(tasks, file=self._client.stdin, flush=True)
+        self._sent += tasks
+        return float(self._client.stdout.readline())
+
+    def await_completion(self) -> None:
+        """Wait until all tasks that were sent are completed."""
+        deadline = time.monotonic() + PATIENCE
+        while self._count.stat().st_size < self._sent:
+            if time.monotonic() > deadline:
+                raise TimeoutError(f"the worker on {self._name} has not completed its tasks")
+            time.sleep(0.004)
+
+    def run_round(self, bench: Bench) -> None:
+        """Add one value to each result."""
+        self._worker.send_signal(signal.SIGSTOP)
+        self.results["sending"].append(TASKS / self.send(TASKS))
+        with bench.metered(f"{self._name} backlog", self._pids) as measured:
+            self._worker.send_signal(signal.SIGCONT)
+            self.await_completion()
+        self.results["backlog"].append(TASKS / measured.seconds)
+        with bench.metered(f"{self._name} stream", self._pids) as measured:
+            self.send(TASKS)
+            self.await_completion()
+        self.results["stream"].append(TASKS / measured.seconds)
+        for part, cpu in measured.cpu.items():
+            self.results[part].append(cpu.total / TASKS * 1e6)

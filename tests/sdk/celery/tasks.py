@@ -1,0 +1,65 @@
+"""The app of the tests' workers. `CELERY_TEST` has the settings as JSON, and `CELERY_FOLDER` the journal."""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import signal
+import time
+from pathlib import Path
+
+from celery import Celery
+from kombu import Exchange, Queue
+from kombu.common import Broadcast
+
+FOLDER = Path(os.environ["CELERY_FOLDER"])
+MAIN_PID = os.getpid()
+
+app = Celery("tests")
+app.conf.update(json.loads(os.environ["CELERY_TEST"]))
+app.conf.task_queues = [
+    Queue("celery"),
+    Queue("media", Exchange("media", "topic"), "media.#"),
+    Broadcast("everybody"),
+]
+
+
+def write(label: str) -> None:
+    with open(FOLDER / "journal", "a") as journal:
+        journal.write(f"{label}\n")
+
+
+@app.task(name="note")
+def note(label: str) -> float:
+    write(label)
+    return time.time()
+
+
+@app.task(name="hold")
+def hold(label: str) -> None:
+    """Run until the test opens the gate."""
+    write(f"{label} began")
+    with open(FOLDER / "gate") as gate:
+        fcntl.flock(gate, fcntl.LOCK_SH)
+    write(f"{label} ended")
+
+
+@app.task(name="stumble", bind=True, max_retries=None)
+def stumble(task, retries: int) -> int:
+    if task.request.retries < retries:
+        raise task.retry(countdown=0.05)
+    return task.request.retries
+
+
+@app.task(name="forward")
+def forward(label: str) -> None:
+    note.delay(label)
+
+
+@app.task(name="crash")
+def crash(whole_worker: bool) -> None:
+    write("crash")
+    if whole_worker:
+        os.kill(MAIN_PID, signal.SIGKILL)
+    os.kill(os.getpid(), signal.SIGKILL)

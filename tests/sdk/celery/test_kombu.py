@@ -1,0 +1,139 @@
+"""The transport through kombu alone: options, routing, and the outcomes of messages."""
+
+from __future__ import annotations
+
+import ssl
+import uuid
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from typing import Any
+
+import pytest
+from kombu import Connection, Exchange, Queue
+from kombu.exceptions import OperationalError
+
+import kraft
+import kraft.sync
+from kraft.celery.envelopes import Envelope
+from kraft.celery.options import options_of
+from kraft.celery.routing import Binding, Declarations
+from kraft.launch.children import reserve_port
+from tests.sdk.celery.sites import PATIENCE, until
+
+TASK = Envelope(b"", None, None, {"task": "add"}, {"correlation_id": "1"})
+
+
+def test_the_url_gives_servers_login_and_namespace() -> None:
+    url = "kraft://ann:s%40fe@b:9093/shop;kraft://ann:s%40fe@[::1]/shop"
+    connection = Connection(url, login_method="SCRAM-SHA-512", ssl={"ca_certs": "ca.pem"})
+    options = options_of(connection)
+    assert options.settings.items() >= {
+        ("bootstrap_servers", "[::1]:9092,b:9093"),
+        ("sasl_password", "s@fe"),
+        ("sasl_mechanism", "SCRAM-SHA-512"),
+        ("security_protocol", "SASL_SSL"),
+        ("ssl_truststore_location", "ca.pem"),
+    }
+    assert options.queue_topic("mail") == "shop.mail"
+    assert options.queue_topic("a b") != options.queue_topic("a@b")
+
+
+@pytest.mark.parametrize(
+    ("path", "keywords", "complaint"),
+    [
+        ("a/b", {}, "path 'a/b' is wrong"),
+        ("", {"transport_options": {"visibility_timeout": 5}}, "visibility_timeout is not a setting"),
+        ("", {"transport_options": {"attempts": "many"}}, "attempts='many' is wrong"),
+        ("", {"ssl": {"cert_reqs": ssl.CERT_NONE}}, "cannot have cert_reqs"),
+        ("", {"ssl": True, "transport_options": {"security_protocol": "PLAINTEXT"}}, "contradicts"),
+    ],
+)
+def test_wrong_options_are_refused(path: str, keywords: dict[str, Any], complaint: str) -> None:
+    with pytest.raises(ValueError, match=complaint):
+        options_of(Connection(f"kraft://localhost/{path}", **keywords))
+
+
+@pytest.mark.parametrize(
+    ("pattern", "matching", "others"),
+    [
+        ("#", ["", "a", "a.b"], []),
+        ("a.#", ["a", "a.b.c"], ["ab", "b.a"]),
+        ("*.b", ["a.b"], ["b", "a.a.b"]),
+        ("a.#.c+", ["a.c+", "a.b.b.c+"], ["a.cc"]),
+    ],
+)
+def test_topic_keys_match_as_in_amqp(pattern: str, matching: list[str], others: list[str]) -> None:
+    assert list(filter(Binding("e", "topic", pattern, "q").matches, matching + others)) == matching
+
+
+def test_a_task_without_a_queue_is_refused() -> None:
+    stored = [Binding("media", "direct", "video", "videos")]
+    assert Declarations().route(TASK, "media", "video", stored) == (["videos"], False)
+    with pytest.raises(kraft.UsageError, match="No queue is bound"):
+        Declarations().route(TASK, "media", "audio", stored)
+
+
+@pytest.mark.parametrize(
+    ("eta", "due_ms"),
+    [("1970-01-01T01:00:01.0001+01:00", 1001), ("2030-01-01T00:00:00", 0), ("soon", 0), (5, 0), (None, 0)],
+)
+def test_only_a_clear_eta_is_a_delay(eta: object, due_ms: int) -> None:
+    assert TASK._replace(headers={"task": "add", "eta": eta}).due_ms == due_ms
+
+
+def test_an_absent_cluster_is_an_operational_error() -> None:
+    url, options = f"kraft://127.0.0.1:{reserve_port()}", {"request_timeout_ms": 100}
+    with Connection(url, transport_options=options) as connection, pytest.raises(OperationalError):
+        connection.ensure_connection(max_retries=0)
+
+
+@pytest.fixture
+def connection(kraft_bootstrap: str, name: str) -> Iterator[Connection]:
+    options = {"backoff": 0, "attempts": 3}
+    with Connection(f"kraft://{kraft_bootstrap}/{name}", transport_options=options) as connection:
+        yield connection
+
+
+@pytest.mark.cluster
+def test_a_message_arrives_whole_and_returns_until_it_is_rejected(
+    connection: Connection, kraft_bootstrap: str, name: str
+) -> None:
+    headers = {"at": datetime(2030, 1, 1, tzinfo=UTC), "id": uuid.uuid4()}
+    with connection.SimpleQueue("jobs") as queue, kraft.sync.connect(kraft_bootstrap) as k:
+        queue.put(b"\xff\n\x00", headers=headers, compression="gzip")
+        k.topic(f"{name}.jobs").send(b"foreign")
+        first = queue.get(timeout=PATIENCE)
+        assert (first.body, first.delivery_info["redelivered"]) == (b"\xff\n\x00", False)
+        assert first.headers.items() >= headers.items()
+        first.requeue()
+        second = queue.get(timeout=PATIENCE)
+        assert second.delivery_info["redelivered"]
+        second.reject()
+
+        def has_both() -> bool:
+            with pytest.raises(TimeoutError):
+                connection.drain_events(timeout=0)
+            return len(k.topic(f"dlq.{name}").values()) == 2
+
+        until(has_both)
+
+
+@pytest.mark.cluster
+def test_stops_never_use_up_the_attempts_of_a_task(connection: Connection) -> None:
+    for number in range(5):
+        with connection.channel() as channel:
+            queue = connection.SimpleQueue("jobs", channel=channel)
+            if not number:
+                queue.put("patient")
+            assert queue.get(timeout=PATIENCE).payload == "patient"
+
+
+@pytest.mark.cluster
+def test_a_private_queue_gets_only_later_messages_of_its_keys(connection: Connection) -> None:
+    exchange, producer = Exchange("news", "topic"), connection.Producer()
+    producer.publish("earlier", "sport.a", exchange=exchange, declare=[exchange])
+    queue = Queue("mine", exchange, "sport.#", auto_delete=True)(connection.default_channel)
+    queue.declare()
+    for key in ("weather", "sport.b"):
+        producer.publish(key, key, exchange=exchange)
+    assert until(queue.get).payload == "sport.b"
