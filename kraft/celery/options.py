@@ -29,9 +29,13 @@ _TLS_FILES = {
     "keyfile": "ssl_key_location",
 }
 _DEFAULTS = ClientSettings(
-    client_id="celery", max_block_ms=30_000, delivery_timeout_ms=30_000, session_timeout_ms=10_000
+    client_id="celery",
+    max_block_ms=30_000,
+    delivery_timeout_ms=30_000,
+    group_protocol="classic",
+    session_timeout_ms=10_000,
 )
-"""The session timeout is the time for which a killed worker may hold up the tasks with a countdown."""
+"""A killed worker holds up delayed tasks for the relays' session timeout, which a classic member chooses."""
 
 _LONGEST_NAME = 160
 """Characters of a queue's name in a topic's name, which leaves room for the prefixes."""

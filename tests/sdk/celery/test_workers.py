@@ -38,10 +38,11 @@ def test_a_worker_runs_earlier_tasks_and_obeys_the_remote_control(site: Site) ->
 @pytest.mark.long
 @pytest.mark.parametrize("pool", ["prefork", "threads", "solo", "gevent"])
 def test_countdowns_and_retries_block_no_queue_and_use_no_attempts(site: Site, pool: str) -> None:
-    site.send("note", "next year", countdown=365 * 86_400)
+    for _ in range(2):
+        site.send("note", "next year", countdown=365 * 86_400)
     due = time.time() + 2
     soon, many = site.send("note", "soon", countdown=2), site.send("stumble", 7)
-    worker = site.worker(f"-P{pool}", "-c1", "--prefetch-multiplier=1")
+    worker = site.worker(f"-P{pool}", "-c2", "--prefetch-multiplier=1")
     assert many.get(PATIENCE) == 7
     assert soon.get(PATIENCE) >= due
     worker.terminate()
@@ -133,7 +134,7 @@ def test_a_task_that_kills_its_worker_is_the_only_dead_letter(
         until(is_over)
         assert site.dead_letters() == ["crash"]
         assert site.journal.keys() == {"crash", *neighbours}
-        assert 1 < site.journal["crash"] <= 3
+        assert site.journal["crash"] == 3
 
 
 @pytest.mark.long
