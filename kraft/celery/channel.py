@@ -127,7 +127,7 @@ class Channel(StdChannel):  # type: ignore[misc]
 
     def _unbind(self, is_meant: Callable[[Binding], bool]) -> None:
         client = self._client
-        self._declared.bindings -= set(filter(is_meant, self._declared.bindings))
+        self._declared.bindings = {each for each in self._declared.bindings if not is_meant(each)}
         stored = client.call(client.topics.bindings)
         client.call(client.topics.store, filter(is_meant, stored), are_bound=False)
 

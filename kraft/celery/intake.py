@@ -21,6 +21,7 @@ from contextlib import suppress
 from kafkawire.errors import KafkaError
 from kraft.celery.options import TransportOptions
 from kraft.celery.topics import Topics
+from kraft.client.producing.outbox import HeaderList
 from kraft.client.sharing.deliveries import Delivery, Outcome, PartitionId
 from kraft.client.sharing.member import ShareMember, ShareOptions
 from kraft.sdk.closing import cleanup_timeout
@@ -239,7 +240,7 @@ class Intake:
         copy.add_done_callback(self._copies.discard)
 
     async def _copy(self, delivery: Delivery, due_ms: int) -> None:
-        headers = [(_USED_ATTEMPTS, b"%d" % (attempt_of(delivery) - 1))]
+        headers: HeaderList = [(_USED_ATTEMPTS, b"%d" % (attempt_of(delivery) - 1))]
         record = EncodedRecord(delivery.partition.topic, delivery.value or b"", delivery.key, headers)
         try:
             await self._topics.send(record, due_ms=due_ms)
