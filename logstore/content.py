@@ -177,7 +177,7 @@ class LogContent:
         segment.written_ms = self.now_ms
         return segment
 
-    def must_roll(self, size: int, last: BatchHeader) -> bool:
+    def must_roll(self, size: int, last: StampedBatch) -> bool:
         """Whether `size` more bytes, ending with the batch `last`, need a new segment."""
         return self.segments.must_roll(
             self.config, size, last.next_offset, last.largest_timestamp, self.now_ms
@@ -194,24 +194,24 @@ class LogContent:
                 offset=first.header.base_offset,
                 end=end,
             )
-        for _, header, _ in run:
-            if header.partition_leader_epoch > self.epochs.latest:
+        for batch in run:
+            if batch.header.partition_leader_epoch > self.epochs.latest:
                 # Use the epoch's earliest possible start. Compaction may have removed its first records, and
                 # a replica that diverged there must truncate all of them.
-                self.assign_epoch(header.partition_leader_epoch, end)
-            end = header.next_offset
+                self.assign_epoch(batch.header.partition_leader_epoch, end)
+            end = batch.next_offset
         try:
-            if self.must_roll(first.header.size, first.header):
+            if self.must_roll(first.size, first):
                 self.roll()
-            segment = self.write(records[first.position : last.position + last.header.size], len(run))
+            segment = self.write(records[first.position : last.position + last.size], len(run))
         except StorageError:
             # The next fetch must not name an epoch of which the log has no batch.
             self.epochs_unsaved |= self.epochs.truncate_end(self.end_offset)
             raise
-        for _, header, control in run:
-            segment.note(header.size, header.next_offset, header.largest_timestamp)
-            if header.producer_id >= 0:
-                self.note_producer(header, control, header.base_offset)
+        for batch in run:
+            segment.note(batch.size, batch.next_offset, batch.largest_timestamp)
+            if batch.header.producer_id >= 0:
+                self.note_producer(batch.header, batch.control, batch.header.base_offset)
         self.end_offset = segment.next_offset
 
     def begin_inside_batch(self, base_offset: int) -> None:

@@ -304,10 +304,10 @@ class Log:
         run: list[StampedBatch] = []
         run_size = 0
         for batch in batches:
-            size = batch.header.size
+            size = batch.size
             if run and (
                 content.segments.active.size + run_size + size > content.config.segment_bytes
-                or content.must_roll(run_size + size, batch.header)
+                or content.must_roll(run_size + size, batch)
             ):
                 content.write_run(view, run)
                 run, run_size = [], 0

@@ -8,7 +8,8 @@ counting them takes 0.22 µs each, more than all other work on a record of 100 b
 from __future__ import annotations
 
 from enum import Enum, auto
-from typing import NamedTuple
+
+import msgspec
 
 from kafkawire.aliases import Buffer
 from kafkawire.batches.header import COMPRESSION_MASK, CONTROL, LOG_APPEND_TIME, TRANSACTIONAL
@@ -128,12 +129,18 @@ class OffsetsOutOfOrder(Exception):  # noqa: N818 - it says what is wrong, as Ka
         self.found = found
 
 
-class StampedBatch(NamedTuple):
-    """A batch of `records` as its leader stamped it; `control` if it is a transaction marker."""
+class StampedBatch(msgspec.Struct, frozen=True, gc=False):
+    """A batch of `records` as its leader stamped it; `control` if it is a transaction marker.
+
+    The other fields repeat properties of the header, which an append would compute several times.
+    """
 
     position: int
     header: BatchHeader
     control: ControlRecord | None
+    size: int
+    next_offset: int
+    largest_timestamp: int
 
 
 def check_leader_batches(
@@ -156,8 +163,11 @@ def check_leader_batches(
             begins_before = inside_first and not batches and base < expected < header.next_offset
             if not begins_before and not (gaps and base > expected):
                 raise OffsetsOutOfOrder(expected, base)
-        batches.append(StampedBatch(position, header, control_of(records, position, header)))
+        control = control_of(records, position, header) if header.producer_id >= 0 else None
         expected = header.next_offset
+        batches.append(
+            StampedBatch(position, header, control, header.size, expected, header.largest_timestamp)
+        )
     return batches
 
 

@@ -355,9 +355,10 @@ class LocalReplica:
 
     def read_for_follower(self, offset: int, max_bytes: int, *, at_least_one: bool = True) -> LogSlice:
         """Read from `offset` on for a follower, including uncommitted records."""
-        if offset >= self.log.end_offset:
+        end = self.log.end_offset
+        if offset >= end:
             return EMPTY_SLICE
-        return self.log.read(offset, max_bytes, up_to=self.log.end_offset, at_least_one=at_least_one)
+        return self.log.read(offset, max_bytes, up_to=end, at_least_one=at_least_one)
 
     def fetched_by(
         self,
@@ -390,14 +391,15 @@ class LocalReplica:
 
         # Does the follower's log agree with this log?
         log = self.log
-        if last_epoch >= 0:
+        end = log.end_offset
+        if last_epoch >= 0 and (last_epoch != log.latest_epoch or offset > end):
             agreed = log.end_offset_for_epoch(last_epoch)
             has_diverged = agreed.epoch < last_epoch or agreed.end_offset < offset
             if has_diverged:
                 if agreed.epoch < 0:
                     raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)
                 return agreed
-        if not log.start_offset <= offset <= log.end_offset:
+        if not log.start_offset <= offset <= end:
             raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)
         compaction = log.compaction
         has_records = offset > 0 and last_epoch >= 0
@@ -410,8 +412,8 @@ class LocalReplica:
 
         # The logs agree, so the fetch counts as an acknowledgement.
         progress.purges = compaction.purges
-        progress.fetched(offset, broker_epoch, log.end_offset, now)
-        if self.activity.idle_checks and offset < log.end_offset:
+        progress.fetched(offset, broker_epoch, end, now)
+        if self.activity.idle_checks and offset < end:
             self.outbox.awake[self] = None  # so that `tick` watches the follower's lag
         if follower_id not in leader.maximal and self._proposes_to_add(leader, follower_id, now):
             self.outbox.want_isr_change(self)
@@ -544,7 +546,7 @@ class LocalReplica:
         if isinstance(self.role, LeaderRole):
             violated("a leader never copies records", replica=self)
         if len(records):
-            self.log.append_as_follower(records, newest_epoch=self.leader_epoch)
+            self.log.append_as_follower(records, newest_epoch=self.role.epoch)
             if self.activity.idle_checks:  # the partition was idle, and needs its periodic checks again
                 self.activity.note_append(self)
             if self.settings.sync_before_acknowledging or self._syncs.reaches_flush_messages():

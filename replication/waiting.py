@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import Generic, NamedTuple, Protocol, TypeVar
+from typing import Generic, Protocol, TypeVar
+
+import msgspec
 
 from kafkawire.errors import ErrorCode
 
@@ -23,7 +25,7 @@ class Watcher(Protocol[P_contra]):
     def notify(self, partition: P_contra) -> None: ...
 
 
-class _Wait(NamedTuple, Generic[P]):
+class _Wait(msgspec.Struct, Generic[P], frozen=True):
     offset: int
     deadline: float
     waiter: Acknowledgement[P]
