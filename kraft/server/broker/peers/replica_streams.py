@@ -104,8 +104,11 @@ class LeaderEnd:
 
     def _woken(self) -> None:
         self._is_scheduled = False
+        self._reply_or_fail(self._monotonic())
+
+    def _reply_or_fail(self, now: float) -> None:
         try:
-            self._reply(self._monotonic())
+            self._reply(now)
         except Exception as error:  # noqa: BLE001 - the root of a callback; the channel classifies the error
             self._channel.fail(error)
 
@@ -128,11 +131,12 @@ class LeaderEnd:
             if self._timer is not None:
                 self._timer.cancel()
             self._timer_at = wake_at
-            self._timer = self._loop.call_later(max(wake_at - now, _SHORTEST_TIMER), self._timer_fired)
+            self._timer = self._loop.call_later(wake_at - now, self._timer_fired)
 
     def _timer_fired(self) -> None:
+        now = max(self._monotonic(), self._timer_at)  # uvloop's timers fire up to a millisecond early
         self._timer, self._timer_at = None, inf
-        self._woken()
+        self._reply_or_fail(now)
 
 
 class FollowerEnd:
