@@ -7,6 +7,7 @@ multiplexes, answers, times out and cancels calls, streams and channels.
 from __future__ import annotations
 
 import asyncio
+import zlib
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, cast
@@ -24,8 +25,8 @@ from kraft.server.transport.server.dispatcher import LinkDispatcher
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
 
-OLD_LINKS = 0.15
-"""The share of links without channels, as between 0.4.0 and a later release."""
+OLD_LINK_EVERY = 7
+"""One in so many pairs of a process and a peer has no channels, as between 0.4.0 and a later release."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +121,8 @@ class SimulatedPeer(Peer):
             raise PeerUnavailable(f"{self._address[0]}: {str(error) or 'timed out'}") from error
         url = URL.build(scheme="http", host=self._address[0], port=self._address[1])
         connection = SimulatedConnection(end, url, Identity(self._peer_id, "simulated"))
-        connection.has_channels = self._options.rng.random() >= OLD_LINKS
+        pair = f"{self._introduction.incarnation} {self._peer_id}"  # the incarnation was drawn from the seed
+        connection.has_channels = zlib.crc32(pair.encode()) % OLD_LINK_EVERY != 0
         return connection
 
 
