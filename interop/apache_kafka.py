@@ -16,7 +16,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from pathlib import Path
 
 from interop.jvm import SHORT_LIVED, fetch, java, serving, tail
-from interop.targets import SETTINGS, Target
+from interop.targets import SETTINGS, SHARE_SETTINGS, Target
 from kraft.launch.children import StartError, reserve_port
 
 POM = Path(__file__).parent / "shared" / "apache-kafka.xml"
@@ -34,7 +34,8 @@ async def running(cache: Path, directory: Path, options: Sequence[str] = ()) -> 
     """
     jars = await asyncio.to_thread(download, cache)
     port = reserve_port(_HOST)
-    async with broker(jars, directory, quorum_settings(f"PLAINTEXT://{_HOST}:{port}"), options):
+    settings = {**quorum_settings(f"PLAINTEXT://{_HOST}:{port}"), **SHARE_SETTINGS}
+    async with broker(jars, directory, settings, options):
         yield Target(f"Apache Kafka {version(jars)}", f"{_HOST}:{port}", 1)
 
 

@@ -65,6 +65,7 @@ class Client:
     unfetched: Sequence[str]
     run: Sequence[str]
     seconds: int
+    share_groups: bool
 
     @property
     def home(self) -> Path:
@@ -90,6 +91,7 @@ def load(folder: Path) -> Client:
         keys.pop("unfetched", []),
         keys.pop("run"),
         keys.pop("seconds", _DEFAULT_SECONDS),
+        keys.pop("share_groups", False),
     )
     if keys:
         raise TypeError(f"{folder.name}/client.toml: unknown {', '.join(keys)}")

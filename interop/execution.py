@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from interop.clients import ROOT, Client
-from interop.steps import EXPECTED, FAILED, MISSING, OK, UNSUPPORTED
+from interop.steps import EXPECTED, FAILED, MISSING, OK, SHARE_STEPS, UNSUPPORTED
 from interop.targets import Target
 from kafkawire.errors import ErrorCode
 
@@ -89,7 +89,10 @@ async def run(client: Client, target: Target) -> Report:
     """Run a client's script through all steps."""
     arguments = ["--bootstrap", target.bootstrap, "--prefix", f"{client.name}-{secrets.token_hex(4)}"]
     arguments += ["--replication-factor", str(target.replication_factor)]
-    return await run_script(Report(client.name), client.command(*arguments), client.home, client.seconds)
+    report = Report(client.name)
+    if not client.share_groups:
+        report.outcomes = dict.fromkeys(SHARE_STEPS, Outcome(UNSUPPORTED, "the script has no share consumer"))
+    return await run_script(report, client.command(*arguments), client.home, client.seconds)
 
 
 async def run_script(report: Report, command: Sequence[str], home: Path, seconds: int) -> Report:

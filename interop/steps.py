@@ -64,6 +64,21 @@ EXPECTED: Mapping[str, str] = MappingProxyType(
         "scram": "RESOURCE_NOT_FOUND",
         "delete_topic": OK,
         "delete_topic_unknown": "UNKNOWN_TOPIC_OR_PARTITION",
+        "share_two_members": OK,
+        "share_release": OK,
+        "share_reject": OK,
+        "share_delivery_limit": OK,
+        "share_close": OK,
+        "share_lock_expiry": "INVALID_RECORD_STATE",
+        "share_renew": OK,
+        "share_record_limit": OK,
+        "share_read_committed": OK,
+        "share_dead_letter": OK,
+        "share_describe_group": OK,
+        "share_offsets": OK,
+        "share_reset_nonempty": "NON_EMPTY_GROUP",
     }
 )
 """The expected outcome of every step, in table order."""
+
+SHARE_STEPS = tuple(step for step in EXPECTED if step.startswith("share_"))

@@ -27,10 +27,17 @@ class Target:
 SETTINGS: Mapping[str, str] = {"group.initial.rebalance.delay.ms": "0"}
 """Settings for both our brokers and Apache Kafka, so that the outcomes are comparable."""
 
+SHARE_SETTINGS: Mapping[str, str] = {
+    "group.share.min.record.lock.duration.ms": "1000",
+    "group.share.min.heartbeat.interval.ms": "500",
+    "group.share.heartbeat.interval.ms": "500",
+}
+"""More such settings, which allow short locks and shorten the wait for an assignment."""
+
 
 @contextlib.asynccontextmanager
 async def ours(directory: Path) -> AsyncIterator[Target]:
     """Three controllers and three brokers on loopback, killed afterwards. Raises StartError."""
-    async with LocalCluster(plan_cluster(3, 3, directory), SETTINGS) as cluster:
+    async with LocalCluster(plan_cluster(3, 3, directory), {**SETTINGS, **SHARE_SETTINGS}) as cluster:
         await cluster.start()
         yield Target(f"kraft-node {__version__}", cluster.plan.bootstrap, 3)

@@ -35,6 +35,7 @@ func main() {
 	walkTransactions(w, report)
 	walkTopics(w, report)
 	walkAdministration(w, report)
+	walkShares(w, report)
 }
 
 func errorName(err error) string {

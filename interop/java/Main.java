@@ -4,12 +4,18 @@ import java.util.HashMap;
 import java.util.Map;
 import java.util.Properties;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.function.BiConsumer;
 
 /** Runs all steps with Apache Kafka's Java client. interop/README.md describes the output. */
 public final class Main {
     private Main() {}
 
     public static void main(String[] arguments) throws IOException {
+        run(arguments, (world, steps) -> {});
+    }
+
+    /** Run the steps that every release of the client can do, then `more`. */
+    static void run(String[] arguments, BiConsumer<World, Steps> more) throws IOException {
         Map<String, String> options = options(arguments);
         Steps steps = new Steps();
         steps.library("org.apache.kafka:kafka-clients", version());
@@ -20,6 +26,7 @@ public final class Main {
             new Transactions(world).walk(steps);
             new Topics(world).walk(steps);
             new Administration(world).walk(steps);
+            more.accept(world, steps);
         }
     }
 

@@ -9,11 +9,11 @@ import time
 from functools import partial
 from pathlib import Path
 
-from interop.java_tools import data, groups, topics, transactions
+from interop.java_tools import data, groups, shares, topics, transactions
 from interop.java_tools.tools import code_of, tools_for
-from interop.shared.reporting import print_library, run_step
+from interop.shared.reporting import print_lacking, print_library, run_step
 
-STEPS = (*data.STEPS, *groups.STEPS, *transactions.STEPS, *topics.STEPS)
+STEPS = (*data.STEPS, *groups.STEPS, *transactions.STEPS, *topics.STEPS, *shares.STEPS)
 
 
 def main() -> None:
@@ -25,6 +25,7 @@ def main() -> None:
     arguments = parser.parse_args()
     (jar,) = Path("jars").glob("kafka-tools-[0-9]*.jar")
     print_library("org.apache.kafka:kafka-tools", jar.stem.removeprefix("kafka-tools-"))
+    print_lacking(shares.LACKING)
     with tools_for(arguments.bootstrap, arguments.prefix, arguments.replication_factor) as tools:
         for step in STEPS:
             begun = time.monotonic()

@@ -27,6 +27,7 @@ _CLASSES = {
     "configs": "org.apache.kafka.tools.ConfigCommand",
     "console-consumer": "org.apache.kafka.tools.consumer.ConsoleConsumer",
     "console-producer": "org.apache.kafka.tools.ConsoleProducer",
+    "console-share-consumer": "org.apache.kafka.tools.consumer.ConsoleShareConsumer",
     "consumer-groups": "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
     "delegation-tokens": "org.apache.kafka.tools.DelegationTokenCommand",
     "delete-records": "org.apache.kafka.tools.DeleteRecordsCommand",
@@ -39,6 +40,7 @@ _CLASSES = {
     "metadata-quorum": "org.apache.kafka.tools.MetadataQuorumCommand",
     "producer-perf-test": "org.apache.kafka.tools.ProducerPerformance",
     "reassign-partitions": "org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
+    "share-groups": "org.apache.kafka.tools.consumer.group.ShareGroupCommand",
     "topics": "org.apache.kafka.tools.TopicCommand",
     "transactions": "org.apache.kafka.tools.TransactionsCommand",
 }
@@ -66,6 +68,7 @@ _MESSAGES = {
     "does not exist as expected": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
     "Valid replica already elected": ErrorCode.ELECTION_NOT_NEEDED,
     "failed because the ID could not be found": ErrorCode.TRANSACTIONAL_ID_NOT_FOUND,
+    "' is not empty.": ErrorCode.NON_EMPTY_GROUP,
     "The node does not support": ErrorCode.UNSUPPORTED_VERSION,
 }
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from kafkawire.errors import ErrorCode
 
@@ -29,6 +29,12 @@ def run_step(step: str, do: Callable[[], str | None], code: Callable[[BaseExcept
     """Run a step and print its outcome. `code` extracts the Kafka error code from a library exception."""
     outcome, detail = _outcome(do, code)
     print(json.dumps({"step": step, "outcome": outcome, "detail": detail}), flush=True)
+
+
+def print_lacking(reasons: Mapping[str, str]) -> None:
+    """Report these steps as unsupported, each with its reason."""
+    for step, reason in reasons.items():
+        print(json.dumps({"step": step, "outcome": "unsupported", "detail": reason}), flush=True)
 
 
 def _outcome(do: Callable[[], str | None], code: Callable[[BaseException], int | None]) -> tuple[str, str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from interop.shared import administration, data, groups, transactions
@@ -13,8 +14,11 @@ from interop.shared.reporting import print_library, run_step
 STEPS = (*data.STEPS, *groups.STEPS, *transactions.STEPS, *administration.STEPS)
 
 
-def main(kind: type[Client]) -> None:
-    """Entry point for a client's `__main__`. With `--member`, runs one group member until killed."""
+def main(kind: type[Client], more: Sequence[Callable[[Where], None]] = ()) -> None:
+    """Entry point for a client's `__main__`. With `--member`, runs one group member until killed.
+
+    `more` has the steps that only this client can do.
+    """
     parser = argparse.ArgumentParser()
     parser.add_argument("--bootstrap", required=True)
     parser.add_argument("--prefix", required=True)
@@ -30,3 +34,5 @@ def main(kind: type[Client]) -> None:
         own = client.own_steps()
         for step in STEPS:
             run_step(step.__name__, own.get(step.__name__, partial(step, client)), client.code)
+        for extra in more:
+            run_step(extra.__name__, partial(extra, client.at), client.code)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from interop.targets import SETTINGS
+from interop.targets import SETTINGS, SHARE_SETTINGS
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import plan_cluster
@@ -20,7 +20,7 @@ def bootstrap(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """The node's address. Its log must have no traceback at the end."""
     with asyncio.Runner() as runner:
         plan = plan_cluster(1, 1, tmp_path_factory.mktemp("interop"))
-        cluster = forked_cluster(plan, SETTINGS)
+        cluster = forked_cluster(plan, {**SETTINGS, **SHARE_SETTINGS})
         (process,) = cluster.processes.values()
         try:
             runner.run(cluster.start())
