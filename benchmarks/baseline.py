@@ -28,13 +28,13 @@ class MissingError(Exception):
     """The checkout lacks the history."""
 
 
-def unpacked_wheel(folder: Path) -> Path:
-    """Build and unpack the wheel of COMMIT in `folder`. Raises MissingError."""
-    found = subprocess.run(["git", "cat-file", "-e", COMMIT], cwd=ROOT, capture_output=True, check=False)
+def unpacked_wheel(folder: Path, commit: str = COMMIT) -> Path:
+    """Build and unpack the wheel of a commit in `folder`. Raises MissingError."""
+    found = subprocess.run(["git", "cat-file", "-e", commit], cwd=ROOT, capture_output=True, check=False)
     if found.returncode:
-        raise MissingError(f"this checkout does not have the commit {COMMIT}; clone the whole history")
+        raise MissingError(f"this checkout does not have the commit {commit}; clone the whole history")
     source, site = folder / "source", folder / "site"
-    subprocess.run(["git", "archive", "-0", "-o", folder / "source.zip", COMMIT], cwd=ROOT, check=True)
+    subprocess.run(["git", "archive", "-0", "-o", folder / "source.zip", commit], cwd=ROOT, check=True)
     _unzip(folder / "source.zip", source)
     build = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(folder)]
     subprocess.run(build, cwd=source, check=True, capture_output=True)

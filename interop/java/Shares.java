@@ -82,6 +82,11 @@ public final class Shares {
             return new Worker(world, group, topic, Map.of());
         }
 
+        /** A member that gets at most this many records, and does not fetch ahead. */
+        Worker strictWorker(int most) {
+            return new Worker(world, group, topic, Map.of("share.acquire.mode", "record_limit", "max.poll.records", most));
+        }
+
         String expect(String wanted, Function<String, AcknowledgeType> verdict) throws Exception {
             try (Worker worker = worker()) {
                 worker.expect(wanted, verdict);
@@ -108,7 +113,7 @@ public final class Shares {
 
     private String twoMembers() throws Exception {
         Queue queue = new Queue(1, Map.of());
-        try (Worker first = queue.worker()) {
+        try (Worker first = queue.strictWorker(1)) {
             List<ConsumerRecord<String, String>> held = first.hold();
             world.fill(queue.topic, 1, 1, 2);
             queue.expect("v1:1 v2:1", ACCEPTING);
@@ -128,7 +133,7 @@ public final class Shares {
 
     private String lockExpiry() throws Exception {
         Queue queue = new Queue(1, SHORT_LOCK);
-        try (Worker first = queue.worker(); Worker second = queue.worker()) {
+        try (Worker first = queue.strictWorker(1); Worker second = queue.worker()) {
             List<ConsumerRecord<String, String>> held = first.hold();
             Steps.equal(Worker.delivery(second.hold().get(0)), "v0:2", "the second delivery");
             first.settle(held, ACCEPTING);
@@ -150,8 +155,7 @@ public final class Shares {
 
     private String recordLimit() throws Exception {
         Queue queue = new Queue(10, Map.of());
-        Map<String, ?> strict = Map.of("share.acquire.mode", "record_limit", "max.poll.records", 3);
-        try (Worker worker = new Worker(world, queue.group, queue.topic, strict)) {
+        try (Worker worker = queue.strictWorker(3)) {
             Steps.equal(worker.hold().size(), 3, "the number of acquired records");
             return queue.expect("v3:1 v4:1 v5:1 v6:1 v7:1 v8:1 v9:1", ACCEPTING);
         }
@@ -204,7 +208,8 @@ public final class Shares {
         queue.expect("v0:1 v1:1 v2:1", ACCEPTING);
         World.until("an empty group", () -> queue.described().members().isEmpty());
         world.fill(queue.topic, 1, 3, 2);
-        World.until("a start offset of 3 and a lag of 2", () -> queue.progress().equals("3+2"));
+        // Kafka stores a new start offset only with a later acknowledgement, so only the lag is compared.
+        World.until("a lag of 2", () -> queue.progress().endsWith("+2"));
         queue.reset(2);
         Steps.equal(queue.progress(), "2+3", "the progress after the reset");
         queue.expect("v2:1 v3:1 v4:1", ACCEPTING);

@@ -52,10 +52,10 @@ class _Queue:
         with self.member(wanted, *arguments) as running:
             running.interrupt()
 
-    def until_at(self, start_offset: int, lag: int) -> None:
-        row = re.compile(rf"{re.escape(self.name)}\s+0\s+{start_offset}\s+{lag}\b")
+    def until_lag(self, lag: int) -> None:
+        row = re.compile(rf"{re.escape(self.name)}\s+0\s+\d+\s+{lag}\b")
         deadline = Deadline()
-        while deadline.left(f"start offset {start_offset} and lag {lag}"):
+        while deadline.left(f"a lag of {lag}"):
             if row.search(self.admin("--describe", "--offsets")):
                 return
 
@@ -64,7 +64,7 @@ def share_reject(tools: Tools) -> None:
     """Rejected records do not return."""
     queue = _Queue(tools, "rejecting", 2)
     queue.expect("v0:1 v1:1", "--reject")
-    queue.until_at(2, 0)
+    queue.until_lag(0)
 
 
 def share_delivery_limit(tools: Tools) -> None:
@@ -107,7 +107,7 @@ def share_offsets(tools: Tools) -> None:
     queue = _Queue(tools, "offsets", 2)
     queue.expect("v0:1 v1:1")
     queue.send(range(2, 3))
-    queue.until_at(2, 1)
+    queue.until_lag(1)
     queue.admin("--reset-offsets", "--topic", queue.name, "--to-earliest", "--execute")
     queue.expect("v0:1 v1:1 v2:1")
     expect(

@@ -9,11 +9,15 @@ import pytest
 from benchmarks import baseline
 from kraft.launch.local_cluster import LocalCluster
 
+OLDEST = baseline.COMMIT
+PREVIOUS = "c148bf16"
+"""0.4.0: the release before this release."""
 
-def unpacked_wheel(folder: Path) -> Path:
-    """Build and unpack the wheel of `baseline.COMMIT`. Skips the test if the checkout lacks that commit."""
+
+def unpacked_wheel(folder: Path, commit: str) -> Path:
+    """Build and unpack the wheel of a commit. Skips the test if the checkout lacks that commit."""
     try:
-        return baseline.unpacked_wheel(folder)
+        return baseline.unpacked_wheel(folder, commit)
     except baseline.MissingError as error:
         pytest.skip(str(error))
 

@@ -1,4 +1,4 @@
-"""Nodes of this release and of 0.1.0 run together, and replace each other under load."""
+"""Nodes of this release and of an earlier release run together, and replace each other under load."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from kraft.client.cluster import ClusterClient
 from kraft.client.producing.lanes import ProducerOptions
 from kraft.launch.children import StartError, concurrently
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
-from metadata.levels import NEWEST_LEVEL
+from metadata.levels import FIRST_RELEASES, NEWEST_LEVEL
 from tests.admin.support import CommandOutput, CommandRunner, isolate, until
 from tests.cluster.conftest import Load, World
 from tests.forked_nodes import forked_cluster
-from tests.upgrades.old_release import old_twin, unpacked_wheel
+from tests.upgrades.old_release import OLDEST, PREVIOUS, old_twin, unpacked_wheel
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long, pytest.mark.xdist_group("releases")]
 
@@ -78,8 +78,8 @@ class MixedCluster:
 
 
 @pytest.fixture(scope="module")
-def old_site(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return unpacked_wheel(tmp_path_factory.mktemp("old-release"))
+def old_site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return unpacked_wheel(tmp_path_factory.mktemp("old-release"), getattr(request, "param", OLDEST))
 
 
 @pytest.fixture
@@ -173,7 +173,7 @@ async def test_an_upgrade_a_rollback_and_a_final_upgrade_lose_nothing(mixed: Mix
 
     for node_id in (1, 101):
         await mixed.stop(node_id)
-        assert "needs kraft-node 0.4.0 or later" in await refusal_of(old, node_id)
+        assert f"needs kraft-node {FIRST_RELEASES[NEWEST_LEVEL]} or later" in await refusal_of(old, node_id)
     (new.plan.directory / "broker-1").rename(new.plan.directory / "replaced")
     assert "broker 1 is too old for this cluster" in await refusal_of(old, 1)
 
@@ -192,4 +192,32 @@ async def test_a_new_cluster_with_an_old_voter_waits_for_the_command(mixed: Mixe
     await mixed.finalize("cluster.version")
     await mixed.stop(103)
     (mixed.new.plan.directory / "controller-103").rename(mixed.new.plan.directory / "replaced")
-    assert "unknown version 5 of FeatureLevelRecord" in await refusal_of(mixed.old, 103)
+    assert f"unknown version {NEWEST_LEVEL} of FeatureLevelRecord" in await refusal_of(mixed.old, 103)
+
+
+@pytest.mark.parametrize("old_site", [PREVIOUS], indirect=True)
+async def test_the_previous_release_mixes_and_queues_wait_for_the_final_step(mixed: MixedCluster) -> None:
+    old, new = mixed.old, mixed.new
+    await mixed.start(old, *old.processes)
+    await mixed.until_whole()
+    topics = [await mixed.world.create_topic(count) for count in (PARTITIONS, 1, 1)]
+    async with kraft.connect(new.plan.bootstrap) as client:
+        work = Work(mixed, client, topics)
+        await work.replace(new, 1, 101, 2)
+        await work.replace(old, 1)
+        await work.replace(new, 3, 102, 1, 103)
+        assert await mixed.level() == NEWEST_LEVEL - 1
+        inputs, done = client.topic(topics[1], value=int), []
+        with pytest.raises(kraft.KafkaError, match="kraft features upgrade"):
+            async with inputs.queue("early"):
+                pass
+
+        await mixed.finalize()
+        await work.replace(new, 2)
+        async with inputs.queue("late") as queue:
+            await queue.handle(lambda task: done.append(task.value), until_end=True)
+        assert sorted(done) == list(range(9))
+        await work.check()
+
+    await mixed.stop(1)
+    assert f"has data of cluster.version {NEWEST_LEVEL}" in await refusal_of(old, 1)
