@@ -137,7 +137,7 @@ def share_close(at: Where) -> None:
 
 def share_lock_expiry(at: Where) -> None:
     """A member acknowledges a record that has gone to another member."""
-    queue = _Queue(at, 1, {"share.record.lock.duration.ms": "2000"})
+    queue = _Queue(at, 1, {"share.record.lock.duration.ms": "3000"})
     with queue.worker() as first:
         held = _hold(first)
         with queue.worker() as second:

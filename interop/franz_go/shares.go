@@ -36,7 +36,7 @@ func walkShares(w *world, report reporter) {
 	expecting := func(wanted string, given verdicts) func(context.Context, queue) error {
 		return func(ctx context.Context, q queue) error { return q.expect(ctx, wanted, given) }
 	}
-	const shortLock = "share.record.lock.duration.ms=2000"
+	const shortLock = "share.record.lock.duration.ms=3000"
 	step("share_two_members", 1, shareTwoMembers)
 	step("share_release", 3, expecting("v0:1 v1:1 v1:2 v2:1", verdicts{"v1:1": kgo.AckRelease}))
 	step("share_reject", 3, expecting("v0:1 v1:1 v2:1", verdicts{"v1:1": kgo.AckReject}))
@@ -132,6 +132,7 @@ func (q queue) holding(ctx context.Context, run func(*worker, []*kgo.Record) err
 	if err != nil {
 		return err
 	}
+	time.Sleep(time.Second) // a fetch that the poll has begun ends empty
 	return run(member, held)
 }
 

@@ -25,7 +25,7 @@ import org.apache.kafka.common.config.ConfigResource;
 
 /** The steps of share groups. Clients before 4.2 lack them, so this class starts the run. */
 public final class Shares {
-    private static final Map<String, String> SHORT_LOCK = Map.of("share.record.lock.duration.ms", "2000");
+    private static final Map<String, String> SHORT_LOCK = Map.of("share.record.lock.duration.ms", "3000");
     private static final Function<String, AcknowledgeType> ACCEPTING = delivery -> ACCEPT;
 
     private final World world;
