@@ -3,8 +3,8 @@
 `format-4.tar.xz` has the directories of a controller and two brokers, the second of which was killed, and
 `expected.json` with the client-visible state. The controller was restored from an older copy, and a third
 broker was unregistered. The second broker has lost one log, and has an outdated copy of another.
-`secured_sample` adds two single nodes, and `managed_sample` a node made by `--init`. `expected.json` also
-names the version that wrote the sample.
+`secured_sample` adds two single nodes, `managed_sample` a node made by `--init`, and `queue_sample` a node
+with a queue. `expected.json` also names the version that wrote the sample.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from kraft.launch.local_cluster import ClusterPlan, LocalCluster, plan_cluster
 from kraft.testing.observer import Observer
 from kraft.version import __version__
 from tests.forked_nodes import FORKS
-from tests.formats import managed_sample, sample_cluster, secured_sample, stored_state
+from tests.formats import managed_sample, queue_sample, sample_cluster, secured_sample, stored_state
 
 
 async def _wait_for_one_broker(bootstrap: str) -> None:
@@ -111,11 +111,12 @@ async def _make(archive: Path) -> None:
         expected["since format 4"] = await secured_sample.make(directory)
         expected["since format 5"] = await managed_sample.make(directory)
         assert all(expected["since format 5"].values()), expected["since format 5"]
+        await queue_sample.make(directory)
         expected["version"] = __version__
         (directory / "expected.json").write_text(json.dumps(expected, indent=1))
         with tarfile.open(archive, "w:xz") as packed:
             folders = (*(node.name for node in plan.nodes), *secured_sample.FOLDERS, managed_sample.FOLDER)
-            for name in (*folders, "expected.json"):
+            for name in (*folders, queue_sample.FOLDER, "expected.json"):
                 packed.add(directory / name, name, filter=_without_ballast)
 
 

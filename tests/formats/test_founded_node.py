@@ -8,15 +8,26 @@ from pathlib import Path
 
 import pytest
 
-from tests.formats import managed_sample
+from tests.formats import managed_sample, queue_sample
 from tests.formats.test_versions import HERE, WRITERS
+
+
+def unpack(number: int, directory: Path) -> None:
+    with tarfile.open(HERE / f"format-{number}.tar.xz") as packed:
+        packed.extraction_filter = lambda member, _: member
+        packed.extractall(directory)
 
 
 @pytest.mark.cluster
 @pytest.mark.parametrize("number", [each for each in sorted(WRITERS) if each >= 5])
 async def test_a_founded_node_opens_whole(number: int, tmp_path: Path) -> None:
-    with tarfile.open(HERE / f"format-{number}.tar.xz") as packed:
-        packed.extraction_filter = lambda member, _: member
-        packed.extractall(tmp_path)
+    unpack(number, tmp_path)
     expected = json.loads((tmp_path / "expected.json").read_text())
     await managed_sample.check(tmp_path, expected["since format 5"])
+
+
+@pytest.mark.cluster
+@pytest.mark.parametrize("number", [each for each in sorted(WRITERS) if each >= 6])
+async def test_a_queue_on_two_processes_opens_whole(number: int, tmp_path: Path) -> None:
+    unpack(number, tmp_path)
+    await queue_sample.check(tmp_path)

@@ -38,7 +38,7 @@ _RENEWING_VERSION = 2
 
 _UNSUPPORTED = (
     "the cluster has no share groups. Queues need kraft-node 0.5 or Apache Kafka 4.2, "
-    "with the feature share.version at 1 or above"
+    "with the feature share.version at 1 or above. After an upgrade, run `kraft features upgrade`"
 )
 
 
