@@ -29,7 +29,7 @@ _REVEALING = frozenset(
         *("records", "high_watermark", "offset", "committed_offset", "end_offset", "low_watermark"),
         *("num_partitions", "replication_factor", "configs", "members", "active_producers", "brokers"),
         *("port", "producer_id", "leader_id", "current_voters", "credential_infos", "values", "acls"),
-        *("matching_acls", "cluster_id", "hmac", "api_keys"),
+        *("matching_acls", "cluster_id", "hmac", "api_keys", "start_offset"),
     }
 )
 """Fields that count by their presence. Their content depends on the run or on the server."""

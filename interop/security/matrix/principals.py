@@ -22,6 +22,9 @@ OWN_ROLES = (
     "own-missing",
     "own-live",
     "own-wide",
+    "own-share",
+    "own-queue",
+    "own-tasks",
     *(f"own-{use}{number}" for use in ("spare", "new", "auto") for number in SPARES),
 )
 

@@ -225,6 +225,42 @@ def _share_groups() -> Iterator[Probe]:
         yield Probe(Key.DELETE_SHARE_GROUP_OFFSETS, f"{side} group", partial(change, group=f"{side}-queue"))
 
 
+def _share_records() -> Iterator[Probe]:
+    """These come before the other requests for records, while each topic has exactly one record.
+
+    No request has an unknown topic id: with an authorizer, Kafka then fails with UNKNOWN_SERVER_ERROR.
+    """
+
+    def session(stage: Stage, member: str, epoch: int, group: str = "own-tasks") -> Fields:
+        return {"group_id": stage.group(group), "member_id": member, "share_session_epoch": epoch}
+
+    def acquire(stage: Stage, side: str) -> Fields:
+        limits = {"max_records": 1, "batch_size": 1, "min_bytes": 1, "max_wait_ms": 60_000}
+        return {**session(stage, side, 0), **limits, "topics": topic_ids(stage, [side], partitions=[{}])}
+
+    def accept(stage: Stage, side: str) -> Fields:
+        return {**session(stage, side, 1), "topics": topic_ids(stage, BOTH, partitions=[accepted])}
+
+    def look(stage: Stage, epoch: int, partition: Fields) -> Fields:
+        """A fetch of no records. Its response does not depend on how soon the share partitions load."""
+        asked = topic_ids(stage, BOTH, partitions=[partition])
+        return {**session(stage, f"m{stage.turn}", epoch), "min_bytes": 1, "max_wait_ms": 1, "topics": asked}
+
+    def foreign(stage: Stage, epoch: int) -> Fields:
+        return session(stage, f"m{stage.turn}", epoch, "foreign-tasks")
+
+    accepted = {"acknowledgement_batches": [{"acknowledge_types": [1]}]}
+    fetch, acknowledge = partial(Probe, Key.SHARE_FETCH), partial(Probe, Key.SHARE_ACKNOWLEDGE)
+    for version, side in enumerate(BOTH, 1):
+        yield fetch(f"{side} topic", partial(acquire, side=side), (version,))
+    yield fetch("no records", partial(look, epoch=0, partition={}))
+    yield fetch("accepts another member's records", partial(look, epoch=1, partition=accepted))
+    for version, side in enumerate(BOTH, 1):
+        yield acknowledge(f"holder of the {side} record", partial(accept, side=side), (version,))
+    yield fetch("foreign group", partial(foreign, epoch=0))
+    yield acknowledge("foreign group", partial(foreign, epoch=1))
+
+
 def _one_transaction(transaction: str, group: str) -> Iterator[Probe]:
     def named(stage: Stage) -> Fields:
         return {**stage.producers[transaction], "group_id": stage.group(group)}
@@ -465,12 +501,16 @@ def _afterwards() -> Iterator[Probe]:
         roles = (*BOTH, "own-spare3", "foreign-spare3")
         return {"groups": [{"group_id": stage.group(role), "topics": None} for role in roles]}
 
+    def queues(stage: Stage) -> Fields:
+        return {"groups": [{"group_id": stage.group(f"{side}-queue"), "topics": None} for side in BOTH]}
+
     probe = partial(Probe, case="afterwards")
     yield probe(Key.METADATA, build=lambda _: {"topics": None}, only=(13,))
     yield probe(Key.LIST_GROUPS, build=lambda _: {}, only=(0,))
     yield probe(Key.LIST_OFFSETS, build=start, only=(1,), exact=("offset",))
     yield probe(Key.DESCRIBE_PRODUCERS, build=lambda s: {"topics": topics(s, BOTH, partition_indexes=[0])})
     yield probe(Key.OFFSET_FETCH, build=offsets, only=(8,), exact=("committed_offset",))
+    yield probe(Key.DESCRIBE_SHARE_GROUP_OFFSETS, build=queues, only=(0,))
     yield probe(Key.DESCRIBE_CONFIGS, build=retention, only=(4,), exact=("configs", "value"))
     yield probe(Key.DESCRIBE_CLIENT_QUOTAS, build=_quota_filter, only=(1,))
     yield probe(Key.DESCRIBE_USER_SCRAM_CREDENTIALS, build=_scram_user)
@@ -478,8 +518,8 @@ def _afterwards() -> Iterator[Probe]:
 
 
 PROBES = (
-    *(*_listings(), *_cluster(), *_records(), *_groups(), *_share_groups(), *_transactions()),
-    *(*_configs(), *_security(), *_tokens(), *_mistakes(), *_topics()),
+    *(*_listings(), *_cluster(), *_share_records(), *_records(), *_groups(), *_share_groups()),
+    *(*_transactions(), *_configs(), *_security(), *_tokens(), *_mistakes(), *_topics()),
 )
 
 AFTERWARDS = tuple(_afterwards())

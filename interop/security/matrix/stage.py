@@ -112,6 +112,9 @@ async def _prepare_groups(root: Connection, stage: Stage) -> None:
             join,
             lambda got: got.assignment and got.assignment.topic_partitions,
         )
+    starts = [{"topic_name": stage.topic(role), "partitions": [{"start_offset": 0}]} for role in BOTH]
+    queue = {"group_id": stage.group("own-tasks"), "topics": starts}
+    await root.achieve(ApiKey.ALTER_SHARE_GROUP_OFFSETS, queue)
 
 
 def joining(stage: Stage, role: str, **subscription: Any) -> Fields:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict, deque
 from operator import attrgetter
+from uuid import UUID
 
 from msgspec.structs import replace
 
@@ -117,7 +118,12 @@ def _check_change(
 async def alter_offsets(
     call: Screening, message: AlterShareGroupOffsetsRequest
 ) -> AlterShareGroupOffsetsResponse:
-    """Need READ on each topic."""
+    """Need READ on each topic. A refused topic has its id in the response, as in Kafka."""
+
+    def id_of(name: str) -> UUID | None:
+        topic = call.context.metadata.image.topics.by_name.get(name)
+        return None if topic is None else topic.topic_id
+
     allowed, refused = await call.split(
         message.topics,
         lambda topic: _check_change(call, AclOperation.READ, message.group_id, topic.topic_name, "set"),
@@ -130,7 +136,7 @@ async def alter_offsets(
                 refused,
                 partition_indexes,
                 lambda index, denial: make.AlterShareGroupOffsetsResponsePartition(index, *denial),
-                lambda topic, partitions: make(topic.topic_name, None, partitions),
+                lambda topic, partitions: make(topic.topic_name, id_of(topic.topic_name), partitions),
             )
         )
     return response
