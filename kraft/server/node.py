@@ -207,8 +207,8 @@ class Node:
             self._further.terminate()
         if broker is not None and self._config.settings["controlled.shutdown.enable"]:
             alone = len(broker.metadata.image.brokers) <= 1
-            if not alone:
-                await broker.leave(LEAVE_TIMEOUT)
+            if not alone and await broker.leave(LEAVE_TIMEOUT) and member is not None:
+                await broker.let_others_leave(LEAVE_TIMEOUT / 2)
         if self._further is not None:
             await self._further.ended()  # they may need this node's controller
         if member is not None:

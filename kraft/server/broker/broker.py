@@ -52,7 +52,7 @@ from kraft.server.broker.peers.controller_channel import ControllerChannel
 from kraft.server.broker.peers.controller_links import ControllerLinks
 from kraft.server.broker.peers.isolation import Isolation, isolation_timeout
 from kraft.server.broker.peers.isr_updates import IsrUpdates
-from kraft.server.broker.peers.lifecycle import BrokerLifecycle, heartbeat_settings
+from kraft.server.broker.peers.lifecycle import LEAVING_INTERVAL, BrokerLifecycle, heartbeat_settings
 from kraft.server.broker.peers.metadata_cache import MetadataCache
 from kraft.server.broker.peers.metadata_feed import MetadataFeed
 from kraft.server.broker.peers.neighbours import PING, Neighbours
@@ -520,7 +520,29 @@ class BrokerServer:
 
     async def leave(self, timeout: float) -> bool:
         """Move the leaderships away before stopping. Returns whether they moved in time."""
-        return await self._membership.lifecycle.leave(timeout)
+        return await self._membership.lifecycle.leave(timeout, self._is_abandoned)
+
+    async def let_others_leave(self, timeout: float) -> None:
+        """Wait for the brokers that shut down at the same time. They may need this node's vote."""
+        until = self._base.clock.monotonic() + timeout
+        while self._base.clock.monotonic() < until and not self._lacks_quorum():
+            brokers = (self._latest or self.metadata.image).brokers.values()
+            leaving = {each.broker_id for each in brokers if each.state is BrokerState.SHUTTING_DOWN}
+            if not any(map(self._is_linked_to, leaving)):
+                return
+            await asyncio.sleep(LEAVING_INTERVAL / 5)
+
+    def _is_abandoned(self) -> bool:
+        """Whether most controllers and all other brokers are gone, as for the last node of a cluster."""
+        return self._lacks_quorum() and not any(map(self._is_linked_to, self.metadata.image.brokers))
+
+    def _lacks_quorum(self) -> bool:
+        controllers = self.controller_links.peers.values()
+        return 2 * sum(each.connected for each in controllers) <= len(controllers)
+
+    def _is_linked_to(self, broker_id: int) -> bool:
+        peer = self._base.neighbours.peer(broker_id)
+        return peer is not None and peer.connected
 
     async def close(self) -> None:
         """Stop serving and close every log cleanly. Call it after `run` has been cancelled."""

@@ -26,7 +26,7 @@ TIMEOUT = 30.0
 MAX_CHANGES = 200
 """Changes per request. Applying the reply to this many takes a few milliseconds."""
 MAX_LOGGED = 20
-"""If a reply completes the ISRs of more partitions, one line of the log counts them."""
+"""Refusals of one reply that are logged. If a reply completes more ISRs, one line counts them."""
 
 
 class IsrUpdates:
@@ -92,25 +92,26 @@ class IsrUpdates:
             self._events.info("isr.completed", partitions=len(complete))
         else:
             complete.clear()
+        refused = [partition for (partition, _), result in results if result.error_code is not ErrorCode.NONE]
+        unlogged = complete.union(refused[MAX_LOGGED:])
         for (partition, change), result in results:
-            self._apply_result(partition, change, result, is_logged=partition in complete)
+            self._apply_result(partition, change, result, logs=partition not in unlogged)
 
     def _apply_result(
-        self, partition: LocalReplica, change: IsrChange, result: AlterPartitionResult, *, is_logged: bool
+        self, partition: LocalReplica, change: IsrChange, result: AlterPartitionResult, *, logs: bool
     ) -> None:
         now = self._monotonic()
         if result.error_code is ErrorCode.NONE:
-            if not is_logged:
+            if logs:
                 isr = ",".join(str(broker) for broker in result.isr)
                 self._events.info("isr.changed", topic=change.topic, partition=change.partition, isr=isr)
             partition.isr_changed(change, frozenset(result.isr), result.partition_epoch, now)
         elif result.error_code is not ErrorCode.NEW_LEADER_ELECTED:
-            self._events.info(
-                "isr.refused",
-                topic=change.topic,
-                partition=change.partition,
-                reason=result.error_code.name,
-            )
+            if logs:
+                reason = result.error_code.name
+                self._events.info(
+                    "isr.refused", topic=change.topic, partition=change.partition, reason=reason
+                )
             partition.isr_change_refused(change, result.error_code, now)
 
 

@@ -7,6 +7,7 @@ session. The controller unfences the broker once it has caught up with the metad
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable
 
 import msgspec
@@ -29,6 +30,8 @@ _RETRY_BACKOFF = 0.05
 _REJOIN_KEY = "broker.rejoin.epoch"
 """The controller names this key only to a removed broker. Its error codes have other causes too."""
 
+LEAVING_INTERVAL = 0.05
+"""Seconds between the heartbeats of a broker that shuts down."""
 HEARTBEATS_PER_SESSION = 3
 """Heartbeat attempts per session timeout. The controller may be paused while another controller is active."""
 
@@ -195,15 +198,22 @@ class BrokerLifecycle:
             self.shortened_logs = ()
             self.unfenced.set()
 
-    async def leave(self, timeout: float) -> bool:
-        """Request a controlled shutdown. Returns whether the leaderships moved within `timeout` seconds."""
+    async def leave(self, timeout: float, is_abandoned: Callable[[], bool] = bool) -> bool:
+        """Request a controlled shutdown. Returns whether the leaderships moved within `timeout` seconds.
+
+        The wait ends early once the broker `is_abandoned`: nobody is left to take over.
+        """
         self._wants_shutdown = True
-        self._settings = replace(self._settings, interval=min(self._settings.interval, 0.05))
+        self._settings = replace(self._settings, interval=min(self._settings.interval, LEAVING_INTERVAL))
         self.nudge()
-        try:
-            async with asyncio.timeout(timeout):
-                await self._may_stop.wait()
-        except TimeoutError:
-            self._events.warning("broker.left_uncontrolled", waited=timeout)
-            return False
+        now = asyncio.get_running_loop().time
+        began = now()
+        while not self._may_stop.is_set():
+            waited = now() - began
+            if waited >= timeout or (waited >= LEAVING_INTERVAL and is_abandoned()):
+                self._events.warning("broker.left_uncontrolled", waited=round(min(waited, timeout), 2))
+                return False
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(LEAVING_INTERVAL):
+                    await self._may_stop.wait()
         return True
