@@ -53,6 +53,8 @@ STATUS_PARTITIONS_PER_STEP: Final = 500
 SCRAPED_ITEMS_PER_STEP: Final = 50
 LOGS_PER_STEP: Final = 1000
 """Logs that the rounds of syncs and of scrubbing look at."""
+LOGS_PER_INTERVAL: Final = 5000
+"""Logs that a frequent round visits in its usual interval. More logs stretch the interval."""
 CLEANER_LOGS_PER_STEP: Final = 64
 METADATA_BYTES_PER_STEP: Final = 4096
 """Bytes of applied metadata records: some dozens of new topics."""

@@ -17,7 +17,7 @@ from kraft.process.events import Events
 from kraft.server.broker.disks.log_directories import Deleted, LogDirectories
 from kraft.server.broker.disks.log_syncs import LogSyncs
 from kraft.server.broker.disks.stalls import StallDetector
-from kraft.server.stepping.budgets import LOGS_PER_STEP
+from kraft.server.stepping.budgets import LOGS_PER_INTERVAL, LOGS_PER_STEP
 from kraft.server.stepping.disk_threads import in_disk_thread
 from kraft.server.stepping.pace import in_turns
 from kraft.server.stepping.spread import spread
@@ -87,10 +87,10 @@ class Durability:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._sync_on_demand(awaited=True))
                 group.create_task(self._sync_on_demand(awaited=False))
-                group.create_task(self._every(self._settings.high_watermarks, self._checkpoint_watermarks))
+                group.create_task(self._often(self._settings.high_watermarks, self._checkpoint_watermarks))
                 group.create_task(self._every(self._settings.recovery_points, self._flush_closed_segments))
                 group.create_task(self._every(self._settings.retention, self._retain))
-                group.create_task(self._every(self._settings.removal, self._remove_expired_files))
+                group.create_task(self._often(self._settings.removal, self._remove_expired_files))
                 group.create_task(self._every(self._settings.producers, self._expire_producers))
                 group.create_task(self._free_space())
         except* StorageError as failures:
@@ -128,6 +128,13 @@ class Durability:
     async def _every(self, interval: float, work: Callable[[], Awaitable[None]]) -> None:
         while True:
             await asyncio.sleep(interval)
+            with self._directories.states.tolerating():
+                await work()
+
+    async def _often(self, interval: float, work: Callable[[], Awaitable[None]]) -> None:
+        """Like `_every`, for a round over all logs whose cost must not grow with their number."""
+        while True:
+            await asyncio.sleep(interval * max(1.0, self._directories.open_logs / LOGS_PER_INTERVAL))
             with self._directories.states.tolerating():
                 await work()
 

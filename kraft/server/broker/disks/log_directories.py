@@ -175,6 +175,10 @@ class LogDirectories:
         self._found.setdefault(name, []).append(found)
         self._counts[found.parent] += 1
 
+    @property
+    def open_logs(self) -> int:
+        return len(self._live)
+
     def resumable(self, path: str) -> Iterator[tuple[UUID, int]]:
         """Topic id and partition of each unopened log in a log directory that `open_steps` could resume."""
         yield from self._strays.within(path)

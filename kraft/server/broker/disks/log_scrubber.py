@@ -22,7 +22,7 @@ from kraft.process.events import Events
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.peers.metadata_cache import MetadataCache
 from kraft.server.broker.peers.replica_copies import COPY, CopyReply, CopyRequest
-from kraft.server.stepping.budgets import LOGS_PER_STEP
+from kraft.server.stepping.budgets import LOGS_PER_INTERVAL, LOGS_PER_STEP
 from kraft.server.stepping.spread import spread
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerError
@@ -89,6 +89,7 @@ class LogScrubber:
         self._unverified: dict[LocalReplica, None] = {}
         """The logs that wait for the verification of their next segment, in their order."""
         self._has_unverified = asyncio.Event()
+        self._surveyed = 0
         self._next_full_scrub = clock.monotonic() + settings.interval
         self._events = Events("log")
 
@@ -112,7 +113,7 @@ class LogScrubber:
                     await self._repair(partition)
                     worked = True
                     await asyncio.sleep(0)  # a failed repair may not have awaited anything
-            await asyncio.sleep(0 if worked else POLL_INTERVAL)
+            await asyncio.sleep(0 if worked else POLL_INTERVAL * max(1.0, self._surveyed / LOGS_PER_INTERVAL))
 
     async def _survey(self) -> list[LocalReplica]:
         """Queue the unverified logs, and return the damaged logs."""
@@ -121,6 +122,7 @@ class LogScrubber:
         if is_full:
             self._next_full_scrub = now + self._settings.interval
         damaged: list[LocalReplica] = []
+        self._surveyed = 0
         for number, partition in enumerate(self._replicas, 1):
             integrity = partition.log.integrity
             if is_full and not integrity.needs_scrub:  # an unfinished verification must reach its end
@@ -131,6 +133,7 @@ class LogScrubber:
                 self._unverified[partition] = None
                 self._has_unverified.set()
             if number % LOGS_PER_STEP == 0:
+                self._surveyed = number
                 await asyncio.sleep(0)
         return damaged
 
