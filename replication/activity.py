@@ -34,9 +34,9 @@ class PartitionActivity(Generic[P]):
         self.idle_checks = 0
         self._awake[partition] = None
 
-    def note_idle_check(self, partition: P) -> None:
-        """Count an idle check."""
-        self.idle_checks += 1
+    def note_idle_check(self, partition: P, weight: int = 1) -> None:
+        """Count an idle check, which stands for `weight` checks at the usual interval."""
+        self.idle_checks += weight
         if self.idle_checks > MAX_IDLE_CHECKS:
             self.idle_checks = MAX_IDLE_CHECKS
             self._awake.pop(partition, None)

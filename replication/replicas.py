@@ -449,13 +449,13 @@ class Replicas:
         if self.outbox.awake:
             run(self.tick_steps(now))
 
-    def tick_steps(self, now: float) -> LogSteps[None]:
-        """Check deadlines in steps. Idle partitions are skipped."""
+    def tick_steps(self, now: float, weight: int = 1) -> LogSteps[None]:
+        """Check deadlines in steps, for `weight` of the usual checks. Idle partitions are skipped."""
         self._now = now
         awake = self.outbox.awake
         for partition in tuple(awake):
             if awake.get(partition):
-                partition.activity.note_idle_check(partition)
+                partition.activity.note_idle_check(partition, weight)
             else:
                 partition.tick(now)
             yield None

@@ -31,9 +31,9 @@ TRUST_DISK: Final = 0.25
 SLOW_DISK: Final = 0.05
 """Seconds of one step on the event loop that end the trust."""
 MANY_LOGS: Final = 1000
-PAUSE_PER_DEADLINE: Final = 0.0001
-LONGEST_PAUSE: Final = 0.5
-"""Seconds between two checks of the deadlines: for each active partition beyond MANY_LOGS, and at most."""
+SKIPPED_CHECK: Final = 0.1
+"""Seconds by which the next check of the deadlines comes later, for every MANY_LOGS active partitions."""
+MOST_SKIPPED_CHECKS: Final = 5
 PUBLISH_INTERVAL: Final = 0.1
 """Seconds between publications of newly opened topics."""
 PUBLISH_SHARE: Final = 0.05
@@ -103,11 +103,12 @@ class ReplicaChanges:
     async def _check_deadlines(self) -> None:
         while True:
             await self._deadlines_due.wait()
-            for number, _ in enumerate(self._replicas.tick_steps(self._clock.monotonic()), 1):
+            skipped = min(len(self._replicas.outbox.awake) // MANY_LOGS, MOST_SKIPPED_CHECKS)
+            for number, _ in enumerate(self._replicas.tick_steps(self._clock.monotonic(), 1 + skipped), 1):
                 if number % DEADLINES_PER_STEP == 0:
                     await asyncio.sleep(0)
-            if (excess := len(self._replicas.outbox.awake) - MANY_LOGS) > 0:
-                await asyncio.sleep(min(excess * PAUSE_PER_DEADLINE, LONGEST_PAUSE))
+            if skipped:
+                await asyncio.sleep(skipped * SKIPPED_CHECK)
             self._deadlines_due.clear()
 
     def _change_roles(self) -> bool:
