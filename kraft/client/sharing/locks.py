@@ -65,6 +65,12 @@ class Locks:
         """The time at which `renew` has work."""
         return next(iter(self._renewed_at.values()), math.inf) + self.duration * _RENEW_AT
 
+    def set_duration(self, duration: float) -> None:
+        """Take the broker's lock time. After a rise, the held locks are shorter, and are renewed at once."""
+        if duration > self.duration:
+            self._renewed_at = dict.fromkeys(self._renewed_at, -math.inf)
+        self.duration = duration
+
     def acquire(self, place: PartitionId, acquired: Acquired, now: float) -> list[Delivery]:
         """Take a response's records. Returns earlier deliveries of the same offsets, which are lost."""
         known = self._open.setdefault(place, {})

@@ -80,6 +80,10 @@ class ShareMember:
         """The cluster's level of `share.version`, as a part of `start`. Level 2 has dead letters."""
         return await self._membership.share_version()
 
+    async def is_on_kraft_node(self) -> bool:
+        """Whether the group's coordinator is a kraft-node broker."""
+        return await self._membership.is_on_kraft_node()
+
     async def start(self) -> None:
         """Join the group. Waits for the brokers without a limit; a refusal raises KafkaError.
 

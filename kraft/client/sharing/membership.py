@@ -27,6 +27,9 @@ from kraft.client.events import GROUPS
 from kraft.client.retries import Backoff, may_read_again
 from kraft.client.sharing.deliveries import PartitionId
 
+OWN_FEATURE = "cluster.version"
+"""The feature by which a client recognises kraft-node."""
+
 _JOIN, _LEAVE = 0, -1
 _EXPELLED = (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.FENCED_MEMBER_EPOCH, ErrorCode.GROUP_ID_NOT_FOUND)
 _FIRST_INTERVAL, _GROWTH = 0.01, 1.5
@@ -78,6 +81,10 @@ class ShareMembership:
         if connection.version(ApiKey.SHARE_FETCH) < _RENEWING_VERSION:
             raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, _UNSUPPORTED)
         return level
+
+    async def is_on_kraft_node(self) -> bool:
+        """Whether the group's coordinator is a kraft-node broker."""
+        return OWN_FEATURE in (await self._coordinator.connection()).features
 
     async def join(self) -> None:
         """Join, unless there are no topics. Retries forever; a refusal raises KafkaError."""

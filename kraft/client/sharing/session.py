@@ -30,11 +30,10 @@ from kraft.client.retries import Backoff, may_read_again
 from kraft.client.sharing.capacity import Ask, Source
 from kraft.client.sharing.deliveries import Delivery, PartitionId, read_acquired
 from kraft.client.sharing.locks import Acknowledgements, Locks
+from kraft.client.sharing.membership import OWN_FEATURE
 from kraft.client.sharing.requests import SessionRequests
 
-_OWN_FEATURE = "cluster.version"
-"""The feature by which a client recognises kraft-node."""
-
+_EXPIRED = "the lock has expired, as it does while the event loop is blocked or the process is paused"
 _NO_LOCK = frozenset({ErrorCode.INVALID_RECORD_STATE, ErrorCode.INVALID_REQUEST})
 _NO_PARTITION = frozenset(
     {
@@ -152,7 +151,7 @@ class ShareSession:
 
     @property
     def _is_own(self) -> bool:
-        return self._connection is not None and _OWN_FEATURE in self._connection.features
+        return self._connection is not None and OWN_FEATURE in self._connection.features
 
     # -- responses --------------------------------------------------------------------------------
 
@@ -217,7 +216,7 @@ class ShareSession:
         if response.error_code:
             raise KafkaError(ErrorCode.of(response.error_code), response.error_message or "")
         if response.acquisition_lock_timeout_ms > 0 and self._owner.options.renews:
-            self.locks.duration = response.acquisition_lock_timeout_ms / 1000
+            self.locks.set_duration(response.acquisition_lock_timeout_ms / 1000)
         results = {
             PartitionId(topic.topic_id, each.partition_index): each
             for topic in response.responses
@@ -238,7 +237,7 @@ class ShareSession:
         if code is ErrorCode.NONE:
             self.locks.confirm(sent[place])
         elif code in _NO_LOCK:
-            self._owner.lost(self.locks.refuse(place, sent[place]), "the lock has expired")
+            self._owner.lost(self.locks.refuse(place, sent[place]), _EXPIRED)
         elif code in _NO_PARTITION or not may_read_again(code):
             self._owner.lost(self.locks.lose([place]), f"broker {self.broker}: {code.name}")
             self._owner.doubt_leaders()
@@ -262,7 +261,7 @@ class ShareSession:
                     for each in result.acquired_records
                 ]
                 acquired = read_acquired(result.records, ranges, name, place, self.broker)
-                self._owner.lost(self.locks.acquire(place, acquired, now), "the lock has expired")
+                self._owner.lost(self.locks.acquire(place, acquired, now), _EXPIRED)
                 deliveries += acquired.deliveries
                 has_others |= bool(acquired.gaps or acquired.unreadable)
                 if acquired.unreadable:

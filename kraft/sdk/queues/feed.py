@@ -37,6 +37,9 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 
 _OUTCOMES = {"accepted": Outcome.ACCEPT, "released": Outcome.RELEASE, "rejected": Outcome.REJECT}
+_MOST_SHARED_PARTITIONS = 100
+"""Up to this size of a topic, each worker fetches from all partitions. A broker's 2,000 share sessions then
+fit its limit of 200,000 partitions."""
 
 
 class TaskFeed(Generic[K, V]):
@@ -97,12 +100,12 @@ class TaskFeed(Generic[K, V]):
         runtime.check()
         if self._member is not None:
             raise UsageError("A queue can be opened only once. Call queue() again.")
-        await runtime.partition_count(self._topic.name)
+        partitions = await runtime.partition_count(self._topic.name)
         limits = given_options(self.settings, max_bytes="fetch_max_bytes", max_wait="fetch_max_wait_ms")
         options = ShareOptions(self.name, **limits)
         member = ShareMember(runtime.cluster, options, self._take_deliveries, self._note_loss, self.fail)
         try:
-            await self._join(member)
+            await self._join(member, partitions)
             runtime.check()
         except BaseException:
             await member.close(0)
@@ -120,13 +123,16 @@ class TaskFeed(Generic[K, V]):
         if self.is_stopping:
             self.stop()
 
-    async def _join(self, member: ShareMember) -> None:
+    async def _join(self, member: ShareMember, partitions: int) -> None:
         limit = self.settings.get("default_api_timeout_ms", 60_000) / 1000
         with explained(), suppress(TimeoutError):
             async with asyncio.timeout(limit):
                 level, topic = await member.share_version(), self._topic.name
                 self.group = await configure_group(self.runtime, topic, self.name, self._options, level)
-                member.options = msgspec.structs.replace(member.options, renews=self.group.renews)
+                takes_all = partitions <= _MOST_SHARED_PARTITIONS and await member.is_on_kraft_node()
+                member.options = msgspec.structs.replace(
+                    member.options, renews=self.group.renews, ignores_assignment=takes_all
+                )
                 member.subscribe(self.topic_names)
                 try:
                     return await member.start()

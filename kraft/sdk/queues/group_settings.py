@@ -76,6 +76,7 @@ async def configure_group(
                 wanted |= await _dead_letter_setting(runtime, topic, group, given, values, own)
             if changes := {key: value for key, value in wanted.items() if values[key] != value}:
                 await _alter(cluster, _GROUP, group, changes)
+                _report_replaced(group, {key: changes[key] for key in changes if key in own}, values)
                 values |= changes
             brokers = cluster.brokers if changes else _leaders(cluster, topic)
             await _await_brokers(cluster, brokers, group, {key: values[key] for key in (_START, *changes)})
@@ -124,6 +125,12 @@ def _check_support(wanted: Mapping[str, str], values: Mapping[str, str], share_v
         )
     if missing := sorted(wanted.keys() - values.keys()):
         raise SettingsError(f"The cluster lacks the group setting {missing[0]}. Leave out its keyword.")
+
+
+def _report_replaced(group: str, changes: Mapping[str, str], values: Mapping[str, str]) -> None:
+    if changes:
+        listed = ", ".join(f"{key} from {values[key]!r} to {changes[key]!r}" for key in sorted(changes))
+        _log.warning("this worker replaces settings for all workers of queue %s: %s", group, listed)
 
 
 def _report_denial(
@@ -222,7 +229,10 @@ async def _alter(cluster: ClusterClient, kind: int, name: str, changes: Mapping[
             ErrorCode.POLICY_VIOLATION,
         ):
             raise
-        raise SettingsError(f"The cluster refuses the settings of {name!r}: {error.message}") from None
+        problem = f"The cluster refuses the settings of {name!r}: {error.message}"
+        if _LOCK in error.message:
+            problem = f"{problem.rstrip('.')}. Locks renew themselves, so a long task needs no lock=."
+        raise SettingsError(problem) from None
 
 
 async def _ask(cluster: ClusterClient, key: ApiKey, request: object, field: str) -> Any:

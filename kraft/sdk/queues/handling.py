@@ -180,6 +180,8 @@ class TaskHandling(Generic[K, V]):
             task.delivery_count,
             f"the handler has {task.outcome} it" if error is None else repr(error),
         )
+        if isinstance(error, asyncio.CancelledError) and feed.stopped.is_set():
+            reason = "the worker has stopped, and has cancelled the handler (see drain_timeout_ms)"
         if task.outcome == "accepted":
             _log.warning("%r was accepted, and its handler has failed afterwards", task, exc_info=error)
         elif task.outcome == "rejected" or feed.is_last_attempt(task):

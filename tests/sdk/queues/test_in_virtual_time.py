@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections import Counter
 from contextlib import AsyncExitStack, suppress
 
@@ -87,6 +88,29 @@ async def test_idle_brokers_give_their_slots_back_and_get_few_requests(sim: Simu
 
 
 @healthy
+async def test_a_busy_worker_holds_back_no_partition(sim: Simulation) -> None:
+    async with connect() as k:
+        jobs = await filled(k, 0, partitions=2)
+        async with jobs.queue("q"), jobs.queue("q") as free:
+            await sim.elapse(11)  # each worker has one partition in its assignment
+            for partition in (0, 1):
+                await jobs.send(partition, partition=partition)
+                assert [task.value for task in await free.poll(1)] == [partition]
+
+
+@healthy
+async def test_a_running_task_survives_a_change_of_the_lock_time(sim: Simulation, caplog) -> None:
+    logging.getLogger("kraft").addHandler(caplog.handler)
+    async with connect() as k, (await filled(k, 2)).queue("q", lock=3, attempts=4) as queue:
+        long, short = await anext(queue), await anext(queue)
+        async with k.topic("jobs", value=int).queue("q", lock=30, attempts=4, backoff=0) as rival:
+            short.accept()
+            assert (await rival.poll(8), long.is_lost) == ([], False)
+    assert "all workers of queue q: share.record.lock.duration.ms from '3000' to '30000'" in caplog.text
+    assert "share.delivery.count.limit" not in caplog.text
+
+
+@healthy
 async def test_a_long_task_keeps_its_lock_and_outcomes_do_not_wait_for_a_fetch(sim: Simulation) -> None:
     async with connect() as k:
         jobs = await filled(k, 1)
@@ -133,7 +157,8 @@ async def test_a_handler_that_ignores_its_timeout_ends_the_worker() -> None:
     ["cancel", *(pytest.param(each, marks=pytest.mark.long) for each in ("stop", "close", "client"))],
 )
 @healthy
-async def test_a_stop_lets_running_tasks_finish_within_a_bound(ending: str, sim: Simulation) -> None:
+async def test_a_stop_lets_running_tasks_finish_within_a_bound(ending: str, sim: Simulation, caplog) -> None:
+    logging.getLogger("kraft").addHandler(caplog.handler)
     started = []
 
     async def work(task: kraft.Task) -> None:
@@ -151,6 +176,7 @@ async def test_a_stop_lets_running_tasks_finish_within_a_bound(ending: str, sim:
             await (queue if ending == "close" else k).close()
         (result,) = await asyncio.gather(handling, return_exceptions=True)
         assert sim.now - before == pytest.approx(4, abs=0.3)
+    assert "offset 0> failed: the worker has stopped, and has cancelled the handler" in caplog.text
     kinds = {"cancel": asyncio.CancelledError, "client": kraft.ClientClosedError}
     assert isinstance(result, kinds.get(ending, type(None)))
     left = {}
