@@ -2,6 +2,12 @@
 
 A `LedPartition` lasts for one leader epoch and one state epoch. It is unloaded when no share session names it
 and the stored state has everything.
+
+A deposed leader must not hand out a record that its successor has finished, so acquisitions need a *lease*:
+
+1. A successful write proves that no successor had read the state when the write began.
+2. The leader serves only fetches that arrived before `LEASE` seconds from then. A later fetch causes a write.
+3. A successor waits for `LEASE` seconds after its read.
 """
 
 from __future__ import annotations
@@ -30,6 +36,7 @@ from kraft.server.broker.shares.stored_batches import Payload, StoredBatches
 from kraft.server.broker.shares.world import LeaderWorld
 from logstore.disk.storage import StorageError
 from logstore.steps import guarded
+from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
 FIRST_PAUSE: Final = 0.05
@@ -38,6 +45,7 @@ LONGEST_PAUSE: Final = 1.0
 TIMER_GRAIN: Final = 0.01
 """Shortest time in seconds between two searches for ended locks, and between two rounds of watches."""
 FETCHES_PER_STEP: Final = 64
+LEASE: Final = 0.25
 
 _FINAL_ERRORS: Final = {
     ErrorCode.FENCED_LEADER_EPOCH: ErrorCode.NOT_LEADER_OR_FOLLOWER,
@@ -99,6 +107,10 @@ class LedPartition:
         self._timer_at = inf
         self._pause: asyncio.TimerHandle | None = None
         self._next_pause = FIRST_PAUSE
+        self.unleased: dict[WaitingFetch, None] = {}
+        """Fetches that would have records, and wait for the end of a write."""
+        self._lease_end = -inf
+        self._write_began: float | None = None
         replica.watchers[self] = None
 
     def _events(self) -> Events:
@@ -136,6 +148,18 @@ class LedPartition:
     def has_records_for(self, member: str) -> bool:
         """Whether the member could acquire a record."""
         return self.core is not None and self.core.has_supply_for(member, self._log_end(self.core))
+
+    def lacks_lease(self, fetch: WaitingFetch, arrived: float) -> bool:
+        """Whether records wait for a longer lease. The fetch is then attempted again after a write."""
+        role, core = self.role, self.core
+        if arrived < self._lease_end or not (isinstance(role, LeaderRole) and role.followers):
+            return False  # without a follower, there is no successor
+        if core is None or not core.supply(self._log_end(core)):
+            return False
+        if fetch not in self.unleased:
+            self.unleased[fetch] = None
+            self.wake()
+        return True
 
     def bytes_ahead(self, enough: int) -> int:
         """The bytes from the next record to acquire on, counted up to `enough`."""
@@ -240,7 +264,8 @@ class LedPartition:
             if self.waiting:
                 self._begin_load()
         else:
-            if core.needs_write and self._pause is None:
+            if (core.needs_write or (self.unleased and self._write_began is None)) and self._pause is None:
+                self._write_began = self._world.now()
                 self._in_write, self._unwritten = self._unwritten, []
                 self._world.states.write(core.begin_write(), self._written)
             if core.awaiting_dead_letter and (self._task is None or self._task.done()):
@@ -292,6 +317,9 @@ class LedPartition:
         key = ShareKey(self.group_id, UUID(bytes=replica.key[0]), replica.index)
         try:
             stored = await world.states.read(key, self.role.epoch)
+            has_predecessor = self.role.epoch > 0 and stored.start_offset != UNSET
+            if has_predecessor:
+                await asyncio.sleep(LEASE)
             start = await self._first_offset() if stored.start_offset == UNSET else stored.start_offset
         except KafkaError as error:
             self.load_error = _FINAL_ERRORS.get(error.code, ErrorCode.NONE)
@@ -302,6 +330,8 @@ class LedPartition:
         else:
             settings = world.settings(self.group_id)
             self.core = SharePartition(key, self.role.epoch, settings, stored, start, world.now())
+            if has_predecessor:
+                self.core.doubt()  # the offsets may have been reset during the wait
             self.load_error, self._next_pause = ErrorCode.NONE, FIRST_PAUSE
             if self.core.end > replica.log.end_offset:
                 self._events().warning("share.ahead_of_log", offset=self.core.end, end=replica.log.end_offset)
@@ -332,14 +362,20 @@ class LedPartition:
         if code in _FINAL_ERRORS:
             self.close(_FINAL_ERRORS[code])
             return
+        began, self._write_began = self._write_began, None
+        assert began is not None
         if code:
             self.core.write_failed()
             self._begin_pause()
         else:
+            self._lease_end = began + LEASE
             self.core.write_succeeded(self._world.now())
             self._batches.finish(self.core.start)
             self._next_pause = FIRST_PAUSE
         self.wake()
+        unleased, self.unleased = self.unleased, {}
+        for fetch in unleased:
+            self._world.loop.call_soon(fetch.attempt)
         requests, self._in_write = self._in_write, []
         for request in requests:
             request.stored(self.replica.key, code)

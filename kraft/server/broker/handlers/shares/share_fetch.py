@@ -31,6 +31,8 @@ from logstore.log import LogSlice
 
 WAIT_AFTER_ERROR: Final = 0.1
 """Longest wait in seconds of a fetch whose errors the client knows already. New errors do not wait."""
+LEASE_WAIT: Final = 2.0
+"""Seconds for which any fetch may wait while records lack only the leader's lease (see `LedPartition`)."""
 _RECORD_LIMIT: Final = 1
 """The acquire mode that obeys MaxRecords exactly (KIP-1206)."""
 
@@ -58,6 +60,8 @@ class ShareFetch(ShareCall):
         self._max_records = message.max_records
         self._is_exact = message.share_acquire_mode == _RECORD_LIMIT
         self._wait = longest_wait(message)
+        self._arrived = leader.world.now()
+        self._lacks_lease = False
         self.only_watches = message.max_records <= 0
         self._errors: dict[TopicIdPartition, ErrorCode] = {}
         self._partitions: list[LedPartition] = []
@@ -96,7 +100,7 @@ class ShareFetch(ShareCall):
         if not session.partitions or not self._may_read_group():
             self._finish()
             return
-        self._errors, self._partitions = {}, []
+        self._errors, self._partitions, self._lacks_lease = {}, [], False
         for key in session.rotated():
             try:
                 self._check_topic(key)
@@ -107,17 +111,16 @@ class ShareFetch(ShareCall):
             has_found = any(led.has_records_for(session.member_id) for led in self._partitions)
         else:
             has_found = self._has_enough() and self._acquire()
-        if (
-            has_found
-            or not self._wait
-            or (self._errors and not self._errors.items() <= session.reported.items())
-        ):
+        wait = self._wait
+        if not wait and self._lacks_lease:
+            wait = self._arrived + LEASE_WAIT - self._leader.world.now()
+        if has_found or wait <= 0 or (self._errors and not self._errors.items() <= session.reported.items()):
             self._finish()
             return
         for led in self._partitions:
             led.waiting[self] = self._watched[led] = None
         if self._timer is None:
-            wait = min(self._wait, WAIT_AFTER_ERROR) if self._errors else self._wait
+            wait = min(wait, WAIT_AFTER_ERROR) if self._errors else wait
             self._timer = self._leader.world.loop.call_later(wait, self._expire)
 
     def _may_read_group(self) -> bool:
@@ -142,6 +145,9 @@ class ShareFetch(ShareCall):
                 break
             if led.is_due and led.waiting and self._wait and self not in led.waiting:
                 continue  # older fetches are about to be served, and this fetch queues behind them
+            if led.lacks_lease(self, self._arrived):
+                self._lacks_lease = True
+                continue
             key = led.replica.key
             try:
                 found = led.acquire(self._session.member_id, allowance)
@@ -158,7 +164,7 @@ class ShareFetch(ShareCall):
         return not allowance.is_untouched
 
     def _expire(self) -> None:
-        self._wait = 0.0
+        self._wait, self._timer = 0.0, None
         self.attempt()
 
     def _finish(self) -> None:
@@ -184,4 +190,5 @@ class ShareFetch(ShareCall):
             self._timer.cancel()
         for led in self._watched:
             del led.waiting[self]
+            led.unleased.pop(self, None)
         self._watched, self._partitions = {}, []
