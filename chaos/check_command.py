@@ -39,6 +39,7 @@ def judgement_lines(judgement: Judgement) -> list[str]:
         "read": totals.read,
         "transactions": totals.transactions,
         "offset commits": totals.offset_commits,
+        **totals.of_queues(),
     }
     lines = [f"{name:<16}{count:>12,}" for name, count in figures.items()]
     if totals.unjudged:

@@ -103,6 +103,7 @@ RARE_CLIENTS: Mapping[str, float] = {
     "limit-writers": 0.04,
     "zombies": 0.05,
     "keepers": 0.3,
+    "queues": 0.12,
 }
 """Rarer kinds of clients, and the share of histories that have them.
 
@@ -110,6 +111,7 @@ RARE_CLIENTS: Mapping[str, float] = {
 - Settlers need renewers: the group coordinators are killed just before the topic is deleted.
 - Zombies need copiers: they freeze until their session has expired.
 - Keepers write transactions and tombstones to a compacted topic. The cleaner runs only in their histories.
+- Queues have a topic, a writer and workers of their own.
 """
 
 

@@ -69,3 +69,10 @@ MOVING_LOGS = small_cluster(
 SWITCHED_FEATURES = small_cluster({"switch-features": 1.0, "kill": 1.0, "isolate": 3.0}, copiers=1)
 LEADERS_WITHOUT_PEERS = small_cluster({}, producers=0, trial_cuts=(NodeCut.PEERS,))
 LEADERS_WITHOUT_PORT = small_cluster({}, producers=0, trial_cuts=(NodeCut.NODE_PORT,), lag=7.0)
+QUEUES = small_cluster({}, producers=0, rare_clients=("queues",))
+QUEUE_FAILOVERS = small_cluster(
+    {"kill": 2.0, "isolate": 4.0, "elect": 2.0}, producers=0, rare_clients=("queues",), latency=0.03
+)
+DEPOSED_QUEUE_LEADERS = small_cluster(
+    {"late-metadata": 1.5, "elect": 1.0, "leave": 4.0, "pause": 4.0}, producers=0, rare_clients=("queues",)
+)

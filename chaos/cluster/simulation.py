@@ -44,6 +44,8 @@ from chaos.cluster.clients.pioneers import LastReaderOfYoungTopics, Pioneer
 from chaos.cluster.clients.renewers import SETTINGS as RENEWAL_SETTINGS
 from chaos.cluster.clients.renewers import TOPIC as RENEWED
 from chaos.cluster.clients.renewers import LastReaderOfIncarnation, Renewer
+from chaos.cluster.clients.workers import SETTINGS as QUEUE_SETTINGS
+from chaos.cluster.clients.workers import LastReaderOfTasks, LastWorker, QueueFounder, queue_clients
 from chaos.cluster.climate import draw_climate, draw_shape, with_hardships, with_rare_clients, with_trial
 from chaos.cluster.directories import FailingDirectories, has_several_disks
 from chaos.cluster.faults import Faults
@@ -89,6 +91,7 @@ OLD_WRITER = 82
 MODERN_MEMBER = 84
 LIMIT_WRITER = 86
 ZOMBIE = 87
+WORKER = 60
 KEEPER = 76
 CARETAKER = 78
 PROBER = 79
@@ -173,6 +176,8 @@ class ClusterHistory:
             settings |= OLD_PRODUCER_SETTINGS
         if "modern-members" in self._shape.rare_clients:
             settings |= CONSUMER_PROTOCOL_SETTINGS
+        if "queues" in shape.rare_clients:
+            settings |= QUEUE_SETTINGS
         if shape.compacts:
             settings |= KEEPER_SETTINGS
         if full_disks.KIND in self._climate.every:
@@ -242,6 +247,7 @@ class ClusterHistory:
                 machine.start()
             self._await("the cluster does not come up", 30.0, self._serves)
             self._create_topics()
+            self._create_queue()
             self._start_clients()
             self._faults.begin()
             self._run_for(self.plan.length)
@@ -285,11 +291,19 @@ class ClusterHistory:
         founder.start()
         self._await("the topic is not created", 30.0, lambda: founder.done)
 
+    def _create_queue(self) -> None:
+        if "queues" in self._shape.rare_clients:
+            founder = QueueFounder(self._surroundings, WORKER - 1)
+            founder.start()
+            self._await("the queue is not created", 30.0, lambda: founder.done)
+
     def _last(self) -> list[SimulatedClient]:
         around = self._surroundings
         last: list[SimulatedClient] = [LastReader(around, 99)]
         if self._shape.members or self._shape.copiers:
             last.append(Inquirer(around, 100))
+        if "queues" in self._shape.rare_clients:
+            last += [LastWorker(around, WORKER - 2), LastReaderOfTasks(around, WORKER - 3)]
         for client in self._clients:
             match client:
                 case Renewer(living=incarnation):
@@ -346,6 +360,8 @@ class ClusterHistory:
             clients.append(ZombieCopier(around, ZOMBIE))
         if self._shape.compacts:
             clients.append(Keeper(around, KEEPER))
+        if "queues" in self._shape.rare_clients:
+            clients += queue_clients(around, WORKER)
         if "limit-writers" in self._shape.rare_clients:
             clients.append(LimitWriter(around, LIMIT_WRITER))
         if "modern-members" in self._shape.rare_clients:

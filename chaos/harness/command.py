@@ -53,7 +53,7 @@ def run_trial(
         typer.Option(min=1, help="Number of records to produce; 500 for each second of --for if not given"),
     ] = None,
     workload: Annotated[
-        str, typer.Option(help="Comma-separated names: produce, group, copy, large (records of 70 MB)")
+        str, typer.Option(help="Comma-separated names: produce, group, copy, queue, large (records of 70 MB)")
     ] = "produce,group,copy",
     clients: Annotated[
         str | None,

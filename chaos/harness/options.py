@@ -28,6 +28,8 @@ class Workload(StrEnum):
     """Consume, produce and commit in transactions."""
     LARGE = "large"
     """Producers of occasional 70 MB records, and concurrent consumers."""
+    QUEUE = "queue"
+    """A share group whose workers accept, release, reject, overstay their locks and vanish."""
 
 
 class OptionError(Exception):

@@ -25,7 +25,7 @@ from chaos.harness.nemeses.clocks import ClockSkew
 from chaos.harness.nemeses.directories import FailedDirectory
 from chaos.harness.nemeses.disks import NoSpace
 from chaos.harness.nemeses.power import PowerCut
-from chaos.harness.options import HarnessOptions
+from chaos.harness.options import HarnessOptions, Workload
 from chaos.harness.picture import Scene, describe, failovers, picture, status_line
 from chaos.harness.power.disks import Disks
 from chaos.harness.replicas import differing
@@ -35,6 +35,7 @@ from chaos.harness.small_disks import SmallDisks
 from chaos.harness.stage import NodeEndedError, Stage, clock_file
 from chaos.harness.watcher import RunWatcher
 from chaos.launch import module_command
+from chaos.queues.queue import HARNESS_QUEUE, SHORT_LOCKS, prepare_queue
 from kafkawire.errors import KafkaError
 from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.connections import CONNECTION_FAILURES
@@ -49,6 +50,8 @@ SETTINGS = {
     "transaction.state.log.num.partitions": "6",
 }
 """Use fewer partitions for internal topics, so that most of them hold data."""
+
+QUEUE_SETTINGS = {**SHORT_LOCKS, "share.coordinator.state.topic.num.partitions": "6"}
 
 SEGMENT_BYTES = 1024 * 1024
 """Segment size of the workload topics, small enough for segments to roll during a run."""
@@ -117,17 +120,19 @@ class Run:
             self.scene = scene
             try:
                 async with self._shown(scene, crew):
-                    await self._act(scene, crew, people)
+                    await self._act(scene, crew, people, client)
             finally:
                 self.ended = time.monotonic()
                 self.journals, self.replaced = crew.journals, crew.replaced
                 self.tracebacks = _tracebacks(nodes)
 
-    async def _act(self, scene: Scene, crew: Crew, people: Cast) -> None:
+    async def _act(self, scene: Scene, crew: Crew, people: Cast, client: ClusterClient) -> None:
         stage = scene.schedule.stage
         await stage.nodes.start(BOUND)
         if stage.nodes.security is not None:
             await stage.nodes.security.grant(people.copier_acls, stage.brokers, BOUND)
+        if Workload.QUEUE in self.options.workloads:
+            await prepare_queue(client, HARNESS_QUEUE, self.options.replication_factor)
         for topic, partitions in people.topics:
             await stage.observer.admin.create_topic(
                 topic,
@@ -151,7 +156,7 @@ class Run:
         if self.options.failovers is None:  # otherwise the producers have more records than time
             await crew.done(ClientRole.PRODUCE, timeout=GRACE)
         await crew.finish(ClientRole.PRODUCE)
-        await crew.finish(ClientRole.GROUP, ClientRole.COPY, ClientRole.READ)
+        await crew.finish(ClientRole.GROUP, ClientRole.COPY, ClientRole.READ, ClientRole.WORK)
         scene.phase = "reading back"
         await crew.start([read_back_task(people, stage.nodes.plan.bootstrap, self.directory / "clients")])
         await crew.done(ClientRole.READ_BACK, timeout=BOUND + self.options.records / 5000)
@@ -196,6 +201,7 @@ class Run:
             **SETTINGS,
             **flushed,  # only synced records survive a cluster-wide power cut
             **(between if ControllerBehind.name in self.options.nemeses else {}),
+            **(QUEUE_SETTINGS if Workload.QUEUE in self.options.workloads else {}),
             "offsets.topic.replication.factor": factor,
             "transaction.state.log.replication.factor": factor,
             "transaction.state.log.min.isr": in_sync,

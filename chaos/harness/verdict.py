@@ -38,6 +38,7 @@ def verdict_lines(run: Run, judgement: Judgement) -> Iterator[str]:
         ("read", totals.read),
         ("transactions", totals.transactions),
         ("offset commits", totals.offset_commits),
+        *totals.of_queues().items(),
     ]
     if scene is not None:
         figures += [

@@ -9,7 +9,7 @@ rewind or skip after a rebalance.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Any
+from typing import Any, get_args
 
 from chaos.judge.commits import OffsetCommits
 from chaos.judge.copies import Copies
@@ -24,6 +24,7 @@ from chaos.judge.history import (
     OffsetFetched,
     Outcome,
     Polled,
+    QueueEvent,
     ReadBack,
     Sent,
     Settled,
@@ -33,6 +34,7 @@ from chaos.judge.history import (
 from chaos.judge.ledger import ACKNOWLEDGED, NOWHERE, REFUSED, JudgedPartitions, Ledger
 from chaos.judge.polls import PollOrder
 from chaos.judge.promises import Promises
+from chaos.judge.queues import Queues
 from chaos.judge.transactions import Fate, JudgedTransactions
 
 __all__ = ["Anomaly", "Checker", "Judgement", "Totals", "check"]
@@ -48,6 +50,7 @@ class Checker:
         self._ledger = Ledger(self._partitions, self._transactions, self._findings)
         self._polls = PollOrder(self._partitions, self._findings)
         self._commits = OffsetCommits()
+        self._queues = Queues(self._partitions, self._ledger)
         self._polled = 0
         self._observers: dict[type[Event], Callable[[Any], None]] = {
             Sent: self._ledger.sent,
@@ -62,6 +65,7 @@ class Checker:
             ReadBack: self._observe_read_back,
             Trimmed: self._observe_trim,
             Compacted: lambda event: self._partitions.compact(event.topic),
+            **dict.fromkeys(get_args(QueueEvent), self._queues.observe),
         }
 
     def observe(self, event: Event) -> None:
@@ -81,6 +85,7 @@ class Checker:
         self._transactions.judge(findings)
         self._commits.judge(findings, self._transactions)
         Copies(self._ledger, self._transactions, promises).judge(findings, self._partitions)
+        self._queues.judge(findings, promises)
         return findings.judgement(self._totals(promises.unjudged))
 
     def _totals(self, unjudged: int) -> Totals:
@@ -97,6 +102,8 @@ class Checker:
             committed=fates.count(Fate.COMMITTED),
             aborted=fates.count(Fate.ABORTED),
             offset_commits=self._commits.count,
+            deliveries=self._queues.deliveries,
+            dead_letters=self._queues.dead_letters,
         )
 
     def _observe_poll(self, event: Polled) -> None:

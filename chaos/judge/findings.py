@@ -48,7 +48,31 @@ class Anomaly(Enum):
     """Two committed copies of one record in one topic."""
     NOT_COPIED = "not copied"
     """A transaction committed an offset past a record, and no transaction of that group copied it."""
+    ABANDONED_TASK = "abandoned task"
+    """A record of a drained queue was neither accepted nor rejected, and has no dead letter."""
+    LOST_DEAD_LETTER = "lost dead letter"
+    """A rejected record of a drained queue has no dead letter."""
+    NEEDLESS_DEAD_LETTER = "needless dead letter"
+    """A dead letter of a record that was not rejected, and had deliveries left."""
+    HELD_TWICE = "held twice"
+    """Two locks of one record were valid at the same time."""
+    RETURNED_TASK = "returned task"
+    """A fetch got a record whose acceptance or rejection was confirmed before the fetch."""
+    WRONG_DELIVERY_COUNT = "wrong delivery count"
+    """A delivery count exceeds the limit, or omits a delivery whose release was confirmed."""
+    START_WENT_BACK = "start offset went back"
+    """A fetch got a record below a start offset that was reported before the fetch."""
 
+
+OF_QUEUES = (
+    Anomaly.ABANDONED_TASK,
+    Anomaly.LOST_DEAD_LETTER,
+    Anomaly.NEEDLESS_DEAD_LETTER,
+    Anomaly.HELD_TWICE,
+    Anomaly.RETURNED_TASK,
+    Anomaly.WRONG_DELIVERY_COUNT,
+    Anomaly.START_WENT_BACK,
+)
 
 REORDERED = (
     Anomaly.INTERNAL_NONMONOTONIC_SEND,
@@ -75,6 +99,13 @@ class Totals:
     committed: int = 0
     aborted: int = 0
     offset_commits: int = 0
+    deliveries: int = 0
+    """Records that members of share groups have acquired, with redeliveries."""
+    dead_letters: int = 0
+
+    def of_queues(self) -> dict[str, int]:
+        """The figures of share groups by name; empty in a history without deliveries."""
+        return {"deliveries": self.deliveries, "dead letters": self.dead_letters} if self.deliveries else {}
 
 
 @dataclass(frozen=True, slots=True)

@@ -193,6 +193,121 @@ class Compacted(NamedTuple):
     topic: str
 
 
+class Verdict(Enum):
+    """The type of an acknowledgement in a share group."""
+
+    ACCEPT = "accept"
+    RELEASE = "release"
+    REJECT = "reject"
+    RENEW = "renew"
+
+
+class QueueDeclared(NamedTuple):
+    """The settings of a share group that consumes `topic`, before any other event of the group.
+
+    The group copies its failed records to a dead letter topic. `lock` is seconds, and `attempts` is the
+    delivery limit. Without `from_first`, the group starts at an offset that its first leader chooses.
+    """
+
+    client: str
+    at: float
+    group: str
+    topic: str
+    lock: float
+    attempts: int
+    committed_only: bool
+    from_first: bool
+
+
+class Acquired(NamedTuple):
+    """The records that `broker` has locked for a ShareFetch, and their delivery counts.
+
+    `began` is the request time. A client numbers its share sessions; a session has one connection.
+    """
+
+    client: str
+    at: float
+    group: str
+    session: int
+    broker: int
+    records: tuple[Read, ...]
+    counts: tuple[int, ...]
+    began: float
+
+
+class Acknowledging(NamedTuple):
+    """A member is about to send acknowledgements."""
+
+    client: str
+    at: float
+    group: str
+    session: int
+    partition: int
+    offsets: tuple[int, ...]
+    verdict: Verdict
+
+
+class Answered(NamedTuple):
+    """The response to the session's oldest open `Acknowledging` of these offsets. None is like UNKNOWN."""
+
+    client: str
+    at: float
+    group: str
+    session: int
+    partition: int
+    offsets: tuple[int, ...]
+    outcome: Outcome
+
+
+class SessionIntact(NamedTuple):
+    """A share session was still open at `began`, and its partitions have kept their leader epochs."""
+
+    client: str
+    at: float
+    group: str
+    session: int
+    began: float
+
+
+class StartFetched(NamedTuple):
+    """A share group's start offset as returned by the coordinator, or -1. The offset may be outdated."""
+
+    client: str
+    at: float
+    group: str
+    partition: int
+    offset: int
+
+
+class LettersRead(NamedTuple):
+    """Dead letters, each with the place that its headers name, and their delivery counts."""
+
+    client: str
+    at: float
+    group: str
+    records: tuple[Read, ...]
+    counts: tuple[int, ...]
+
+
+class QueueDrained(NamedTuple):
+    """The start offsets have passed all records, and all dead letters were read afterwards."""
+
+    client: str
+    at: float
+    group: str
+
+
+QueueEvent: TypeAlias = (
+    QueueDeclared
+    | Acquired
+    | Acknowledging
+    | Answered
+    | SessionIntact
+    | StartFetched
+    | LettersRead
+    | QueueDrained
+)
+
 Event: TypeAlias = (
     Sent
     | Settled
@@ -206,6 +321,7 @@ Event: TypeAlias = (
     | ReadBack
     | Trimmed
     | Compacted
+    | QueueEvent
 )
 
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple, TextIO, TypeAlias, get_args, get_origin, get_type_hints
 
-from chaos.judge.history import Event, Outcome, Read
+from chaos.judge.history import Event, Outcome, Read, Verdict
 
 FORM = "kraft-history"
 VERSION = 1
@@ -28,12 +28,11 @@ class HistoryWriter:
 
     def __init__(self, path: Path) -> None:
         self._file: TextIO = path.open("w", encoding="utf-8", buffering=BUFFER)
-        self._encode = json.JSONEncoder(separators=(",", ":"), default=_outcome_value).encode
-        self._file.write(self._encode([FORM, VERSION]) + "\n")
+        self._file.write(_encode([FORM, VERSION]) + "\n")
 
     def append(self, event: Event) -> None:
         """Buffer one event until the next `flush` or until the buffer is full."""
-        self._file.write(self._encode([type(event).__name__, *event]) + "\n")
+        self._file.write(encode_event(event) + "\n")
 
     def flush(self) -> None:
         """Hand everything to the operating system."""
@@ -56,7 +55,7 @@ def read_history(path: Path) -> Iterator[Event]:
         _check_head(file.readline())
         for number, line in enumerate(file, 2):
             try:
-                event = _event(json.loads(line))
+                event = decode_event(line)
             except (ValueError, TypeError, LookupError) as error:
                 if not line.endswith(b"\n"):
                     return
@@ -72,6 +71,16 @@ def recorded(events: Iterable[Event], path: Path) -> Iterator[Event]:
             yield event
 
 
+def encode_event(event: Event) -> str:
+    """An event as one line of JSON."""
+    return _encode([type(event).__name__, *event])
+
+
+def decode_event(line: str | bytes) -> Event:
+    """The event of a line. Raises ValueError, TypeError or LookupError."""
+    return _event(json.loads(line))
+
+
 def _check_head(line: bytes) -> None:
     try:
         form, version = json.loads(line)
@@ -82,11 +91,12 @@ def _check_head(line: bytes) -> None:
 
 
 def _outcome_value(outcome: object) -> str:
-    if not isinstance(outcome, Outcome):
+    if not isinstance(outcome, Outcome | Verdict):
         raise TypeError(f"{outcome!r} is not a valid field of an event")
     return str(outcome.value)
 
 
+_encode = json.JSONEncoder(separators=(",", ":"), default=_outcome_value).encode
 _Convert: TypeAlias = Callable[[Any], Any]
 
 
@@ -131,6 +141,7 @@ def _pairs(values: list[list[Any]]) -> tuple[tuple[str, int], ...]:
 
 _CONVERTED: dict[Any, _Convert] = {
     Outcome: Outcome,
+    Verdict: Verdict,
     tuple[Read, ...]: _reads,
     tuple[int, ...]: _numbers,
     tuple[tuple[str, int], ...]: _pairs,
@@ -140,7 +151,7 @@ _CONVERTED: dict[Any, _Convert] = {
 def _kinds(hint: Any) -> tuple[type, ...]:
     """The types that JSON may give for a field: a float may be written without a point."""
     if hint in _CONVERTED:
-        return (str,) if hint is Outcome else (list,)
+        return (str,) if hint in (Outcome, Verdict) else (list,)
     options: Iterable[Any] = get_args(hint) if get_origin(hint) is types.UnionType else (hint,)
     found = tuple(options)
     return (*found, int) if float in found else found

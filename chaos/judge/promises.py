@@ -66,7 +66,7 @@ class Promises:
             if ledger.seen[slot]
             and ledger.outcomes[slot] != REFUSED
             and not (committed_only and self._is_undecided(slot))
-            and not self._may_be_gone(partition, slot, offset)
+            and not self.may_be_gone(partition, slot, offset)
         ]
         offsets.sort()
         return offsets
@@ -91,7 +91,7 @@ class Promises:
         ledger = self._ledger
         stream, offset = ledger.streams[ledger.stream[slot]], ledger.offsets[slot]
         partition = stream.partition
-        if self._may_be_gone(partition, slot, offset):
+        if self.may_be_gone(partition, slot, offset):
             return
         if offset != NOWHERE and (offset < partition.read_back_to or self._was_passed(partition, offset)):
             text = "record {} of {} was acknowledged at offset {} of {}, and is missing"
@@ -108,7 +108,7 @@ class Promises:
         """Judge a record that once existed but lies outside the range that a final consumer found."""
         ledger = self._ledger
         offset = ledger.offsets[slot]
-        if not self._may_be_gone(partition, slot, offset):
+        if not self.may_be_gone(partition, slot, offset):
             text = "record {} of {} was acknowledged, read at offset {} of {}, and has since disappeared"
             client = ledger.streams[ledger.stream[slot]].client
             findings.note(Anomaly.LOST_WRITE, text, ledger.numbers[slot], client, offset, partition)
@@ -120,7 +120,7 @@ class Promises:
         nearest = bisect_right(passed, (offset, -1)) - 1
         return nearest >= 0 and passed[nearest][0] < offset < passed[nearest][1]
 
-    def _may_be_gone(self, partition: JudgedPartition, slot: int, offset: int) -> bool:
+    def may_be_gone(self, partition: JudgedPartition, slot: int, offset: int) -> bool:
         """Whether retention or compaction may have removed the record.
 
         With either, an unknown offset proves nothing.

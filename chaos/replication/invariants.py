@@ -16,7 +16,7 @@ from chaos.replication.known_logs import KnownBatch, Shadow, Truth, peek
 from chaos.simulation.trace import Trace
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.batches.header import headers
-from metadata.image import MetadataImage, PartitionImage
+from metadata.image import SHARE_GROUP_STATE, MetadataImage, PartitionImage
 from metadata.invariants import image_violations, transition_violations
 from replication.client_read import ClientRead
 from replication.leader import LeaderRole
@@ -176,9 +176,12 @@ class ReplicationInvariants:
 
     def _follow_log(self, broker_id: int, partition: LocalReplica, shadow: Shadow) -> bool:
         """Read the log's new batches; False if they are corrupt."""
-        end = partition.log.end_offset
-        key = partition.key
+        key, log = partition.key, partition.log
         truth = self._truth(key)
+        start = _pruned_to(partition, truth)
+        end = start if start and log.start_offset == log.end_offset else log.end_offset
+        if shadow.end < start:
+            shadow.begin_with(truth.batches[: truth.holding(start)])
         if end < shadow.end:
             replica = partition.topic, partition.index, broker_id
             self._trace.detail("cut {}-{} at={} {}->{}", *replica, shadow.end, end)
@@ -263,7 +266,7 @@ class ReplicationInvariants:
         self, broker_id: int, partition: LocalReplica, shadow: Shadow, truth: Truth
     ) -> None:
         end = partition.high_watermark
-        if end in (shadow.high_watermark, 0):
+        if end in (shadow.high_watermark, 0) or (_is_pruned(partition) and end == partition.log.start_offset):
             return
         batch = shadow.ending_at(end)
         if end > truth.end or batch is None or batch != truth.batches[truth.holding(end - 1)]:
@@ -307,3 +310,14 @@ class ReplicationInvariants:
         """The committed batches of a partition, as they were written."""
         truth = self._truth(key)
         return [truth.contents[batch] for batch in truth.batches]
+
+
+def _is_pruned(partition: LocalReplica) -> bool:
+    """Whether the log's start may move. Only the share coordinator deletes records in a simulation."""
+    return partition.topic == SHARE_GROUP_STATE
+
+
+def _pruned_to(partition: LocalReplica, truth: Truth) -> int:
+    """The end of the committed batches that lie wholly before the start of a pruned log."""
+    number = truth.holding(partition.log.start_offset) if _is_pruned(partition) else 0
+    return truth.batches[number - 1].next_offset if number else 0

@@ -91,6 +91,12 @@ class Shadow:
             del self.epochs[self.batches.pop().base]
         self.end = self.batches[-1].next_offset if self.batches else 0
 
+    def begin_with(self, pruned: list[KnownBatch]) -> None:
+        """Replace the batches by the committed batches that lie before the log's start."""
+        self.batches = pruned
+        self.epochs = {batch.base: batch.epoch for batch in pruned}
+        self.end = pruned[-1].next_offset
+
     def ending_at(self, offset: int) -> KnownBatch | None:
         """The batch that ends at `offset`."""
         number = bisect_right(self.batches, offset, key=lambda batch: batch.next_offset) - 1

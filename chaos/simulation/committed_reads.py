@@ -15,6 +15,7 @@ from chaos.replication.invariants import CheckedCluster, ReplicationInvariants, 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, ControlType, headers, read_header, records
 from logstore.producers.replay import control_of
+from metadata.image import SHARE_GROUP_STATE
 from replication.partition import LocalReplica
 
 FETCH_SIZES = (1, 1 << 20)
@@ -68,9 +69,11 @@ def _problems(replica: LocalReplica, expected: list[bytes], end: int, *, is_clea
     stable = replica.log.last_stable_offset(replica.high_watermark)
     if stable != end:
         yield f"has the last stable offset {stable}, not {end}"
-    if replica.log.start_offset:
-        yield f"starts at {replica.log.start_offset}, though no record was deleted"
-        return
+    if start := replica.log.start_offset:
+        if replica.topic != SHARE_GROUP_STATE:
+            yield f"starts at {start}, though no record was deleted"
+            return
+        expected = [batch for batch in expected if read_header(batch).next_offset > start]
     for size in FETCH_SIZES:
         found = list(_read_committed(replica, stable, size))
         if found == expected:
@@ -128,7 +131,7 @@ def _committed(written: list[bytes]) -> list[bytes]:
 
 def _read_committed(replica: LocalReplica, end: int, size: int) -> Iterator[bytes]:
     """The data batches that a consumer keeps from fetches of `size` bytes. Raises KafkaError."""
-    log, offset = replica.log, 0
+    log, offset = replica.log, replica.log.start_offset
     while offset < end and (found := log.read(offset, size, up_to=end)).size:
         announced = sorted(log.aborted_transactions(offset, found.next_offset), key=lambda each: -each[1])
         aborting: set[int] = set()

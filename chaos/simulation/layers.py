@@ -14,6 +14,7 @@ from typing import Protocol
 from chaos.cluster import simulation
 from chaos.cluster.mutants import MUTANTS as CLUSTER_MUTANTS
 from chaos.cluster.plan import Plan
+from chaos.cluster.queue_mutants import MUTANTS as QUEUE_MUTANTS
 from chaos.operations.history import run_history as run_operations_history
 from chaos.operations.mutants import MUTANTS as OPERATIONS_MUTANTS
 from chaos.quorum.mutants import MUTANTS as QUORUM_MUTANTS
@@ -60,7 +61,10 @@ class Layer:
 
 LAYERS: Mapping[str, Layer] = {
     "cluster": Layer(
-        "controllers, brokers and clients, as they ship", simulation.run_history, CLUSTER_MUTANTS, heavy=True
+        "controllers, brokers and clients, as they ship",
+        simulation.run_history,
+        {**CLUSTER_MUTANTS, **QUEUE_MUTANTS},
+        heavy=True,
     ),
     "operations": Layer(
         "a cluster whose operators restore backups and replace disks",

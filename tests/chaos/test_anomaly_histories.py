@@ -11,6 +11,7 @@ from hypothesis import HealthCheck, assume, given, settings
 from hypothesis import strategies as st
 
 from chaos.judge.anomalies import Anomaly, check
+from chaos.judge.findings import OF_QUEUES
 from chaos.judge.history import (
     ALTERED,
     Assigned,
@@ -450,7 +451,10 @@ class Plant:
         self.events[self.events.index(victim)] = victim._replace(copy_of=None)
 
 
-PLANTS: dict[Anomaly, Callable[[Plant], None]] = {kind: getattr(Plant, kind.name.lower()) for kind in Anomaly}
+PLANTS: dict[Anomaly, Callable[[Plant], None]] = {
+    kind: getattr(Plant, kind.name.lower()) for kind in Anomaly if kind not in OF_QUEUES
+}
+"""`test_queue_anomalies.py` has the anomalies of queues."""
 seeds = st.integers(0, 2**32)
 
 
@@ -461,7 +465,7 @@ def test_a_history_of_a_log_that_works_is_clean(seed: int, steps: int) -> None:
     assert judgement.held, judgement.lines()
 
 
-@pytest.mark.parametrize("kind", Anomaly, ids=lambda kind: kind.name)
+@pytest.mark.parametrize("kind", PLANTS, ids=lambda kind: kind.name)
 @settings(max_examples=scaled(10), deadline=None, suppress_health_check=[HealthCheck.filter_too_much])
 @given(seeds, st.integers(60, 120))
 def test_a_planted_anomaly_is_found_and_no_other(kind: Anomaly, seed: int, steps: int) -> None:

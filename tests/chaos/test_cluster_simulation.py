@@ -176,6 +176,18 @@ def test_a_drained_replica_is_compared_after_compaction() -> None:
     assert dict(outcome.exercised)["compacted internal replicas compared"] >= 3
 
 
+def queue_figures(name: str) -> dict[str, int]:
+    history = ClusterHistory(Plan(0, scenario=getattr(scenarios, name)))
+    judgement = history.run()
+    assert judgement.held, judgement.lines()
+    return judgement.totals.of_queues()
+
+
+@pytest.mark.parametrize("name", ["QUEUE_FAILOVERS", "DEPOSED_QUEUE_LEADERS"])
+def test_a_queue_holds_through_failovers(name: str) -> None:
+    assert in_a_child(queue_figures, name)["dead letters"] > 0
+
+
 @pytest.mark.parametrize("cut", NodeCut)
 def test_a_healthy_majority_takes_writes_under_each_cut(cut: NodeCut) -> None:
     scenario = scenarios.small_cluster({}, producers=0, trial_cuts=(cut,))

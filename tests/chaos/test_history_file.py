@@ -11,21 +11,30 @@ from typer.testing import CliRunner
 
 from chaos.__main__ import app
 from chaos.judge.history import (
+    Acknowledging,
+    Acquired,
+    Answered,
     Assigned,
     Committed,
     Compacted,
     Ended,
     Ending,
     Event,
+    LettersRead,
     OffsetFetched,
     Outcome,
     Polled,
+    QueueDeclared,
+    QueueDrained,
     Read,
     ReadBack,
     Sent,
+    SessionIntact,
     Settled,
+    StartFetched,
     Stored,
     Trimmed,
+    Verdict,
 )
 from chaos.judge.history_file import HistoryFileError, HistoryWriter, read_history, recorded
 from tests.example_counts import scaled
@@ -48,6 +57,14 @@ ONE_OF_EACH: list[Event] = [
     ReadBack("c", 0.5, "t", 0, 2, committed_only=True),
     Trimmed("c", 0.5, "t", 0, 1),
     Compacted("c", 0.5, "t"),
+    QueueDeclared("w", 0.5, "q", "t", 2.0, 3, committed_only=True, from_first=False),
+    Acquired("w", 0.5, "q", 1, 2, (Read("t", 0, 0, 1),), (1,), 0.25),
+    Acknowledging("w", 0.5, "q", 1, 0, (0,), Verdict.REJECT),
+    Answered("w", 0.5, "q", 1, 0, (0,), Outcome.ACKNOWLEDGED),
+    SessionIntact("w", 0.5, "q", 1, 0.25),
+    StartFetched("w", 0.5, "q", 0, 1),
+    LettersRead("w", 0.5, "q", (Read("t", 0, 0, 1),), (1,)),
+    QueueDrained("w", 0.5, "q"),
 ]
 
 

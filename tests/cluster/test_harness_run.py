@@ -348,3 +348,32 @@ async def test_without_a_free_port_nothing_is_started(tmp_path: Path) -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
     assert trial.failure == "no free ports: Too many open files"
     assert list(verdict_lines(trial, check([]))) == [f"not finished: {trial.failure}"]
+
+
+OMITS_DEAD_LETTERS = """
+import sys
+if "--node-id" in sys.orig_argv:
+    from kraft.server.broker.shares import dead_letters
+
+    async def send_nothing(*_):
+        pass
+
+    dead_letters.send_letters = send_nothing
+"""
+QUEUE = ("--workload", "queue", "--clients", "kraft", "--nemesis", "kill", "--seed", "1", "--records", "600")
+
+
+async def test_a_queue_holds_through_kills(tmp_path: Path) -> None:
+    options = ("--nodes", "1+3", "--for", "6s", "--every", "2s", "--out", str(tmp_path / "out"))
+    status, output = await run(*QUEUE, *options, tmp_path=tmp_path)
+    assert status == 0, output
+    assert re.search(r"^deliveries +[\d,]+$", output, re.MULTILINE), output
+
+
+async def test_a_run_finds_a_record_that_is_archived_without_its_dead_letter(tmp_path: Path) -> None:
+    path = python_path(tmp_path / "site", OMITS_DEAD_LETTERS)
+    options = ("--nodes", "1+1", "--for", "4s", "--out", str(tmp_path / "out"))
+    status, output = await run(*QUEUE, *options, tmp_path=tmp_path, PYTHONPATH=path)
+    assert status == 1, output
+    assert "was rejected, and has no dead letter" in output
+    assert "THE CLUSTER VIOLATED ITS GUARANTEES" in output

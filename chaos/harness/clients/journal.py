@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from chaos.judge.history import (
+    Acquired,
     Assigned,
     Committed,
     Ended,
@@ -22,11 +23,14 @@ from chaos.judge.history import (
     OffsetFetched,
     Outcome,
     Polled,
+    QueueEvent,
     Read,
     ReadBack,
     Sent,
+    SessionIntact,
     Settled,
 )
+from chaos.judge.history_file import decode_event, encode_event
 
 NONE = -1
 _OUTCOMES = {"a": Outcome.ACKNOWLEDGED, "r": Outcome.REFUSED, "u": Outcome.UNKNOWN}
@@ -146,6 +150,12 @@ class ClientJournal:
         """Log that a whole partition has been read, up to `end`."""
         self._write("R", topic, partition, end)
 
+    def queue_event(self, event: QueueEvent) -> None:
+        """Log an event of a share group. The line's client and time replace those of the event."""
+        if isinstance(event, Acquired | SessionIntact):
+            event = event._replace(began=round(event.began, 4))  # like the times of lines, to keep the order
+        self._write("Q", encode_event(event))
+
     def note(self, text: str) -> None:
         """Log a remark for human readers; it is not an event."""
         self._write("B", text.replace("\n", " "))
@@ -196,7 +206,7 @@ class JournalLine(NamedTuple):
 def parse_line(text: str) -> JournalLine:
     """Parse a line that has no trailing newline."""
     kind, at, rest = text.split(" ", 2)
-    return JournalLine(kind, float(at), (rest,) if kind == "B" else rest.split(" "))
+    return JournalLine(kind, float(at), (rest,) if kind in ("B", "Q") else rest.split(" "))
 
 
 def events(journals: Iterable[Path], start: float) -> Iterator[Event]:
@@ -252,6 +262,11 @@ def _events(client: str, line: JournalLine, start: float) -> Iterator[Event]:
             yield OffsetFetched(client, at, group, topic, int(partition), fetched, float(began) - start)
         case "R":
             yield ReadBack(client, at, fields[0], int(fields[1]), int(fields[2]))
+        case "Q":
+            event = decode_event(fields[0])._replace(client=client, at=at)
+            if isinstance(event, Acquired | SessionIntact):
+                event = event._replace(began=event.began - start)
+            yield event
         case _:
             pass
 

@@ -11,9 +11,11 @@ from typing import Any
 from chaos.harness.clients.client_process import Stop
 from chaos.harness.clients.journal import NONE, ClientJournal, SentRun
 from chaos.harness.clients.kraft_groups import consume_in_group, copy
+from chaos.harness.clients.kraft_queues import work
 from chaos.harness.clients.kraft_reading import COMMITTED, connect, reads_of
 from chaos.harness.clients.tasks import ClientRole, Pace, Task, payload, wire_key
 from chaos.judge.history import Outcome, encode_value
+from chaos.queues.queue import headers_of
 from kafkawire.errors import KafkaError
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.consumer import EARLIEST, LATEST, Consumer, TopicPartition
@@ -30,6 +32,7 @@ def run(task: Task, journal: ClientJournal, stop: Stop) -> None:
         ClientRole.READ: read,
         ClientRole.GROUP: consume_in_group,
         ClientRole.COPY: copy,
+        ClientRole.WORK: work,
         ClientRole.READ_BACK: read_back,
     }
     asyncio.run(roles[task.role](task, journal, stop))
@@ -70,7 +73,8 @@ async def produce(task: Task, journal: ClientJournal, stop: Stop) -> None:
             on_wire = wire_key(key)
             for record in range(first, first + count):
                 value = encode_value(record, task.name, on_wire, pad)
-                await producer.send(task.topic, value, key=on_wire, partition=partition)
+                headers = headers_of(record) if task.group else None
+                await producer.send(task.topic, value, key=on_wire, partition=partition, headers=headers)
         await producer.flush()
 
 

@@ -16,9 +16,14 @@ COMMITTED = FetchOptions(committed_only=True)
 
 def connect(task: Task) -> ClusterClient:
     """The cluster as this client knows it."""
+    return ClusterClient(task.bootstrap, options_of(task))
+
+
+def options_of(task: Task) -> ClusterOptions:
+    """The client's id and login."""
     login = login_of(task)
     security = PLAINTEXT if login is None else login.security()
-    return ClusterClient(task.bootstrap, ClusterOptions(client_id=task.name, security=security))
+    return ClusterOptions(client_id=task.name, security=security)
 
 
 def reads_of(fetched: Iterable[Fetched]) -> list[Read]:

@@ -30,6 +30,7 @@ class ClientRole(StrEnum):
     READ = "read"
     GROUP = "group"
     COPY = "copy"
+    WORK = "work"
     READ_BACK = "read-back"
 
 
@@ -40,7 +41,8 @@ class Task:
     The client works on `topic`; a copier writes to `target`; the read-back reads `topics`.
 
     A producer sends `records` at `rate` per second, numbered from `first_record`. `size` is the payload in
-    bytes. In a secure run, `logins` is the folder with the users' files.
+    bytes. The records of a producer with a `group` are tasks for that share group, and have a header. In a
+    secure run, `logins` is the folder with the users' files.
     """
 
     name: str

@@ -11,6 +11,7 @@ from chaos.harness.clients.logins import user_of
 from chaos.harness.clients.observations import READ_BACK
 from chaos.harness.clients.tasks import ClientRole, Library, Task
 from chaos.harness.options import HarnessOptions, Workload
+from chaos.queues.queue import HARNESS_QUEUE as QUEUE
 from kafkawire.access.acls import Acl, AclOperation, ResourceType
 from kraft.launch.secure.accounts import allow
 
@@ -71,6 +72,8 @@ def cast(options: HarnessOptions, bootstrap: str, directory: Path) -> Cast:
                 casting.copy()
             case Workload.LARGE:
                 casting.large()
+            case Workload.QUEUE:
+                casting.queue()
     return casting.done()
 
 
@@ -141,6 +144,14 @@ class _Casting:
             self._add(library, ClientRole.PRODUCE, f"lifter-{library}", topic)
             self._tasks[-1] = replace(self._tasks[-1], records=count, rate=1 / LARGE_EVERY, size=LARGE_SIZE)
             self._add(library, ClientRole.READ, f"receiver-{library}", topic)
+
+    def queue(self) -> None:
+        """A producer of tasks, and two processes of workers. Only our own client has this workload."""
+        topic = self._topic(QUEUE.topic)
+        self._groups.append(QUEUE.group)
+        self._add(Library.KRAFT, ClientRole.PRODUCE, "employer-kraft", topic, group=QUEUE.group)
+        for number in range(1, MEMBERS + 1):
+            self._add(Library.KRAFT, ClientRole.WORK, f"worker-kraft-{number}", topic, group=QUEUE.group)
 
     def _topic(self, name: str) -> str:
         self._topics.append((name, PARTITIONS))

@@ -1,0 +1,133 @@
+"""The clients of a queue. `chaos.queues` has their behaviour, which runs with real processes too."""
+
+from __future__ import annotations
+
+import asyncio
+
+from chaos.cluster.clients.administrators import REPLICAS, create_topic
+from chaos.cluster.clients.clients import ClientSurroundings, LastReader, SimulatedClient
+from chaos.judge.history import Sent, encode_value
+from chaos.queues import members
+from chaos.queues.queue import SHORT_LOCKS, Queue, headers_of, prepare_queue
+from chaos.queues.tap import TappedCluster, Witness
+from chaos.queues.unruly import misbehave
+from kafkawire.errors import KafkaError
+from kraft.client.admin import Admin
+from kraft.client.cluster import ClusterClient, ClusterOptions
+from kraft.client.connections import CONNECTION_FAILURES
+from kraft.client.producing.lanes import ProducerOptions
+from kraft.client.producing.transactions import TransactionalProducer, TransactionOptions
+
+SETTINGS = {
+    **SHORT_LOCKS,
+    "group.share.min.heartbeat.interval.ms": "100",
+    "group.share.heartbeat.interval.ms": "1500",
+    "group.share.min.session.timeout.ms": "500",
+    "group.share.session.timeout.ms": "4000",
+    "share.coordinator.state.topic.num.partitions": "2",
+    "share.coordinator.snapshot.update.records.per.snapshot": "10",
+    "share.coordinator.state.topic.prune.interval.ms": "3000",
+}
+"""The nodes' settings. Snapshots and pruning of the stored state are frequent."""
+ABORTS = 0.2
+OPEN_FOR = 0.1
+"""Seconds before a transaction ends. An abort would otherwise discard the records unsent."""
+KEY = b"0"
+
+
+def queue_of(surroundings: ClientSurroundings) -> Queue:
+    """The queue of a history."""
+    rng = surroundings.chance("queue")
+    return Queue(
+        surroundings.partitions,
+        lock=rng.choice((1.0, 2.0)),
+        attempts=rng.choice((2, 3, 5)),
+        backoff=rng.choice((0.0, 0.0, 0.2)),
+        committed_only=rng.random() < 0.7,
+        from_first=rng.random() < 0.6,
+    )
+
+
+def queue_clients(surroundings: ClientSurroundings, first: int) -> list[SimulatedClient]:
+    """The clients that run during the faults, numbered from `first`."""
+    kinds = (Employer, Worker, UnrulyWorker, UnrulyWorker)
+    return [kind(surroundings, number) for number, kind in enumerate(kinds, first)]
+
+
+class QueueFounder(SimulatedClient):
+    """Creates the queue."""
+
+    async def work(self, cluster: ClusterClient) -> None:
+        queue = queue_of(self.surroundings)
+        replicas = REPLICAS if len(self.surroundings.bootstrap) >= REPLICAS else -1
+        await prepare_queue(cluster, queue, replicas)
+        await create_topic(Admin(cluster), queue.topic, queue.partitions, replicas=replicas)
+        self.note(queue.declared(self.name, self.now))
+
+
+class Employer(SimulatedClient):
+    """Sends tasks in transactions that commit or abort."""
+
+    async def work(self, cluster: ClusterClient) -> None:
+        queue, options = queue_of(self.surroundings), TransactionOptions(timeout=5.0, step_timeout=8.0)
+        while not self.stopping.is_set():
+            try:
+                async with TransactionalProducer(
+                    cluster, self.name, ProducerOptions(), options, clock_ms=self.now_ms
+                ) as producer:
+                    await producer.init()
+                    while not self.stopping.is_set():
+                        await self._transact(producer, queue)
+                        await self.sleep_until(self.now + self.rng.expovariate(1.0))
+            except (KafkaError, *CONNECTION_FAILURES):
+                await self.pause(0.2)
+
+    async def _transact(self, producer: TransactionalProducer, queue: Queue) -> None:
+        notebook = self.surroundings.notebook
+        number, partition = notebook.new_transaction(), self.rng.randrange(queue.partitions)
+        producer.begin()
+        for _ in range(self.rng.choice((1, 6, 20))):
+            record = notebook.new_record()
+            self.note(Sent(self.name, self.now, record, queue.topic, partition, 0, number))
+            value = encode_value(record, self.name, KEY)
+            await producer.send(queue.topic, value, key=KEY, partition=partition, headers=headers_of(record))
+        await asyncio.sleep(OPEN_FOR)
+        await self.end_transaction(producer, number, commit=self.rng.random() >= ABORTS)
+
+
+class Worker(SimulatedClient):
+    """Runs the SDK's share member."""
+
+    def cluster(self) -> TappedCluster:
+        """See `SimulatedClient`."""
+        witness = Witness(self.name, queue_of(self.surroundings), lambda: self.now, self.note)
+        return TappedCluster(witness, self.addresses, ClusterOptions(client_id=self.name), self.dial)
+
+    async def work(self, cluster: ClusterClient) -> None:
+        assert isinstance(cluster, TappedCluster)
+        await self._consume(cluster)
+
+    async def _consume(self, cluster: TappedCluster) -> None:
+        await members.work(cluster, self.rng, self.stopping.is_set)
+
+
+class UnrulyWorker(Worker):
+    """See `chaos.queues.unruly`."""
+
+    async def _consume(self, cluster: TappedCluster) -> None:
+        await misbehave(cluster, self.rng, self.stopping.is_set)
+
+
+class LastWorker(Worker):
+    """Drains the queue at the end of a history, and reads the dead letters."""
+
+    async def _consume(self, cluster: TappedCluster) -> None:
+        await members.drain(cluster, self.rng)
+
+
+class LastReaderOfTasks(LastReader):
+    """Reads the queue's topic, so that the judge knows the offset of each committed task."""
+
+    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
+        super().__init__(surroundings, number)
+        self.topics = (queue_of(surroundings).topic,)

@@ -1,0 +1,1 @@
+"""The workload of a share group, for simulated and real clusters."""

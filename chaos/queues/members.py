@@ -1,0 +1,140 @@
+"""Workers that run the SDK's share member, and the end of a queue's history."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import random
+from collections.abc import AsyncIterator, Callable
+
+from chaos.judge.history import LettersRead, QueueDrained, Read, StartFetched, record_of
+from chaos.queues.queue import LETTER_PREFIX, task_of
+from chaos.queues.tap import TappedCluster
+from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.protocol.share_groups.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
+from kraft.client.consuming.consumer import LATEST, Consumer, ConsumerOptions, TopicPartition
+from kraft.client.coordinators import Coordinator, CoordinatorType
+from kraft.client.sharing.deliveries import Delivery, Outcome
+from kraft.client.sharing.member import ShareMember, ShareOptions
+
+POISON_EVERY = 23
+"""A record whose number is a multiple of this is always released, and so exhausts its deliveries."""
+LONG_TASKS = 0.03
+"""Fraction of the tasks that outlast a lock, and need renewals."""
+FETCH_WAIT = 1.0
+INQUIRY_PAUSE = 1.0
+INQUIRY_TIMEOUT = 3.0
+CLOSE_TIMEOUT = 3.0
+
+
+def outcome_for(delivery: Delivery, rng: random.Random) -> Outcome:
+    """Draw the end of a delivery."""
+    if record_of(delivery.value, delivery.key or b"") % POISON_EVERY == 0:
+        return Outcome.RELEASE
+    return rng.choices((Outcome.ACCEPT, Outcome.RELEASE, Outcome.REJECT), (80, 14, 6))[0]
+
+
+async def work(cluster: TappedCluster, rng: random.Random, is_stopped: Callable[[], bool]) -> None:
+    """Take tasks as a member of the group, and watch the start offsets. Raises the member's KafkaError."""
+    loop, lock = asyncio.get_running_loop(), cluster.witness.queue.lock
+
+    def begin(member: ShareMember, delivery: Delivery) -> None:
+        seconds = 1.5 * lock if rng.random() < LONG_TASKS else rng.choice((0.0, 0.02, 0.1))
+        loop.call_later(seconds, member.settle, delivery, outcome_for(delivery, rng))
+
+    async with _membership(cluster, rng, rng.choice((4, 20)), begin) as starts:
+        while not is_stopped():
+            await asyncio.sleep(INQUIRY_PAUSE)
+            await starts()
+
+
+async def drain(cluster: TappedCluster, rng: random.Random) -> None:
+    """Accept all remaining tasks, then read the dead letters. The producers must have ended."""
+    client, queue, now, note = cluster.witness
+    partitions = [TopicPartition(queue.topic, index) for index in range(queue.partitions)]
+    async with Consumer(cluster, ConsumerOptions(committed_only=False)) as consumer:
+        ends = await consumer.offsets(partitions, LATEST)
+        async with _membership(cluster, rng, 500, _accept) as starts:
+            left = {each.partition: end for each, end in ends.items() if end}
+            while left:
+                await asyncio.sleep(INQUIRY_PAUSE / 4)
+                reached = await starts()
+                left = {index: end for index, end in left.items() if reached.get(index, -1) < end}
+        await _read_letters(cluster, consumer)
+    note(QueueDrained(client, now(), queue.group))
+
+
+def _accept(member: ShareMember, delivery: Delivery) -> None:
+    member.settle(delivery, Outcome.ACCEPT)
+
+
+class _Starts:
+    """Asks for the start offsets of a member's group."""
+
+    def __init__(self, cluster: TappedCluster, member: ShareMember) -> None:
+        self._witness = cluster.witness
+        self._member = member
+        self.coordinator = Coordinator(cluster, CoordinatorType.GROUP, cluster.witness.queue.group)
+
+    async def __call__(self) -> dict[int, int]:
+        """The start offsets that the coordinator can tell now. Raises the member's KafkaError."""
+        if self._member.error is not None:
+            raise self._member.error
+        client, queue, now, note = self._witness
+        group = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup
+        topic = group.DescribeShareGroupOffsetsRequestTopic(queue.topic, list(range(queue.partitions)))
+        try:
+            response = await self.coordinator.ask(
+                ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS,
+                DescribeShareGroupOffsetsRequest([group(queue.group, [topic])]),
+                lambda response: ErrorCode.of(response.groups[0].error_code),
+                INQUIRY_TIMEOUT,
+            )
+        except KafkaError:
+            return {}
+        parts = [part for each in response.groups[0].topics for part in each.partitions]
+        starts = {part.partition_index: part.start_offset for part in parts if not part.error_code}
+        for index, offset in starts.items():
+            note(StartFetched(client, now(), queue.group, index, offset))
+        return starts
+
+
+@contextlib.asynccontextmanager
+async def _membership(
+    cluster: TappedCluster, rng: random.Random, limit: int, begin: Callable[[ShareMember, Delivery], None]
+) -> AsyncIterator[_Starts]:
+    def on_records(deliveries: list[Delivery]) -> None:
+        for each in deliveries:
+            begin(member, each)
+
+    queue = cluster.witness.queue
+    options = ShareOptions(queue.group, max_wait=FETCH_WAIT)
+    member = ShareMember(cluster, options, on_records, lambda *_: None, lambda _: None)
+    member.member_id = member._membership.member_id = f"{rng.getrandbits(64):x}"  # a seed repeats no UUID
+    member.subscribe([queue.topic])
+    starts = _Starts(cluster, member)
+    try:
+        await member.start()
+        member.limit = limit
+        yield starts
+    finally:
+        starts.coordinator.close()
+        await member.close(CLOSE_TIMEOUT)
+
+
+async def _read_letters(cluster: TappedCluster, consumer: Consumer) -> None:
+    client, queue, now, note = cluster.witness
+    partition = TopicPartition(queue.dead_letters, 0)
+    end = (await consumer.offsets([partition], LATEST))[partition]
+    consumer.assign({partition: 0})
+    while consumer.positions[partition] < end:
+        reads, counts = [], []
+        for letter in (record for each in await consumer.poll() for record in each.records):
+            facts = {
+                name.removeprefix(LETTER_PREFIX): (text or b"").decode() for name, text in letter.headers
+            }
+            record = task_of(letter.key, letter.value, letter.headers)
+            reads.append(Read(facts["topic"], int(facts["partition"]), int(facts["offset"]), record))
+            counts.append(int(facts["delivery.count"]))
+        note(LettersRead(client, now(), queue.group, tuple(reads), tuple(counts)))
