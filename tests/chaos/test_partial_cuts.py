@@ -234,7 +234,8 @@ async def test_coordinators_resign_during_a_cut_and_resume_in_the_same_epoch(sim
             await sim.elapse(6)
             assert shards() == [[], [], []] != before
             sim._streams.heal_all()
-        assert shards() == before
+        async with asyncio.timeout(2):  # the commit has needed only one of the coordinators
+            await sim.until(lambda: shards() == before)
 
 
 @simulated(histories=2, faults=set(), duration=200, controllers=3, config=DEFAULTS)
