@@ -286,9 +286,8 @@ class Controller:
                 return Decision((), BrokerHeartbeatReply(True, False, False))
             led = leads_anything(view, broker.broker_id)
             view = yield from self._withdraw(view, frozenset({broker.broker_id}))
-        in_steps = broker.fenced and has_many_leaderless(view)
         decision = brokers.heartbeat(view, self._sessions, command, now, led=led)
-        if in_steps and decision.records:
+        if broker.fenced and decision.records and has_many_leaderless(view):
             view = yield decision.records
             yield from elect_for_leaderless(view)
             decision = Decision((), decision.reply)

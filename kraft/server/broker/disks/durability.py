@@ -134,7 +134,7 @@ class Durability:
     async def _often(self, interval: float, work: Callable[[], Awaitable[None]]) -> None:
         """Like `_every`, for a round over all logs whose cost must not grow with their number."""
         while True:
-            await asyncio.sleep(interval * max(1.0, self._directories.open_logs / LOGS_PER_INTERVAL))
+            await asyncio.sleep(interval * max(1.0, self._directories.log_count / LOGS_PER_INTERVAL))
             with self._directories.states.tolerating():
                 await work()
 

@@ -176,8 +176,9 @@ class LogDirectories:
         self._counts[found.parent] += 1
 
     @property
-    def open_logs(self) -> int:
-        return len(self._live)
+    def log_count(self) -> int:
+        """The number of logs, open or not."""
+        return len(self._live) + len(self._found)
 
     def resumable(self, path: str) -> Iterator[tuple[UUID, int]]:
         """Topic id and partition of each unopened log in a log directory that `open_steps` could resume."""

@@ -171,11 +171,11 @@ class ReplicaChanges:
 
     def _publish_opened(self) -> None:
         self._roles_changed()
-        unopened = self._replicas.unopened_topics()
-        if not unopened:
+        if not self._replicas.has_unopened_logs:
             self._published = self._complete = self._image
         elif self._complete is EMPTY_IMAGE:
             return  # a starting broker serves no requests until all its logs are open
         else:
+            unopened = self._replicas.unopened_topics()
             self._published = without_unopened(self._image, unopened, self._published, self._complete)
         self._publish(self._published)
