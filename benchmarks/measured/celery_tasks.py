@@ -25,7 +25,7 @@ from benchmarks.figures import Figure, ratio
 from kraft.launch.children import reserve_port
 
 ROOT = Path(__file__).resolve().parents[2]
-TASKS = 1500
+TASKS = 800
 PATIENCE = 60.0
 _WORKER = ("-m", "celery", "-A", "benchmarks.celery_app", "--quiet", "worker", "--pool=prefork")
 _OPTIONS = ("--concurrency=2", "--without-gossip", "--without-mingle", "--loglevel=error")
@@ -67,9 +67,9 @@ def _rounds(bench: Bench, url: str, pids: Mapping[str, int]) -> list[dict[str, l
             _Side(stack, f"redis://127.0.0.1:{port}", redis.pid, directory / "redis"),
         ]
         for side in sides:
-            side.send(200)
+            side.send(100)
             side.await_completion()
-        for _ in range(bench.rounds(5, 2)):
+        for _ in range(bench.rounds(5, 1)):
             for side in sides:
                 side.run_round(bench)
         return [side.results for side in sides]
@@ -80,7 +80,13 @@ def _running(command: Sequence[str], **environment: str) -> Iterator[subprocess.
     """A program in its own session, as the nodes are: Linux divides the cores among sessions."""
     pipe, variables = subprocess.PIPE, {**os.environ, "C_FORCE_ROOT": "1", **environment}
     with subprocess.Popen(
-        command, cwd=ROOT, env=variables, stdin=pipe, stdout=pipe, text=True, start_new_session=True
+        ["setpriv", "--pdeathsig=KILL", *command] if shutil.which("setpriv") else command,
+        cwd=ROOT,
+        env=variables,
+        stdin=pipe,
+        stdout=pipe,
+        text=True,
+        start_new_session=True,
     ) as process:
         try:
             yield process
