@@ -39,6 +39,8 @@ from metadata.configs.share_settings import ShareSettings
 
 MAX_SPAN: Final = 2**30
 """Limit of the offsets from the start offset on. The stored number of finished records is an int32."""
+MAX_ROUNDING: Final = 10_000
+"""Records by which a whole batch may pass the limit of locks. The stored state must fit into one record."""
 FINISHED_COUNT: Final = 2**15 - 1
 """The stored delivery count of all finished records. Equal batches merge, so the stored state stays small."""
 
@@ -194,7 +196,7 @@ class SharePartition:
             first = acquisition.skip(self.end, log_end)
             if first > self.end:
                 self._pass(self.end, first)
-            self.end = acquisition.take(first, first + room, log_end, 1)
+            self.end = acquisition.take(first, first + room, min(log_end, first + room + MAX_ROUNDING), 1)
             if self.end == first:
                 break
             run = Run(first, self.end)

@@ -12,6 +12,7 @@ from coordinator.share_state.values import ACKNOWLEDGED, ARCHIVED, ARCHIVING, St
 
 _BATCH: Final = Struct(">qqbhx")
 BATCH_SIZE: Final = _BATCH.size
+_STATE_AT: Final = 16
 MAX_DETAILED: Final = 20_000
 """Batches above which adjacent finished batches are joined, whatever their states and counts."""
 _FINISHED: Final = 2
@@ -26,6 +27,11 @@ def pack(batches: Iterable[StateBatch]) -> bytes:
 def unpack(packed: bytes) -> list[StateBatch]:
     """The inverse of `pack`."""
     return list(_BATCH.iter_unpack(packed))
+
+
+def has_archiving(packed: bytes) -> bool:
+    """Whether a batch awaits dead letters."""
+    return ARCHIVING in packed[_STATE_AT::BATCH_SIZE]
 
 
 def merge(batches: Iterable[StateBatch], start_offset: int) -> list[StateBatch]:

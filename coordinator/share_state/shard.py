@@ -17,7 +17,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from coordinator.decision import FOREVER, LogRecord, ShardDecision, TransactionMarker
-from coordinator.share_state.batches import merge, pack, unpack
+from coordinator.share_state.batches import has_archiving, merge, pack, unpack
 from coordinator.share_state.formats import (
     SNAPSHOT_KEY,
     UPDATE_KEY,
@@ -28,7 +28,7 @@ from coordinator.share_state.formats import (
     encode_update,
     topic_of,
 )
-from coordinator.share_state.values import UNSET
+from coordinator.share_state.values import ARCHIVING, UNSET
 from kafkawire.errors import ErrorCode, KafkaError
 
 UPDATED_BYTES: Final = 65_536
@@ -81,6 +81,8 @@ class ShareStateShard:
         self._config = config
         self._topic_exists = topic_exists
         self._shares: dict[bytes, _Share] = {}
+        self._with_letters: dict[bytes, None] = {}
+        """The names that may have records which await dead letters."""
         self._last_offset = -1
         self._unpruned = 0
         """Records since the last round of pruning began."""
@@ -125,6 +127,17 @@ class ShareStateShard:
         """The state without its batches."""
         share = self._find(name)
         return share.snapshot.state_epoch, share.leader_epoch, share.start_offset, share.complete, b""
+
+    def waiting_letters(self) -> list[tuple[bytes, int]]:
+        """The names with records that await dead letters, each with the oldest such offset."""
+        oldest: dict[bytes, int] = {}
+        for name in self._with_letters:
+            share = self._shares[name]
+            for first, _, state, _ in unpack(share.batches(share.start_offset)):
+                if state == ARCHIVING:
+                    oldest.setdefault(name, first)
+        self._with_letters = dict.fromkeys(oldest)
+        return list(oldest.items())
 
     def initialize(
         self, name: bytes, start_offset: int, now: float, now_ms: int
@@ -204,11 +217,16 @@ class ShareStateShard:
                 share.leader_epoch, share.start_offset, batches, share.complete = decode_update(value)
                 share.updated += batches
                 share.updates += 1
+                if has_archiving(batches):
+                    self._with_letters[name] = None
         elif kind == SNAPSHOT_KEY:
+            self._with_letters.pop(name, None)
             if value is None:
                 self._shares.pop(name, None)
             else:
-                self._shares[name] = _Share(decode_snapshot(value), record.offset)
+                share = self._shares[name] = _Share(decode_snapshot(value), record.offset)
+                if has_archiving(share.snapshot.batches):
+                    self._with_letters[name] = None
 
     def replay_marker(self, marker: TransactionMarker) -> None:
         """See `Shard`. No transaction writes to this topic."""

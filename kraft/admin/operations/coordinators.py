@@ -46,6 +46,12 @@ _OPERATIONS: Final = {
     ApiKey.INIT_PRODUCER_ID: ("WRITE", "WRITE"),
 }
 """The operations that a change needs on its group or transactional id, and on its topics."""
+_OF_SHARE_GROUPS: Final = (
+    ApiKey.SHARE_GROUP_DESCRIBE,
+    ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS,
+    ApiKey.ALTER_SHARE_GROUP_OFFSETS,
+    ApiKey.DELETE_SHARE_GROUP_OFFSETS,
+)
 _STATE_TOPICS: Final = {
     CoordinatorType.GROUP: OFFSETS_TOPIC,
     CoordinatorType.TRANSACTION: TRANSACTIONS_TOPIC,
@@ -151,7 +157,10 @@ class Coordinators:
             for name, response in singles.values.items():
                 answers += ((name, code, value) for _, code, value in query.split(response))
         for name, code, value in answers:
-            if code:
+            if code == ErrorCode.UNSUPPORTED_VERSION and query.key in _OF_SHARE_GROUPS:
+                reason = "share groups are off until `kraft features upgrade share.version`"
+                results.failures[name] = refusal(code, reason, "See `kraft features`.")
+            elif code:
                 results.failures[name] = refusal(
                     code, "the coordinator refused the request", needs=_needed(query.key, code)
                 )

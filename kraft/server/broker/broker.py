@@ -26,7 +26,7 @@ from kraft.server.broker.coordination.share_wiring import ShareCoordination
 from kraft.server.broker.coordination.share_world import TASKS, ShareWorld
 from kraft.server.broker.coordination.transaction_wiring import Transactions, TransactionWorld
 from kraft.server.broker.disks.directory_watch import DirectoryWatch
-from kraft.server.broker.disks.durability import Durability, DurabilitySettings
+from kraft.server.broker.disks.durability import Durability, DurabilitySettings, SparedRecords
 from kraft.server.broker.disks.full_disks import FullDisks
 from kraft.server.broker.disks.log_cleaner import CleanerSettings, LogCleaner
 from kraft.server.broker.disks.log_directories import LogDirectories
@@ -83,7 +83,7 @@ from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from metadata.calls import other_metadata
 from metadata.delta import MetadataDelta
-from metadata.image import BrokerState, MetadataImage
+from metadata.image import SHARE_GROUP_STATE, BrokerState, MetadataImage
 from metadata.levels import Level, allows
 from replication.fetches.fetcher import LeaderFetcher
 from replication.outbox import PendingWork
@@ -447,6 +447,14 @@ class BrokerServer:
         handlers.handle_channel(STREAM, partial(self._replication.fetch_server.stream, check))
         handlers.handle_notify(NUDGE, self._replication.fetch_server.nudge)
 
+    async def _find_spared(self) -> SparedRecords:
+        image = self.metadata.image
+        if SHARE_GROUP_STATE not in image.topics or not allows(image, Level.QUEUES):
+            return SparedRecords({}, is_complete=image.offset >= 0)
+        from kraft.server.broker.shares.waiting_letters import resume_letters
+
+        return await resume_letters(self.context)
+
     def _count_tasks(self, _link: object, questions: object) -> CallResult:
         from kraft.server.broker.monitoring.share_tasks import answer_coordinator
 
@@ -466,6 +474,7 @@ class BrokerServer:
     async def run(self, addresses: BrokerAddresses, started: Callable[[], None]) -> None:
         """Register, catch up, and serve until cancelled. `started` is called when clients may connect."""
         self.controller_links.start()
+        self._maintenance.durability.find_spared = self._find_spared
         async with asyncio.TaskGroup() as group:
             group.create_task(self.loop_watch.run())
             group.create_task(self._replication.followers.run())

@@ -16,7 +16,12 @@ import pytest
 
 from kafkawire.records import build_batch
 from kraft.process.clock import SystemClock
-from kraft.server.broker.disks.durability import SEGMENTS_AT_ONCE, Durability, DurabilitySettings
+from kraft.server.broker.disks.durability import (
+    SEGMENTS_AT_ONCE,
+    Durability,
+    DurabilitySettings,
+    SparedRecords,
+)
 from kraft.server.broker.disks.log_directories import Deleted, LogDirectories
 from kraft.server.broker.disks.log_syncs import LOGS_PER_SYNC
 from kraft.server.broker.disks.stalls import StallDetector
@@ -366,3 +371,18 @@ async def test_a_log_that_grows_as_fast_as_retention_deletes_starves_no_other() 
             busy.high_watermark = busy.log.end_offset
             await asyncio.sleep(0)
         assert quiet.log.start_offset == 9
+
+
+@pytest.mark.parametrize(("is_complete", "start"), [(True, 9), (False, 0)])
+async def test_retention_spares_the_records_of_dead_letters(is_complete: bool, start: int) -> None:
+    broker = Broker()
+    queue, other = broker.host("queue", 1), broker.host("other", 2)
+    broker.hosted.leave(broker.host("gone", 3))
+
+    async def find_spared() -> SparedRecords:
+        return SparedRecords({queue.key: 0}, is_complete)
+
+    broker.durability.find_spared = find_spared
+    async with running(broker):
+        await broker.directories.removing.wait()
+    assert (queue.log.start_offset, other.log.start_offset, broker.failures) == (0, start, [])

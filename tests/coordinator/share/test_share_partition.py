@@ -6,7 +6,7 @@ import pytest
 
 from coordinator.share import acquisition
 from coordinator.share.acknowledgements import ACCEPT, GAP, REJECT, RELEASE, RENEW, ranges_of
-from coordinator.share.partition import DeadRecord
+from coordinator.share.partition import MAX_ROUNDING, DeadRecord
 from coordinator.share.runs import Phase
 from coordinator.share_state.values import ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, UNSET
 from kafkawire.errors import ErrorCode, KafkaError
@@ -263,3 +263,11 @@ def test_only_a_later_write_ends_a_doubt() -> None:
     assert bench.acquire() == []
     bench.flush()
     assert bench.acquire() == [(1, 1, 1)]
+
+
+def test_a_huge_batch_passes_the_limit_of_locks_only_so_far() -> None:
+    bench = Bench(1_000_000, partition_max_record_locks=100)
+    assert bench.acquire(records=1) == [(0, 100 + MAX_ROUNDING - 1, 1)]
+    assert bench.acquire("b") == []
+    bench.acknowledge(0, 100 + MAX_ROUNDING - 1, ACCEPT)
+    assert bench.acquire("b")[0][0] == 100 + MAX_ROUNDING

@@ -236,3 +236,20 @@ def test_a_deleted_topic_loses_its_state():
     node.reload()
     node.tick()
     assert len(node.shard) == 0
+
+
+@pytest.mark.parametrize("updates", [0, 500])
+def test_a_shard_knows_the_oldest_record_that_awaits_a_letter(updates):
+    coordinator = Coordinator(updates_per_snapshot=updates)
+    for name in (A, B, C):
+        coordinator.reset(name, 0)
+    coordinator.write(A, 0, [(2, 3, ARCHIVING, 1), (7, 7, ARCHIVING, 5)])
+    coordinator.write(B, 0, [(3, 3, AVAILABLE, 3)])
+    coordinator.write(C, 0, [(1, 1, ARCHIVING, 1)])
+    coordinator.reload()
+    assert coordinator.shard.waiting_letters() == [(A, 2), (C, 1)]
+    coordinator.write(A, 0, [(2, 3, ACKNOWLEDGED, 1)])
+    coordinator.apply(coordinator.shard.delete(C, 0.0))
+    assert coordinator.shard.waiting_letters() == [(A, 7)]
+    coordinator.write(A, 8)
+    assert coordinator.shard.waiting_letters() == []

@@ -15,7 +15,7 @@ from tests.node.protocol.conftest import Wire
 
 T = TypeVar("T")
 PATIENCE = 60.0
-_GROUP = 32
+TOPIC, BROKER, _GROUP = 2, 4, 32
 _numbers = itertools.count(1)
 
 

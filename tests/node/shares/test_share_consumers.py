@@ -4,18 +4,33 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from urllib.request import urlopen
 
 import pytest
 from confluent_kafka import AcknowledgeType, Producer, ShareConsumer
+from msgspec.structs import replace
 
+from chaos.harness.nemeses.directories import put_back, take_away
+from coordinator.share.acknowledgements import ACCEPT, REJECT
 from kafkawire.apis import ApiKey
-from kraft.launch.local_cluster import LocalCluster, plan_cluster
+from kafkawire.errors import ErrorCode
+from kraft.launch.local_cluster import HOST, LocalCluster, plan_cluster
 from tests.forked_nodes import forked_cluster
 from tests.node.protocol.conftest import Wire
-from tests.node.shares.share_members import Queue, await_share_groups, create_topic, eventually
+from tests.node.shares.share_members import (
+    TOPIC,
+    Member,
+    Queue,
+    await_share_groups,
+    batch_of,
+    configure,
+    create_topic,
+    eventually,
+)
 
 pytestmark = pytest.mark.cluster
 
@@ -103,3 +118,82 @@ def test_a_failover_loses_no_task_no_acceptance_and_no_dead_letter(tmp_path: Pat
                 return Wire.records_of(wires[other].fetch_one("dlq.a", 0))
 
             assert eventually(letters)[0].value == b"rejected"
+
+
+def await_retention(wire: Wire, broker: int, witness: str) -> None:
+    """Wait until the broker's retention has emptied a new topic."""
+    create_topic(wire, witness, [broker], retention_ms="1")
+    eventually(lambda: not wire.produce(witness, batch_of(b"old")).error_code)
+    eventually(lambda: wire.fetch_one(witness, 1, max_wait_ms=20).log_start_offset == 1)
+
+
+def test_a_follower_spares_a_dead_record_and_writes_its_letter_without_any_worker(tmp_path: Path) -> None:
+    settings = {
+        "share.coordinator.state.topic.num.partitions": "3",
+        "offsets.topic.num.partitions": "1",
+        "log.retention.check.interval.ms": "200",
+    }
+    cluster = forked_cluster(plan_cluster(3, 3, tmp_path), settings)
+    with running(cluster) as wires:
+        for wire in wires.values():
+            await_share_groups(wire)
+        keys = {
+            "errors_deadletterqueue_topic_name": "dlq.a",
+            "errors_deadletterqueue_copy_record_enable": "true",
+        }
+        queue = Queue(wires[3], [3, 2, 1], **keys)
+        queue.send(b"rejected")
+
+        def coordinator() -> Wire | None:
+            (found,) = wires[3].call(ApiKey.FIND_COORDINATOR, 4, coordinator_keys=[queue.group]).coordinators
+            return wires.get(found.node_id)
+
+        queue.admin = eventually(coordinator)
+        member = Member(wires[3], queue.start_at(0))
+        member.acquire()
+        eventually(lambda: not member.acknowledge((0, 0, REJECT)))
+        await_retention(wires[2], 2, "after-the-rejection")
+        configure(wires[3], queue.topic, TOPIC, retention_ms="1")
+        await_retention(wires[2], 2, "after-the-key")
+        cluster.processes[3].kill_now()
+        create_topic(wires[2], "dlq.a", [2], errors_deadletterqueue_group_enable="true")
+        letters = eventually(lambda: Wire.records_of(wires[2].fetch_one("dlq.a", 0, max_wait_ms=100)))
+        assert letters[0].value == b"rejected"
+
+
+def test_a_failed_directory_ends_a_waiting_fetch_and_loses_no_task(tmp_path: Path) -> None:
+    plan = replace(plan_cluster(1, 1, tmp_path), has_second_disks=True)
+    _, second = plan.log_dirs(plan.nodes[0])
+    settings = {
+        "replica.high.watermark.checkpoint.interval.ms": "20",
+        "share.coordinator.state.topic.num.partitions": "1",
+        "offsets.topic.num.partitions": "1",
+    }
+    cluster = forked_cluster(plan, settings)
+    with running(cluster) as wires:
+        queue = Queue(wires[1]).start_at(0)
+        places = [{"path": str(second), "topics": [{"name": queue.topic, "partitions": [0]}]}]
+        wires[1].call(ApiKey.ALTER_REPLICA_LOG_DIRS, 2, dirs=places)
+        eventually(
+            lambda: (
+                wires[1].fetch_one(queue.topic, 0, max_wait_ms=20) and (second / f"{queue.topic}-0").exists()
+            )
+        )
+        queue.send(b"accepted", b"held")
+        member = Member(wires[1], queue)
+        member.acquire()
+        assert member.acknowledge((0, 0, ACCEPT)) is ErrorCode.NONE
+        with urlopen(f"http://{HOST}:{plan.nodes[0].node_port}/metrics", timeout=60) as response:
+            (sent,) = re.findall(rf'bytesout_total\{{topic="{queue.topic}"\}} (.*)', response.read().decode())
+        assert float(sent) == len(batch_of(b"accepted", b"held"))
+        number = member.send(ApiKey.SHARE_FETCH, max_wait_ms=120_000, min_bytes=10_000)
+        take_away(second)
+        with contextlib.closing(Wire((HOST, plan.nodes[0].kafka_port))) as producer:
+            producer.produce(queue.topic, batch_of(b"makes a checkpoint due"))
+        retried = ErrorCode.KAFKA_STORAGE_ERROR, ErrorCode.NOT_LEADER_OR_FOLLOWER
+        assert member.fetched(number).error_code in retried
+        assert member.acknowledge((1, 1, ACCEPT)) in retried
+    put_back(second)
+    with running(cluster) as wires:
+        await_share_groups(wires[1])
+        assert Member(wires[1], queue).acquire(max_records=1) == [(1, 1, 1)]

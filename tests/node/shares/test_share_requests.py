@@ -17,10 +17,15 @@ from kafkawire.apis import ApiKey
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode
 from kafkawire.records import build_batch
+from kraft.admin.operations.groups.listing import describe_group
+from kraft.admin.operations.target import Target
 from kraft.launch.local_cluster import plan_cluster
 from tests.forked_nodes import forked_cluster
 from tests.node.protocol.conftest import Wire
 from tests.node.shares.share_members import (
+    BROKER,
+    PATIENCE,
+    TOPIC,
     Member,
     Queue,
     batch_of,
@@ -47,7 +52,6 @@ SETTINGS = {
     "log.retention.check.interval.ms": "100",
 }
 ENABLED = {"errors_deadletterqueue_group_enable": "true"}
-TOPIC = 2
 Connect = Callable[[], Wire]
 
 
@@ -90,6 +94,21 @@ def letters_in(admin: Wire, topic: str, count: int) -> list[Any]:
         return found if len(found) >= count else None
 
     return eventually(read)
+
+
+def set_quota(admin: Wire, key: str, **change: Any) -> None:
+    entity = [{"entity_type": "client-id", "entity_name": "test"}]
+    entries = [{"entity": entity, "ops": [{"key": key, **change}]}]
+    assert admin.call(ApiKey.ALTER_CLIENT_QUOTAS, 1, entries=entries).entries[0].error_code == 0
+    count = 0 if "remove" in change else 1
+    eventually(lambda: len(admin.call(ApiKey.DESCRIBE_CLIENT_QUOTAS, 1).entries or []) == count)
+
+
+def set_share_version(admin: Wire, level: int) -> None:
+    updates = [
+        {"feature": "share.version", "max_version_level": level, "upgrade_type": 1 if level == 2 else 2}
+    ]
+    assert admin.call(ApiKey.UPDATE_FEATURES, 1, feature_updates=updates).error_code == 0
 
 
 def test_records_are_accepted_released_and_rejected(connect: Connect, queue: Queue) -> None:
@@ -372,21 +391,96 @@ def test_a_task_that_kills_its_workers_and_a_deleted_record_get_letters(connect:
 def test_a_throttled_fetch_acquires_nothing_and_its_acknowledgements_count(
     connect: Connect, queue: Queue
 ) -> None:
-    def set_quota(**change: Any) -> None:
-        entity = [{"entity_type": "client-id", "entity_name": "test"}]
-        entries = [{"entity": entity, "ops": [{"key": "consumer_byte_rate", **change}]}]
-        assert queue.admin.call(ApiKey.ALTER_CLIENT_QUOTAS, 1, entries=entries).entries[0].error_code == 0
-        count = 0 if "remove" in change else 1
-        eventually(lambda: len(queue.admin.call(ApiKey.DESCRIBE_CLIENT_QUOTAS, 1).entries or []) == count)
-
     for _ in range(2):
         queue.send(bytes(500_000))
     member = Member(connect(), queue)
-    set_quota(value=100.0)
+    set_quota(queue.admin, "consumer_byte_rate", value=100.0)
     try:
         assert member.acquire() == [(0, 0, 1)]
         response = member.call(FETCH, (0, 0, ACCEPT))
     finally:
-        set_quota(remove=True)
+        set_quota(queue.admin, "consumer_byte_rate", remove=True)
     assert (response.throttle_time_ms > 0, ranges_of(response.responses[0].partitions[0])) == (True, [])
     assert (queue.stored(), member.acquire()) == ((1, 1), [(1, 1, 1)])
+
+
+def test_a_request_quota_throttles_share_fetches(connect: Connect, queue: Queue) -> None:
+    member = Member(connect(), queue)
+    set_quota(queue.admin, "request_percentage", value=0.0001)
+    try:
+        eventually(lambda: member.call(FETCH, max_wait_ms=0).throttle_time_ms)
+    finally:
+        set_quota(queue.admin, "request_percentage", remove=True)
+
+
+def test_a_topic_that_is_made_again_shares_nothing_with_the_old_one(connect: Connect, queue: Queue) -> None:
+    queue.send(b"accepted", b"held")
+    member = Member(connect(), queue)
+    member.acquire()
+    assert member.acknowledge((0, 0, ACCEPT)) is ErrorCode.NONE
+    number = waiting(member)
+    queue.admin.call(ApiKey.DELETE_TOPICS, 6, topics=[{"name": queue.topic}], timeout_ms=30_000)
+    create_topic(queue.admin, queue.topic)
+    assert member.fetched(number).error_code == ErrorCode.UNKNOWN_TOPIC_ID
+    assert member.acknowledge((1, 1, ACCEPT)) is ErrorCode.UNKNOWN_TOPIC_ID
+    queue.topic_id = UUID(bytes=queue.admin.topic_id(queue.topic))
+    assert queue.stored() == (-1, -1)
+    queue.start_at(0).send(b"first", b"second")
+    assert Member(connect(), queue).acquire() == [(0, 1, 1)]
+
+
+def with_waiting_letter(connect: Connect, log: Path, topic: str) -> tuple[Queue, Callable[[str], object]]:
+    """A queue whose only record is rejected, and a function that waits for a reason in the node's log."""
+    queue = Queue(connect(), errors_deadletterqueue_topic_name=topic).start_at(0)
+    queue.send(b"bad")
+    member = Member(connect(), queue)
+    member.acquire()
+    assert member.acknowledge((0, 0, REJECT), share_session_epoch=-1) is ErrorCode.NONE
+
+    def is_logged(reason: str) -> bool:
+        assert queue.stored() == (0, 1)
+        warnings = events_in(log, "share.dead_letters.waiting")
+        return any(each["topic"] == queue.topic and reason in each["reason"] for each in warnings)
+
+    return queue, lambda reason: eventually(lambda: is_logged(reason))
+
+
+def test_a_letter_waits_through_each_mistake_of_its_topic(connect: Connect, node: tuple[Any, Path]) -> None:
+    queue, await_reason = with_waiting_letter(connect, node[1], "misnamed")
+    await_reason("the name must start with dlq.")
+    create_topic(queue.admin, "dlq.closed")
+    configure(queue.admin, queue.group, errors_deadletterqueue_topic_name="dlq.closed")
+    await_reason("set errors.deadletterqueue.group.enable=true on dlq.closed")
+    queue.admin.call(ApiKey.DELETE_TOPICS, 6, topics=[{"name": "dlq.closed"}], timeout_ms=30_000)
+    await_reason("create dlq.closed")
+    configure(queue.admin, "", BROKER, errors_deadletterqueue_auto_create_topics_enable="true")
+    try:
+        eventually(lambda: queue.stored() == (1, 0))
+    finally:
+        configure(queue.admin, "", BROKER, errors_deadletterqueue_auto_create_topics_enable="false")
+    assert letters_in(queue.admin, "dlq.closed", 1)[0].headers[0][1] == queue.topic.encode()
+
+
+def test_only_the_groups_own_key_drops_a_waiting_letter(connect: Connect, node: tuple[Any, Path]) -> None:
+    queue, await_reason = with_waiting_letter(connect, node[1], "dlq.never")
+    await_reason("create dlq.never")
+    set_share_version(queue.admin, 1)
+    try:
+        await_reason("share.version 2")
+    finally:
+        set_share_version(queue.admin, 2)
+    configure(queue.admin, queue.group, errors_deadletterqueue_topic_name="")
+    eventually(lambda: queue.stored() == (1, 0))
+
+
+def test_a_description_says_how_to_turn_share_groups_on(node: tuple[Any, Path], queue: Queue) -> None:
+    async def gaps() -> tuple[str, ...]:
+        async with Target("{}:{}".format(*node[0]), timeout=PATIENCE) as target:
+            return (await describe_group(target, queue.group)).gaps
+
+    set_share_version(queue.admin, 0)
+    try:
+        eventually(lambda: queue.admin.call(ACKNOWLEDGE, 2).error_code == ErrorCode.UNSUPPORTED_VERSION)
+        assert "kraft features upgrade share.version" in asyncio.run(gaps())[0]
+    finally:
+        set_share_version(queue.admin, 2)

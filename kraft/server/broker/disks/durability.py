@@ -7,11 +7,12 @@ to disk.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
 
 import msgspec
 
+from kafkawire.aliases import TopicIdPartition
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.disks.log_directories import Deleted, LogDirectories
@@ -48,6 +49,14 @@ class DurabilitySettings(msgspec.Struct, frozen=True):
     producers: float = 600.0
 
 
+class SparedRecords(msgspec.Struct, frozen=True):
+    """The offsets from which retention spares each log, because dead letters wait."""
+
+    offsets: Mapping[TopicIdPartition, int]
+    is_complete: bool = True
+    """False if other logs may have such records too. Retention then waits, except on a nearly full disk."""
+
+
 class Durability:
     """Runs a broker's background syncs, checkpoints and deletions."""
 
@@ -71,6 +80,8 @@ class Durability:
         self._wakes = {True: asyncio.Event(), False: asyncio.Event()}
         self._unsynced: dict[bool, dict[LocalReplica, None]] = {True: {}, False: {}}
         self._events = Events("log")
+        self.find_spared: Callable[[], Awaitable[SparedRecords]] | None = None
+        """Asked before each round of retention."""
 
     @property
     def _outbox(self) -> PendingWork[LocalReplica]:
@@ -175,7 +186,14 @@ class Durability:
     def _is_urgent(self, partition: LocalReplica) -> bool:
         return self._directories.reserve.volume_of(partition.log.directory).is_tight
 
+    def _deletable_end(self, partition: LocalReplica, spared: SparedRecords) -> int:
+        end = partition.deletable_end()
+        if not spared.is_complete and not self._is_urgent(partition):
+            return min(end, partition.log.start_offset)
+        return min(end, spared.offsets.get(partition.key, end))
+
     async def _retain(self) -> None:
+        spared = SparedRecords({}) if self.find_spared is None else await self.find_spared()
         now_ms = self._clock.wall_ms()
         for partition in self._replicas:
             if not self._exists(partition):
@@ -189,7 +207,7 @@ class Durability:
                 and (
                     count := partition.log.apply_retention(
                         now_ms,
-                        partition.deletable_end(),
+                        self._deletable_end(partition, spared),
                         at_most=SEGMENTS_AT_ONCE,
                         urgently=self._is_urgent(partition),
                     )

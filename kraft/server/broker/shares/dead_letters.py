@@ -1,7 +1,7 @@
 """Writes the dead letters of one share partition, and never gives up.
 
 Kafka archives a record after five failed attempts, or at once with a wrong configuration. Here the record
-stays Archiving until its letter is committed, and the leader's retention spares the record meanwhile.
+stays Archiving until its letter is committed, and retention spares the record meanwhile.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from replication.partition import LocalReplica
 
 FIRST_PAUSE: Final = 0.1
 LONGEST_PAUSE: Final = 10.0
-"""Seconds between attempts. A change of topics or configs ends the pause."""
+"""Seconds between attempts. A change of topics, configs or features ends the pause."""
 CREATION_TIMEOUT: Final = 5.0
 LETTERS_AT_ONCE: Final = 200
 ROOM_FOR_HEADERS: Final = 64 * 1024
@@ -84,9 +84,14 @@ class DeadLetters:
         self.problem = KafkaError(error.code, error.message)  # without the traceback, which has the letters
 
     async def _pause(self, tried: MetadataImage, seconds: float) -> None:
-        await self._context.metadata.wait_until(
-            lambda image: image.configs is not tried.configs or image.topics is not tried.topics, seconds
-        )
+        def has_changed(image: MetadataImage) -> bool:
+            return not (
+                image.configs is tried.configs
+                and image.topics is tried.topics
+                and image.features is tried.features
+            )
+
+        await self._context.metadata.wait_until(has_changed, seconds)
 
     async def _write_all(self) -> None:
         """Try each letter once. A letter that is too large does not hold back the others."""
@@ -94,6 +99,8 @@ class DeadLetters:
         too_large: KafkaError | None = None
         while dead := list(islice(core.dead_records(offset), LETTERS_AT_ONCE)):
             if not core.settings.dead_letter_topic:
+                if self._world.wants_letters(core.key.group_id):
+                    raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, "dead letters need share.version 2")
                 self._drop_all()
                 return
             topic = await self._topic(core.settings.dead_letter_topic)

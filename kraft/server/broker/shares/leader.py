@@ -44,11 +44,18 @@ class ShareLeader:
 
     def lead(self, session: ShareSession, key: TopicIdPartition) -> LedPartition:
         """The share partition for a fetch, which may be loading. Raises like `loaded`."""
-        led = self.loaded(session.group_id, key)
-        if led is None:
-            led = LedPartition(self.world, session.group_id, self._replicas.find(*key), self._forget)
-            self._groups.setdefault(session.group_id, {})[key] = led
+        led = self.loaded(session.group_id, key) or self._create(session.group_id, key)
         led.attach(session)
+        return led
+
+    def resume(self, group_id: str, key: TopicIdPartition) -> None:
+        """Load a share partition for the sake of its dead letters. Raises like `loaded`."""
+        if self.loaded(group_id, key) is None:
+            self._create(group_id, key).load_alone()
+
+    def _create(self, group_id: str, key: TopicIdPartition) -> LedPartition:
+        led = LedPartition(self.world, group_id, self._replicas.find(*key), self._forget)
+        self._groups.setdefault(group_id, {})[key] = led
         return led
 
     def _get(self, group_id: str, key: TopicIdPartition) -> LedPartition | None:
@@ -132,3 +139,11 @@ class ShareLeader:
         for led in self._all():
             led.close()
         await self.world.tasks_ended()
+
+
+def leader_of(context: BrokerContext) -> ShareLeader:
+    """The broker's `ShareLeader`, which is created at its first use."""
+    leader = context.shares.leader
+    if not isinstance(leader, ShareLeader):
+        leader = context.shares.leader = ShareLeader(context)
+    return leader

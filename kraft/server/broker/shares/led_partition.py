@@ -133,6 +133,10 @@ class LedPartition:
         if self.core is None:
             self._begin_load()
 
+    def load_alone(self) -> None:
+        """Load the state without a share session. The share partition then lasts until it is at rest."""
+        self._begin_load()
+
     def detach(self, session: ShareSession) -> None:
         """Undo `attach`."""
         self.sessions.pop(session, None)

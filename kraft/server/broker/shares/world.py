@@ -39,6 +39,10 @@ class LeaderWorld:
             return replace(settings, dead_letter_topic="")
         return settings
 
+    def wants_letters(self, group_id: str) -> bool:
+        """Whether the group names a dead letter topic, whatever the level of `share.version`."""
+        return bool(self._settings.of(self.context.metadata.image, group_id).dead_letter_topic)
+
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run work until it ends or is cancelled. Its failure is a failure of the node."""
         task = self.loop.create_task(work)

@@ -10,11 +10,12 @@ import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import lru_cache, partial
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from coordinator.placement import partition_of
 from coordinator.share_state.batches import pack, unpack
 from coordinator.share_state.formats import key_of, name_of, placement_key
+from coordinator.share_state.shard import PackedState
 from coordinator.share_state.values import ShareKey, StateWrite, StoredState
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.coordination.host import resolve
@@ -22,6 +23,7 @@ from kraft.server.broker.coordination.share_state.coordinator import (
     COMMANDS_PER_CALL,
     READ,
     SUMMARY,
+    WAITING_LETTERS,
     WRITE,
     Command,
     Outcome,
@@ -58,12 +60,12 @@ _FINAL: Final = frozenset(
 
 
 class _Errand:
-    """A command on its way. `done` gets the outcome."""
+    """A command on its way. `done` gets the outcome. A number as `key` names a whole shard."""
 
     __slots__ = ("argument", "deadline", "done", "key", "kind", "pause")
 
     def __init__(
-        self, kind: int, key: ShareKey, argument: Any, deadline: float, done: Callable[[Outcome], None]
+        self, kind: int, key: ShareKey | int, argument: Any, deadline: float, done: Callable[[Outcome], None]
     ) -> None:
         self.kind = kind
         self.key = key
@@ -129,16 +131,25 @@ class ShareStates:
         """The states without their batches."""
         return [_state(each) for each in await self._ask_all([(SUMMARY, key, None) for key in keys])]
 
+    async def waiting_letters(self) -> tuple[dict[ShareKey, int], bool]:
+        """The oldest offsets that await dead letters, and whether all coordinators have answered."""
+        topic = self._world.metadata.image.topics.get(SHARE_GROUP_STATE)
+        shards = range(0 if topic is None else len(topic.partitions))
+        outcomes = await self._ask_all([(WAITING_LETTERS, index, None) for index in shards])
+        answers = [cast("list[tuple[bytes, int]]", each) for each in outcomes if not isinstance(each, int)]
+        waiting = {key_of(name): offset for answer in answers for name, offset in answer}
+        return waiting, len(answers) == len(outcomes)
+
     async def change(self, commands: Sequence[tuple[int, ShareKey, int | None]]) -> list[ErrorCode]:
         """Run commands of the kinds INITIALIZE and RESET, with their start offsets, and DELETE."""
         return [_code(each) for each in await self._ask_all(commands)]
 
-    def _ask(self, kind: int, key: ShareKey, argument: Any, patience: float) -> asyncio.Future[Outcome]:
+    def _ask(self, kind: int, key: ShareKey | int, argument: Any, patience: float) -> asyncio.Future[Outcome]:
         future: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
         self._send(_Errand(kind, key, argument, self._monotonic() + patience, partial(resolve, future)))
         return future
 
-    async def _ask_all(self, commands: Sequence[tuple[int, ShareKey, int | None]]) -> list[Outcome]:
+    async def _ask_all(self, commands: Sequence[tuple[int, ShareKey | int, int | None]]) -> list[Outcome]:
         """Ask in parts. The parts share their patience, so a dead coordinator is waited for once."""
         outcomes: list[Outcome] = []
         deadline = self._monotonic() + SHORT_PATIENCE
@@ -158,8 +169,11 @@ class ShareStates:
             code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if is_missing else _UNAVAILABLE
             asyncio.get_running_loop().call_soon(self._settle, errand, code)
             return
-        place = _known_place if len(errand.key.group_id) <= _LONGEST_CACHED else _place
-        index, name = place(errand.key, len(topic.partitions))
+        if isinstance(errand.key, int):
+            index, name = errand.key % len(topic.partitions), b""
+        else:
+            place = _known_place if len(errand.key.group_id) <= _LONGEST_CACHED else _place
+            index, name = place(errand.key, len(topic.partitions))
         leader, command = topic.partitions[index].leader, (errand.kind, index, name, errand.argument)
         if leader == self._world.replicas.local_id:
             self.coordinator.apply(command).add_done_callback(
@@ -231,6 +245,5 @@ def _code(outcome: Outcome) -> ErrorCode:
 def _state(outcome: Outcome) -> StoredState | ErrorCode:
     if isinstance(outcome, int):
         return ErrorCode(outcome)
-    assert outcome is not None
-    state_epoch, leader_epoch, start_offset, complete, batches = outcome
+    state_epoch, leader_epoch, start_offset, complete, batches = cast("PackedState", outcome)
     return StoredState(state_epoch, leader_epoch, start_offset, complete, unpack(batches))

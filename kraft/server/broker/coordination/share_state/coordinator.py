@@ -1,7 +1,7 @@
 """The share coordinator of one broker: runs commands on its shards, and prunes their logs.
 
 A command is [kind, partition of `__share_group_state`, name, argument]. The call APPLY carries a list of
-commands. Its reply has, for each command, an error code, a `PackedState` or None.
+commands. Its reply has, for each command, an error code or the reply of the shard's method.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ from kraft.server.transport.messages import CallResult
 from metadata.image import SHARE_GROUP_STATE
 from replication.log_starts import delete_records
 
-WRITE, READ, SUMMARY, INITIALIZE, RESET, DELETE = range(6)
+WRITE, READ, SUMMARY, INITIALIZE, RESET, DELETE, WAITING_LETTERS = range(7)
 """The kinds of commands; see the methods of `ShareStateShard`."""
 COMMANDS_PER_CALL: Final = 200
 
 Command: TypeAlias = tuple[int, int, bytes, Any]
-Outcome: TypeAlias = int | PackedState | None
+Outcome: TypeAlias = int | PackedState | list[tuple[bytes, int]] | None
 """An error code, or the command's reply."""
 
 
@@ -71,6 +71,8 @@ class ShareCoordinator:
             return submit(index, lambda shard, *now: shard.read(name, argument, *now))
         if kind == SUMMARY:
             return self.runtime.observe(index, lambda shard, *_: shard.summary(name))
+        if kind == WAITING_LETTERS:
+            return self.runtime.observe(index, lambda shard, *_: shard.waiting_letters())
         if kind == DELETE:
             return submit(index, lambda shard, now, _: shard.delete(name, now))
         # Every later coordinator then knows the topic too, and cannot take it for deleted.

@@ -29,7 +29,7 @@ from kraft.server.broker.handlers.shares.share_fetch import ShareFetch, longest_
 from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.dispatch import Request, continue_in_turns
 from kraft.server.broker.network.response_slot import ResponseSlot
-from kraft.server.broker.shares.leader import ShareLeader
+from kraft.server.broker.shares.leader import leader_of
 from metadata.levels import require_share_groups
 
 MAX_MEMBER_ID_LENGTH: Final = 36
@@ -47,7 +47,7 @@ class ShareRequests:
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._leader = context.shares.leader = ShareLeader(context)
+        self._leader = leader_of(context)
         self._max_bytes = min(context.configuration.number("fetch.max.bytes"), MAX_RESPONSE_BYTES)
         self._latest: dict[ClientConnection, ref[ShareFetch] | None] = {}
         """The latest fetch of each connection whose loss is watched. A finished fetch is not kept."""
