@@ -19,7 +19,7 @@ from kraft.client.sharing.deliveries import Delivery, Outcome
 from kraft.client.sharing.member import ShareMember, ShareOptions
 
 POISON_EVERY = 23
-"""A record whose number is a multiple of this is always released, and so exhausts its deliveries."""
+"""A record whose number is a multiple of this is never accepted, and so gets a dead letter."""
 LONG_TASKS = 0.03
 """Fraction of the tasks that outlast a lock, and need renewals."""
 FETCH_WAIT = 1.0
@@ -28,9 +28,13 @@ INQUIRY_TIMEOUT = 3.0
 CLOSE_TIMEOUT = 3.0
 
 
+def _is_poison(delivery: Delivery) -> bool:
+    return record_of(delivery.value, delivery.key or b"") % POISON_EVERY == 0
+
+
 def outcome_for(delivery: Delivery, rng: random.Random) -> Outcome:
     """Draw the end of a delivery."""
-    if record_of(delivery.value, delivery.key or b"") % POISON_EVERY == 0:
+    if _is_poison(delivery):
         return Outcome.RELEASE
     return rng.choices((Outcome.ACCEPT, Outcome.RELEASE, Outcome.REJECT), (80, 14, 6))[0]
 
@@ -50,12 +54,12 @@ async def work(cluster: TappedCluster, rng: random.Random, is_stopped: Callable[
 
 
 async def drain(cluster: TappedCluster, rng: random.Random) -> None:
-    """Accept all remaining tasks, then read the dead letters. The producers must have ended."""
+    """Finish all remaining tasks, then read the dead letters. The producers must have ended."""
     client, queue, now, note = cluster.witness
     partitions = [TopicPartition(queue.topic, index) for index in range(queue.partitions)]
     async with Consumer(cluster, ConsumerOptions(committed_only=False)) as consumer:
         ends = await consumer.offsets(partitions, LATEST)
-        async with _membership(cluster, rng, 500, _accept) as starts:
+        async with _membership(cluster, rng, 500, _finish) as starts:
             left = {each.partition: end for each, end in ends.items() if end}
             while left:
                 await asyncio.sleep(INQUIRY_PAUSE / 4)
@@ -65,8 +69,8 @@ async def drain(cluster: TappedCluster, rng: random.Random) -> None:
     note(QueueDrained(client, now(), queue.group))
 
 
-def _accept(member: ShareMember, delivery: Delivery) -> None:
-    member.settle(delivery, Outcome.ACCEPT)
+def _finish(member: ShareMember, delivery: Delivery) -> None:
+    member.settle(delivery, Outcome.REJECT if _is_poison(delivery) else Outcome.ACCEPT)
 
 
 class _Starts:

@@ -129,6 +129,9 @@ class ReplicationInvariants:
     def observe(self, partitions: Iterable[LocalReplica], *, after_power_cut: bool) -> None:
         """Check the partitions that a process has changed. The process may have started after a power cut."""
         for partition in partitions:
+            if _is_pruned(partition):
+                truth = self._truth(partition.key)
+                truth.pruned_to = max(truth.pruned_to, partition.log.start_offset)
             shadow = self._shadows.get((partition.local_id, partition.key))
             if shadow is None or shadow.differs(partition):
                 self._check_replica(partition, shadow, after_power_cut=after_power_cut)
@@ -190,7 +193,7 @@ class ReplicationInvariants:
         while shadow.end < end:
             seen = shadow.end
             found = peek(partition.log, seen, end, truth.contents)
-            if found and self.cleaner_runs and partition.log.config.compacts:
+            if found and (seen < truth.pruned_to or (self.cleaner_runs and log.config.compacts)):
                 found = list(truth.before_compaction(found, seen))
             for batch in self._damaged(key, seen) if found is None else found:
                 before = (shadow.batches[-1].base, shadow.batches[-1].epoch) if shadow.batches else (-1, -1)
@@ -305,6 +308,12 @@ class ReplicationInvariants:
     def committed(self, key: TopicIdPartition) -> int:
         """The committed length of a partition."""
         return self._truth(key).end
+
+    def pruned_to(self, key: TopicIdPartition, brokers: Iterable[int]) -> int:
+        """The offset below which the share coordinator has deleted records, on these brokers or earlier."""
+        replicas = (self._view.replica(each, key) for each in brokers)
+        starts = [each.log.start_offset for each in replicas if each is not None and _is_pruned(each)]
+        return max([self._truth(key).pruned_to, *starts])
 
     def committed_batches(self, key: TopicIdPartition) -> list[bytes]:
         """The committed batches of a partition, as they were written."""

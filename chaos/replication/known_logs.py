@@ -112,6 +112,8 @@ class Truth:
         self.topic_id = UUID(bytes=key[0])
         self.batches: list[KnownBatch] = []
         self.end = 0
+        self.pruned_to = 0
+        """The highest log start of any replica. A repair may leave gaps below, and a crash may show them."""
         self.contents: dict[KnownBatch, bytes] = {}
         """The bytes of each batch that was seen in a log, committed or not."""
         self.sequences: dict[int, tuple[int, int]] = {}

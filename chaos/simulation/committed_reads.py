@@ -15,7 +15,6 @@ from chaos.replication.invariants import CheckedCluster, ReplicationInvariants, 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, ControlType, headers, read_header, records
 from logstore.producers.replay import control_of
-from metadata.image import SHARE_GROUP_STATE
 from replication.partition import LocalReplica
 
 FETCH_SIZES = (1, 1 << 20)
@@ -41,7 +40,8 @@ def compare_replicas(
     for entry in view.image.topics.partitions():
         key = (entry.topic.topic_id.bytes, entry.number)
         written = invariants.committed_batches(key)
-        expected = _committed(written)
+        start = invariants.pruned_to(key, entry.partition.replicas)
+        expected = [batch for batch in _committed(written) if read_header(batch).next_offset > start]
         for broker_id in entry.partition.replicas:
             replica = view.replica(broker_id, key)
             assert replica is not None
@@ -49,7 +49,7 @@ def compare_replicas(
             is_cleaned = invariants.cleaner_runs and replica.log.config.compacts
             try:
                 problems = list(
-                    _problems(replica, expected, invariants.committed(key), is_cleaned=is_cleaned)
+                    _problems(replica, expected, start, invariants.committed(key), is_cleaned=is_cleaned)
                 )
             except KafkaError as error:
                 if error.code is not ErrorCode.CORRUPT_MESSAGE:
@@ -65,17 +65,17 @@ def compare_replicas(
     return unreadable
 
 
-def _problems(replica: LocalReplica, expected: list[bytes], end: int, *, is_cleaned: bool) -> Iterator[str]:
+def _problems(
+    replica: LocalReplica, expected: list[bytes], start: int, end: int, *, is_cleaned: bool
+) -> Iterator[str]:
     stable = replica.log.last_stable_offset(replica.high_watermark)
     if stable != end:
         yield f"has the last stable offset {stable}, not {end}"
-    if start := replica.log.start_offset:
-        if replica.topic != SHARE_GROUP_STATE:
-            yield f"starts at {start}, though no record was deleted"
-            return
-        expected = [batch for batch in expected if read_header(batch).next_offset > start]
+    if replica.log.start_offset > start:
+        yield f"starts at {replica.log.start_offset}, though no record was deleted"
+        return
     for size in FETCH_SIZES:
-        found = list(_read_committed(replica, stable, size))
+        found = list(_read_committed(replica, start, stable, size))
         if found == expected:
             continue
         if is_cleaned:
@@ -129,9 +129,9 @@ def _committed(written: list[bytes]) -> list[bytes]:
     return visible[::-1]
 
 
-def _read_committed(replica: LocalReplica, end: int, size: int) -> Iterator[bytes]:
+def _read_committed(replica: LocalReplica, start: int, end: int, size: int) -> Iterator[bytes]:
     """The data batches that a consumer keeps from fetches of `size` bytes. Raises KafkaError."""
-    log, offset = replica.log, replica.log.start_offset
+    log, offset = replica.log, start
     while offset < end and (found := log.read(offset, size, up_to=end)).size:
         announced = sorted(log.aborted_transactions(offset, found.next_offset), key=lambda each: -each[1])
         aborting: set[int] = set()

@@ -39,7 +39,7 @@ class Latecomer(Worker):
         def fetch(wait: float):
             return tap.send(ApiKey.SHARE_FETCH, requests.fetch({place: None}, Ask(records=1, wait=wait), {}))
 
-        async with members._membership(cluster, self.rng, 0, members._accept):
+        async with members._membership(cluster, self.rng, 0, members._finish):
             while not acquired_in(await fetch(0.5), queue.topic).deliveries:
                 pass
             await asyncio.sleep(queue.lock / 2)

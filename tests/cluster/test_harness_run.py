@@ -375,5 +375,5 @@ async def test_a_run_finds_a_record_that_is_archived_without_its_dead_letter(tmp
     options = ("--nodes", "1+1", "--for", "4s", "--out", str(tmp_path / "out"))
     status, output = await run(*QUEUE, *options, tmp_path=tmp_path, PYTHONPATH=path)
     assert status == 1, output
-    assert "was rejected, and has no dead letter" in output
+    assert ", and has no dead letter" in output
     assert "THE CLUSTER VIOLATED ITS GUARANTEES" in output

@@ -9,7 +9,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from chaos.harness.clients.journal import NONE, JournalLine, SentRun, parse_line
-from chaos.judge.history import Outcome
+from chaos.judge.history import Acquired, Outcome
+from chaos.judge.history_file import decode_event
 from chaos.waits import WaitMeter
 
 MAX_TAIL_BYTES = 4 * 1024 * 1024
@@ -105,6 +106,9 @@ class Observations:
                 counts.read += count
                 if client != READ_BACK:
                     self.seconds[int(line.at)].read += count
+            case "Q" if isinstance(event := decode_event(line.fields[0]), Acquired):
+                counts.read += len(event.records)
+                self.seconds[int(line.at)].read += len(event.records)
             case "E":
                 counts.committed += line.fields[1] == "1"
                 counts.aborted += line.fields[1] == "0"
