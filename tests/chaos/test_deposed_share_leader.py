@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from uuid import UUID
 
@@ -42,18 +41,18 @@ class Latecomer(Worker):
         async with members._membership(cluster, self.rng, 0, members._finish):
             while not acquired_in(await fetch(0.5), queue.topic).deliveries:
                 pass
-            await asyncio.sleep(queue.lock / 2)
+            await self.sleep_until(self.now + queue.lock / 2)
             assert acquired_in(await fetch(0.0), queue.topic).deliveries, "a fetch waits for a new lease"
         process = self.machines[leader].process
         assert process is not None
         process.loop.pause()
         await members.drain(cluster, self.rng)
-        await asyncio.sleep(0.1)
+        await self.sleep_until(self.now + 0.1)
         late = fetch(0.5)
         # The fetch must not wait behind the news of the successor.
         for other in self.machines.keys() - {leader}:
             self.surroundings.streams.cut(other, leader)
-        await asyncio.sleep(0.1)
+        await self.sleep_until(self.now + 0.1)
         process.loop.resume()
         with contextlib.suppress(OSError):
             await late
