@@ -69,7 +69,7 @@ def _rounds(bench: Bench, url: str, pids: Mapping[str, int]) -> list[dict[str, l
         for side in sides:
             side.send(100)
             side.await_completion()
-        for _ in range(bench.rounds(5, 1)):
+        for _ in range(bench.rounds(5, 2)):
             for side in sides:
                 side.run_round(bench)
         return [side.results for side in sides]
@@ -78,7 +78,10 @@ def _rounds(bench: Bench, url: str, pids: Mapping[str, int]) -> list[dict[str, l
 @contextlib.contextmanager
 def _running(command: Sequence[str], **environment: str) -> Iterator[subprocess.Popen[str]]:
     """A program in its own session, as the nodes are: Linux divides the cores among sessions."""
-    pipe, variables = subprocess.PIPE, {**os.environ, "C_FORCE_ROOT": "1", **environment}
+    pipe, variables = (
+        subprocess.PIPE,
+        {**os.environ, "PYTHONWARNINGS": "ignore:You're running the worker", **environment},
+    )
     with subprocess.Popen(
         ["setpriv", "--pdeathsig=KILL", *command] if shutil.which("setpriv") else command,
         cwd=ROOT,

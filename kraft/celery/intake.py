@@ -38,6 +38,8 @@ _USED_ATTEMPTS = "kraft.celery.attempts"
 _USUAL_ATTEMPTS = 5
 _PATIENCE = 30.0
 """Seconds for which a suspect waits for the running tasks, and for which new tasks then wait for it."""
+_LINGER = 0.01
+"""Seconds after an arrival in which outcomes wait for the next fetch, if the worker has room to spare."""
 _JOIN_TIMEOUT = 60.0
 _UNLIMITED = 1000
 """The prefetch count that stands for 0, no limit."""
@@ -74,6 +76,7 @@ class Intake:
         self._prefetch = _UNLIMITED
         self._outcomes: deque[tuple[Delivery, Outcome | None]] = deque()
         self._is_woken = self._is_closed = False
+        self._linger: asyncio.TimerHandle | None = None
         self._lost: dict[tuple[PartitionId, int, int], Delivery] = {}
         self._successors: dict[Delivery, Delivery] = {}
         """The new delivery of each task that has lost its lock while this worker holds the task."""
@@ -130,6 +133,9 @@ class Intake:
 
     def _take_outcomes(self) -> None:
         self._is_woken = False
+        if self._linger is not None:
+            self._linger.cancel()
+            self._linger = None
         while self._outcomes and not self._is_closed:
             delivery, outcome = self._outcomes.popleft()
             if outcome is None:
@@ -170,7 +176,11 @@ class Intake:
                 self._suspect, self._held_back = each, []
                 self._trial = asyncio.create_task(self._run_alone(each))
         (self.ready if self._held_back is None else self._held_back).extend(ordinary)
-        self._set_limit()
+        self._take_outcomes()
+        if 2 * self._member.unsettled <= self._member.limit:
+            # An outcome would interrupt the waiting fetch, which costs two requests and a change of threads.
+            self._is_woken = True
+            self._linger = asyncio.get_running_loop().call_later(_LINGER, self._take_outcomes)
         if self.ready:
             self._ring()
 

@@ -119,6 +119,16 @@ def test_a_message_arrives_whole_and_returns_until_it_is_rejected(
 
 
 @pytest.mark.cluster
+def test_a_refused_message_raises_and_later_messages_are_stored(connection: Connection) -> None:
+    with connection.SimpleQueue("jobs") as queue:
+        queue.put(b"first")
+        with pytest.raises(kraft.RecordTooLargeError):
+            queue.put(bytes(2_000_000))
+        queue.put(b"last")
+        assert queue.qsize() == 2
+
+
+@pytest.mark.cluster
 def test_stops_never_use_up_the_attempts_of_a_task(connection: Connection) -> None:
     for number in range(5):
         with connection.channel() as channel:
