@@ -29,10 +29,10 @@ def test_a_worker_runs_earlier_tasks_and_obeys_the_remote_control(site: Site) ->
     site.send("forward", "from a forked child")
     site.await_journal("from a forked child")
     assert site.ask("ping") == {"ok": "pong"}
+    until(lambda: not site.ask("active") and site.depth() == 0)
     site.app.control.shutdown()
     assert worker.wait(PATIENCE) == 0
     assert site.journal == {"early": 1, "from a forked child": 1}
-    assert site.depth() == 0
 
 
 @pytest.mark.long
@@ -153,13 +153,13 @@ def test_purge_deletes_waiting_and_delayed_tasks(site: Site) -> None:
 @pytest.mark.long
 @pytest.mark.kafka(brokers=1)
 def test_a_task_that_blocks_the_main_thread_keeps_its_lock(kafka: Cluster, tmp_path: Path) -> None:
-    with Site(kafka.bootstrap_servers, tmp_path, lock=5) as site:
+    with Site(kafka.bootstrap_servers, tmp_path, lock=9) as site:
         with site.closed_gate():
             site.send("hold", "long")
-            site.worker("-Psolo", "--prefetch-multiplier=1")
+            site.worker("-Psolo", "-c1", "--prefetch-multiplier=1")
             site.await_journal("long began")
             site.worker("-Psolo")
-            assert site.send("note", "after the lock's time", countdown=8).get(PATIENCE)
+            assert site.send("note", "after the lock's time", countdown=12).get(PATIENCE)
         until(lambda: site.depth() == 0)
         assert site.journal["long began"] == 1
 
