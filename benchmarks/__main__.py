@@ -46,6 +46,7 @@ MEASURED = (
     "metadata_commit",
     "groups",
     "transactions",
+    "queues",
     "celery_tasks",
     "loop_holds",
     "clients",

@@ -24,6 +24,7 @@ SUBJECTS = {
     "Start and memory": ("startup", "idle_memory"),
     "Many partitions": ("many_partitions", "large_restarts", "punctuality"),
     "Metadata, groups and transactions": ("metadata_commit", "groups", "transactions"),
+    "Queues": ("queues",),
     "Celery beside Redis": ("celery_tasks",),
     "Requests at their limits": ("loop_holds",),
     "The SDK beside other Python clients": ("clients",),

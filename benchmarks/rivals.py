@@ -14,6 +14,7 @@ from pathlib import Path
 
 from benchmarks import clients
 from benchmarks.loads import Client
+from benchmarks.machine import CpuMeter
 from benchmarks.measured.startup import first_record
 from interop import apache_kafka
 from interop.jvm import java, tail
@@ -34,6 +35,9 @@ JVM_OPTIONS = (
 )
 """The defaults of Kafka's `kafka-server-start.sh` and `kafka-run-class.sh`."""
 START_TIMEOUT = 180.0
+QUIET = 0.1
+LONGEST_SETTLING = 0.5
+"""`settle` waits for at most these seconds until the nodes use less than QUIET cores."""
 _LISTENERS = ("PLAINTEXT", "SSL", "CONTROLLER")
 
 
@@ -55,6 +59,15 @@ class Rival:
     def client(self, *, is_encrypted: bool) -> Client:
         """The settings with which a client reaches one of the listeners."""
         return self.tls if is_encrypted else clients.quiet(self.bootstrap)
+
+    def settle(self) -> None:
+        """Wait for the end of work that follows a turn, such as a JVM's compilations."""
+        step = 0.1
+        for _ in range(round(LONGEST_SETTLING / step)):
+            meter = CpuMeter(self.pids)
+            time.sleep(step)
+            if sum(cpu.total for cpu in meter.read().values()) < QUIET * step:
+                return
 
 
 @contextlib.asynccontextmanager
@@ -104,6 +117,8 @@ def _settings(node_id: int, ports: Mapping[int, Mapping[str, int]], home: Path, 
         "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL",
         "log.dirs": str(home / "data"),
         "offsets.topic.replication.factor": str(len(ports)),
+        "share.coordinator.state.topic.replication.factor": str(len(ports)),
+        "share.coordinator.state.topic.min.isr": str(min(2, len(ports))),
         "ssl.keystore.type": "PEM",
         "ssl.keystore.location": str(keys),
     }

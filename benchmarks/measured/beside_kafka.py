@@ -25,7 +25,7 @@ from benchmarks.bench import Bench
 from benchmarks.clients import Load
 from benchmarks.figures import Figure, percentile, ratio
 from benchmarks.loads import Client
-from benchmarks.machine import CpuMeter, memory_of
+from benchmarks.machine import memory_of
 from benchmarks.measured.tls import write_certificates
 from benchmarks.rivals import Rival
 from benchmarks.scene import CLEAR_AFTER
@@ -39,9 +39,6 @@ WARM_UP = 90
 """Seconds of single records before Kafka is measured."""
 WARMING_TAILED_RATE = 200
 BOUNDS = {"3 replicas, plain, single records: CPU": 0.5, "3 replicas, plain, single records: p50": 0.8}
-QUIET = 0.1
-LONGEST_SETTLING = 0.5
-"""A turn waits for at most these seconds until the other product uses less than QUIET cores."""
 
 Costs = Mapping[tuple[str, str], float]
 """The results of one turn, by name and unit."""
@@ -132,7 +129,7 @@ def _in_turns(
         turns[1](share)
         for _ in range(bench.rounds(3, 1)):
             for index, turn in enumerate(turns):
-                _settle(sides[1 - index].rival)
+                sides[1 - index].rival.settle()
                 costs[index].append(turn(share))
     figures = []
     for name, unit in costs[0][0]:
@@ -142,16 +139,6 @@ def _in_turns(
         f"{title}: " + ", ".join(f"{each.name.rpartition(': ')[2]} {each.value:.2f}" for each in figures)
     )
     return figures
-
-
-def _settle(rival: Rival) -> None:
-    """Wait for the end of work that follows a turn, such as a JVM's compilations."""
-    step = 0.1
-    for _ in range(round(LONGEST_SETTLING / step)):
-        meter = CpuMeter(rival.pids)
-        time.sleep(step)
-        if sum(cpu.total for cpu in meter.read().values()) < QUIET * step:
-            return
 
 
 def _paced_turn(

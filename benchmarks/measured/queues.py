@@ -1,0 +1,184 @@
+"""Queues: the rate and the latency of the SDK's workers, and share groups in turns with Apache Kafka.
+
+The SDK's workers use three nodes and three replicas. The comparison uses one node of each product, and
+confluent-kafka's ShareConsumer on both. Apache Kafka needs Java 17 and Maven; without them, the comparison is
+left out.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import statistics
+import time
+from collections.abc import AsyncIterator, Sequence
+from functools import partial
+from typing import Any
+
+import kraft
+from benchmarks import clients, rivals
+from benchmarks.baseline import CACHE
+from benchmarks.bench import Bench
+from benchmarks.figures import Figure, percentile, ratio
+from benchmarks.measured.tls import write_certificates
+from benchmarks.rivals import Rival
+from benchmarks.share_consumers import Shape, ShareGroup, share_group
+from interop import apache_kafka
+from interop.targets import Unavailable
+
+WORKERS = 50
+TASK_SECONDS = 0.1
+RATE_BOUND = 90
+"""Percent of WORKERS / TASK_SECONDS."""
+START_BOUND = 5
+"""Milliseconds from a task's send to its start, at p50."""
+PAUSE = 0.01
+"""Seconds between the tasks whose start is timed."""
+
+SHAPES = {
+    "fetches of 500 records": Shape(members=2, fetch=500, batch=100, turn=400_000),
+    "fetches of 1 record": Shape(members=8, fetch=1, batch=1, turn=8000),
+}
+WARM_UP = 75
+"""Seconds of both loads before Kafka is measured."""
+
+
+async def measure(bench: Bench) -> Sequence[Figure]:
+    """Measure the SDK's workers, then compare the brokers."""
+    async with bench.combined(3) as cluster:
+        figures = [
+            each for members in (1, WORKERS) for each in await _sdk(bench, cluster.plan.bootstrap, members)
+        ]
+    try:
+        jars = await asyncio.to_thread(apache_kafka.download, CACHE)
+    except Unavailable as error:
+        bench.say(f"left out: {error}")
+        return figures
+    bench.say(f"Apache Kafka {apache_kafka.version(jars)}")
+    with bench.directory() as directory:
+        run = partial(rivals.running, directory, 1, write_certificates(directory))
+        async with run(None) as own, run(jars) as kafka:
+            return figures + await asyncio.to_thread(_compare, bench, own, kafka)
+
+
+# -- the SDK --------------------------------------------------------------------------------------
+
+
+class _Workers:
+    """The handlers of a queue. A task's value is the seconds for which the task sleeps."""
+
+    def __init__(self, topic: kraft.Topic[Any, float]) -> None:
+        self.topic = topic
+        self.busy_members: set[int] = set()
+        self.started_at = 0.0
+        self._left = 0
+        self._finished = asyncio.Event()
+
+    async def handle(self, member: int, task: kraft.Task[Any, float]) -> None:
+        self.started_at = time.perf_counter()
+        self.busy_members.add(member)
+        await asyncio.sleep(task.value)
+        self._left -= 1
+        if not self._left:
+            self._finished.set()
+
+    async def run(self, count: int, seconds: float) -> float:
+        """Send tasks and wait for their end. Returns the time at which the sending began."""
+        self._left, sent_at = count, time.perf_counter()
+        self._finished.clear()
+        async with asyncio.timeout(clients.TIMEOUT):
+            await (self.topic.send(seconds) if count == 1 else self.topic.send_many([seconds] * count))
+            await self._finished.wait()
+        return sent_at
+
+
+@contextlib.asynccontextmanager
+async def _workers(bootstrap: str, members: int) -> AsyncIterator[_Workers]:
+    """WORKERS slots in some members, each of which has run a task."""
+    name = f"tasks-of-{members}"
+    await asyncio.to_thread(clients.create_topic, bootstrap, name, 1, 3)
+    async with kraft.connect(bootstrap) as k, asyncio.TaskGroup() as handlers:
+        workers = _Workers(k.topic(name, value=float))
+        queues = [await workers.topic.queue(name).open() for _ in range(members)]
+        for number, queue in enumerate(queues):
+            handlers.create_task(
+                queue.handle(partial(workers.handle, number), concurrency=WORKERS // members)
+            )
+        async with asyncio.timeout(clients.TIMEOUT):
+            while len(workers.busy_members) < members:
+                await workers.run(WORKERS, TASK_SECONDS)
+        yield workers
+        for queue in queues:
+            queue.stop()
+
+
+async def _sdk(bench: Bench, bootstrap: str, members: int) -> list[Figure]:
+    who = f"one member with concurrency={WORKERS}" if members == 1 else f"{members} members"
+    bench.say(who)
+    count, waits = WORKERS * bench.rounds(50, 20), []
+    async with _workers(bootstrap, members) as workers:
+        sent_at = await workers.run(count, TASK_SECONDS)
+        rate = count / (time.perf_counter() - sent_at)
+        for _ in range(bench.rounds(300, 100)):
+            await asyncio.sleep(PAUSE)
+            sent_at = await workers.run(1, 0.0)
+            waits.append((workers.started_at - sent_at) * 1000)
+    return [
+        Figure(
+            f"{who}: rate of {TASK_SECONDS * 1000:g} ms tasks",
+            100 * rate * TASK_SECONDS / WORKERS,
+            "% of the ideal",
+            RATE_BOUND,
+            f"{rate:.0f} tasks/s",
+            at_least=True,
+        ),
+        Figure(f"{who}: from send to start, p50", statistics.median(waits), "ms", START_BOUND),
+        Figure(f"{who}: from send to start, p99", percentile(waits, 0.99), "ms"),
+    ]
+
+
+# -- beside Apache Kafka --------------------------------------------------------------------------
+
+
+def _compare(bench: Bench, own: Rival, kafka: Rival) -> list[Figure]:
+    with contextlib.ExitStack() as stack:
+        groups = {
+            name: [
+                stack.enter_context(share_group(each.bootstrap, f"by-{shape.fetch}", shape))
+                for each in (own, kafka)
+            ]
+            for name, shape in SHAPES.items()
+        }
+        bench.say("warm up")
+        end = time.monotonic() + bench.rounds(WARM_UP, 5)
+        while time.monotonic() < end:
+            for name, shape in SHAPES.items():
+                groups[name][1].fill(shape.turn)
+                groups[name][1].work(shape.turn)
+        return [each for name in SHAPES for each in _in_turns(bench, name, (own, kafka), groups[name])]
+
+
+def _in_turns(bench: Bench, name: str, pair: Sequence[Rival], groups: Sequence[ShareGroup]) -> list[Figure]:
+    """Give each side a round that is not counted, and then the measured rounds."""
+    bench.say(name)
+    count = SHAPES[name].turn // bench.rounds(1, 4)
+    rates: list[list[float]] = [[], []]
+    costs: list[list[float]] = [[], []]
+    for _ in range(1 + bench.rounds(5, 2)):
+        for index, (rival, group) in enumerate(zip(pair, groups, strict=True)):
+            group.fill(count)
+            for each in pair:
+                each.settle()
+            with bench.metered(f"{rival.title} {name}", rival.pids) as measured:
+                accepted = group.work(count)
+            rates[index].append(accepted / measured.seconds)
+            costs[index].append(measured.total_cpu / accepted * 1e6)
+    (own_rates, kafka_rates), (own_costs, kafka_costs) = (
+        [each[1:] for each in both] for both in (rates, costs)
+    )
+    return [
+        Figure(f"{name}: acknowledged records", statistics.median(own_rates), "records/s"),
+        ratio(f"{name}: rate over Apache Kafka's", own_rates, kafka_rates, "records/s", 1, at_least=True),
+        Figure(f"{name}: broker's CPU for a record", statistics.median(own_costs), "CPU-µs"),
+        ratio(f"{name}: broker's CPU over Apache Kafka's", own_costs, kafka_costs, "CPU-µs", 1),
+    ]
