@@ -1,6 +1,8 @@
 """confluent-kafka's ShareConsumers on one partition. Everything here blocks: call it in a thread.
 
-The partition never runs empty, so no acknowledgement stands behind a waiting fetch.
+The partition never runs empty, so no acknowledgement stands behind a waiting fetch. Apache Kafka reads
+the header of every batch within `fetch.max.bytes`, however few records it hands out. The consumers therefore
+ask for little more than their records need.
 """
 
 from __future__ import annotations
@@ -18,6 +20,8 @@ from benchmarks import clients
 from benchmarks.clients import TIMEOUT, ClientFailedError, Load
 
 VALUE_BYTES = 100
+_FEWEST_BYTES = 1000
+"""The lowest `message.max.bytes` of librdkafka, which `fetch.max.bytes` must reach."""
 _SPARE_FETCHES = 3
 """Fetches of each member for which records are left after a turn."""
 
@@ -96,7 +100,13 @@ def share_group(bootstrap: str, topic: str, shape: Shape) -> Iterator[ShareGroup
     start = ConfigEntry("share.auto.offset.reset", "earliest", incremental_operation=AlterConfigOpType.SET)
     group = ConfigResource(ConfigResource.Type.GROUP, topic, incremental_configs=[start])
     admin.incremental_alter_configs([group])[group].result(TIMEOUT)
-    settings = {**clients.quiet(bootstrap), "group.id": topic, "max.poll.records": shape.fetch}
+    settings = {
+        **clients.quiet(bootstrap),
+        "group.id": topic,
+        "max.poll.records": shape.fetch,
+        "fetch.max.bytes": max(_FEWEST_BYTES, 2 * shape.fetch * VALUE_BYTES),
+        "message.max.bytes": _FEWEST_BYTES,
+    }
     with contextlib.ExitStack() as stack:
         consumers = [stack.enter_context(ShareConsumer(settings)) for _ in range(shape.members)]
         for each in consumers:
