@@ -1,4 +1,4 @@
-"""Queues: the rate and the latency of the SDK's workers, and share groups in turns with Apache Kafka.
+"""The rate and the latency of the SDK's queue workers, and share groups in turns with Apache Kafka.
 
 The SDK's workers use three nodes and three replicas. The comparison uses one node of each product, and
 confluent-kafka's ShareConsumer on both. Apache Kafka needs Java 17 and Maven; without them, the comparison is
@@ -36,11 +36,11 @@ PAUSE = 0.01
 """Seconds between the tasks whose start is timed."""
 
 SHAPES = {
-    "fetches of 500 records": Shape(members=2, fetch=500, batch=100, turn=400_000),
-    "fetches of 1 record": Shape(members=8, fetch=1, batch=1, turn=8000),
+    "fetches of 500 records": Shape(members=2, fetch=500, batch=100, turn=300_000),
+    "fetches of 1 record": Shape(members=8, fetch=1, batch=1, turn=6000),
 }
-WARM_UP = 75
-"""Seconds of both loads before Kafka is measured."""
+WARM_UP = 60
+"""Seconds of both loads before Kafka is measured. The JVM's compilers rest after about 40,000 fetches."""
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
@@ -150,11 +150,12 @@ def _compare(bench: Bench, own: Rival, kafka: Rival) -> list[Figure]:
             for name, shape in SHAPES.items()
         }
         bench.say("warm up")
-        end = time.monotonic() + bench.rounds(WARM_UP, 5)
+        end, fetches = time.monotonic() + bench.rounds(WARM_UP, 5), 0
         while time.monotonic() < end:
             for name, shape in SHAPES.items():
                 groups[name][1].fill(shape.turn)
-                groups[name][1].work(shape.turn)
+                fetches += groups[name][1].work(shape.turn) // shape.fetch
+        bench.say(f"Kafka has served {fetches:,} fetches")
         return [each for name in SHAPES for each in _in_turns(bench, name, (own, kafka), groups[name])]
 
 
