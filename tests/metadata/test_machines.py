@@ -26,6 +26,8 @@ from metadata.controller.commands.all_commands import (
     CreateTopicResult,
     CreateTopics,
     CreateTopicsReply,
+    ElectionType,
+    ElectLeaders,
     NewPartitions,
     NewTopic,
     RegisterBroker,
@@ -139,6 +141,18 @@ def test_a_machine_counts_once_while_a_replica_moves_between_its_brokers() -> No
     assert (set(moving.isr), moving.leader, moving.adding, moving.removing) == ({1001, 2}, 1001, (3,), (2,))
     world.move(None)
     assert world.partition("t", 0).replicas == (1001, 2)
+
+
+def test_an_unclean_leader_replaces_the_old_replica_of_its_machine() -> None:
+    world = Machines(1, 1001, 2)
+    world.assigned(1)
+    world.move((1001, 2))
+    world.fence(1)
+    world.ask(ElectLeaders(ElectionType.UNCLEAN))
+    assert world.partition("t", 0).leader == 1001
+    world.move((2,))
+    world.move(None)
+    assert world.partition("t", 0).replicas == (1001,)
 
 
 def test_internal_topics_grow_with_the_machines() -> None:

@@ -107,6 +107,8 @@ def change_partition(
         state = _elect(partition, before, change, brokers.without(offline))._replace(offline=offline)
     else:
         state = _elect(partition, before, change, brokers)
+    if state.isr != isr:
+        state = _without_replaced(state, brokers)
     if not rules.keeps_elr and state.isr:
         state = state._replace(elr=())
     if len(state.isr) >= enough:
@@ -133,6 +135,18 @@ def _with_eligible(partition: PartitionImage, change: Change, assignment: Replic
     complete = {*partition.isr, *partition.elr}.difference(isr, change.lost)
     elr = tuple(replica for replica in assignment.replicas if replica in complete)
     return _State(isr, elr, partition.last_known_elr, partition.leader, recovery, assignment, ())
+
+
+def _without_replaced(state: _State, brokers: Brokers) -> _State:
+    """A leader from outside the ISR replaces the old replica of its machine, as a follower does that joins."""
+    assignment, _ = replaced_on_machines(state.assignment, state.isr, brokers.registered)
+    gone = set(state.assignment.replicas).difference(assignment.replicas)
+    return state._replace(
+        assignment=assignment,
+        elr=tuple(each for each in state.elr if each not in gone),
+        former=tuple(each for each in state.former if each.broker_id not in gone),
+        offline=tuple(each for each in state.offline if each not in gone),
+    )
 
 
 def _unclean_elr(partition: PartitionImage, state: _State, lost: frozenset[int]) -> tuple[int, ...]:

@@ -26,6 +26,7 @@ from tests.admin.cluster.states import NO_QUORUM, brokers, orders, quorum, surve
 HEALTHY = survey()
 GROUP = GroupDetails("-orders 'eu'", "classic", "Stable", 1, lag=10_001)
 RACKS = tuple(replace(each, rack=rack) for each, rack in zip(brokers(), "aab", strict=True))
+ONE_MACHINE = tuple(replace(each, machine=1) for each in brokers())
 THROTTLED = {"orders": {"leader.replication.throttled.replicas": "0:1"}}
 GIB = 1 << 30
 
@@ -130,8 +131,9 @@ def test_a_problem_gives_its_finding_and_no_other(expected, given):
             configs=THROTTLED,
             moves=[PartitionMove("orders", 0, (1, 2), (1, 3))],
         ),
+        evidence(survey(brokers=ONE_MACHINE, topics=orders((1,)), quorum=quorum(size=1)), configs=min_isr(1)),
     ],
-    ids=["healthy", "optional API", "single node", "reassigning"],
+    ids=["healthy", "optional API", "single node", "reassigning", "one machine"],
 )
 def test_a_sound_cluster_has_no_finding(given):
     assert apply_rules(given) == ()

@@ -6,6 +6,7 @@ A cleanly elected leader always has every committed record.
 from __future__ import annotations
 
 import random
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from uuid import UUID
 
@@ -55,6 +56,7 @@ from metadata.controller.instant import InstantController
 from metadata.image import EMPTY_IMAGE, MetadataImage, PartitionImage
 from metadata.invariants import image_violations, transition_violations
 from metadata.levels import BROKER_FEATURES
+from metadata.machines import on_one_machine
 from metadata.records import Endpoint, PeerEndpoint
 from metadata.replay import replay
 from metadata.snapshot import decode_snapshot, encode_snapshot
@@ -96,6 +98,8 @@ def common(one: list[int], other: list[int]) -> int:
 
 
 class Cluster(RuleBasedStateMachine):
+    process_of: Mapping[int, int] = {}
+
     def __init__(self) -> None:
         super().__init__()
         self.now = 0.0
@@ -192,6 +196,7 @@ class Cluster(RuleBasedStateMachine):
                 previous_broker_epoch=process.clean_epoch,
                 features=BROKER_FEATURES,
                 rejoin_epoch=self.image.unregistered_brokers.get(broker, -1),
+                process_of=self.process_of.get(broker),
             )
         )
         if not isinstance(reply, RegisterBrokerReply):
@@ -466,7 +471,33 @@ class Cluster(RuleBasedStateMachine):
             assert set(entry.partition.isr) == set(entry.partition.replicas), entry
 
 
+class SharedMachine(Cluster):
+    """Brokers 1 and 4 share a machine, and replicas move between them."""
+
+    process_of: Mapping[int, int] = {4: 1}
+
+    @rule(number=st.integers(0, 1), others=st.sampled_from([(), (2,), (3,), (2, 3)]), is_first=st.booleans())
+    def move_within_the_machine(self, number: int, others: tuple[int, ...], is_first: bool) -> None:
+        self.restart(4, 0)
+        partition = self.image.topics.by_name["a"].partitions[number]
+        new = 4 if 1 in set(partition.replicas).difference(partition.removing) else 1
+        self.reassign("a", number, [new, *others] if is_first else [*others, new], True)
+
+    def ask(self, command: Command) -> Reply | None:
+        """Broker 4 stays registered. It could not return while a partition lists both brokers."""
+        return None if command == UnregisterBroker(4) else super().ask(command)
+
+    def observe(self, old: MetadataImage, new: MetadataImage) -> None:
+        super().observe(old, new)
+        for _, _, partition in new.topics.partitions():
+            after_cancellation = set(partition.replicas).difference(partition.adding)
+            assert on_one_machine(new.brokers, after_cancellation) is None, partition
+            assert on_one_machine(new.brokers, partition.isr + partition.elr) is None, partition
+
+
 Cluster.TestCase.settings = settings(
     max_examples=scaled(120), stateful_step_count=60, deadline=None, suppress_health_check=list(HealthCheck)
 )
 TestCluster = pytest.mark.filterwarnings("default")(Cluster.TestCase)
+SharedMachine.TestCase.settings = settings(Cluster.TestCase.settings, max_examples=scaled(40))
+TestSharedMachine = pytest.mark.filterwarnings("default")(SharedMachine.TestCase)
