@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import fcntl
+import json
 import os
 import signal
 from pathlib import Path
@@ -160,6 +161,15 @@ async def test_a_machine_joins_once_and_answers_for_its_processes(tmp_path: Path
             status=1,
         )
         assert "only 2 machine(s)" in " ".join(refused.split())
+
+        at, plan = f"--bootstrap-server={second.bootstrap}", tmp_path / "plan.json"
+        await kraft("topics", "create", "t", "--replication-factor=2", at)
+        await kraft("produce", "t", "one", at)
+        await kraft("copy", "t", "--as=u", "--execute", at)  # its journal cannot have three replicas
+        doubled = {"topic": "t", "partition": 0, "replicas": [2, 1002]}
+        plan.write_text(json.dumps({"version": 1, "partitions": [doubled]}))
+        refused = await kraft("reassign", "apply", plan, at, status=2)
+        assert "2 replicas of t-0 on machine 2" in " ".join(refused.split())
 
         (further_one,) = (await get(second, "/status"))["processes"]
         os.kill(further_one["pid"], signal.SIGSTOP)

@@ -78,7 +78,9 @@ class NodesView(TableView[NodeOverview]):
     """All nodes. A star marks the active controller."""
 
     def __init__(self, navigator: Navigator) -> None:
-        super().__init__(navigator, "nodes", node_columns(navigator), lambda each: each.node_id)
+        columns = node_columns(navigator)
+        columns.append(digits("MACHINE", lambda each: each.machine, optional=True))
+        super().__init__(navigator, "nodes", columns, lambda each: each.node_id)
 
     def items(self) -> Sequence[NodeOverview] | None:
         """The watcher's nodes."""

@@ -82,11 +82,12 @@ function brokerCard(node, written, scale) {
     up ? node.replicas - inSync : 0,
     up ? 0 : node.replicas,
   ];
+  const machine = typeof node.machine === "number" && ` · machine ${node.machine}`;
   return h(
     "li.node",
     { key: node.node_id, class: !up && "bad" },
     h("div.node-head", {}, h("h3", {}, brokerLink(node.node_id)), h("span.inline", {}, nodeBadges(node))),
-    h("small", {}, node.address ?? "address unknown", node.rack && ` · rack ${node.rack}`),
+    h("small", {}, node.address ?? "address unknown", machine, node.rack && ` · rack ${node.rack}`),
     squares(counts.map((amount) => Math.ceil(amount / scale))),
     h(
       "p.legend",
