@@ -138,7 +138,7 @@ def _with_eligible(partition: PartitionImage, change: Change, assignment: Replic
 
 
 def _without_replaced(state: _State, brokers: Brokers) -> _State:
-    """A leader from outside the ISR replaces the old replica of its machine, as a follower does that joins."""
+    """A leader from outside the ISR replaces the old replica of its machine, as a new member does."""
     assignment, _ = replaced_on_machines(state.assignment, state.isr, brokers.registered)
     gone = set(state.assignment.replicas).difference(assignment.replicas)
     return state._replace(
