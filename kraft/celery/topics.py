@@ -7,6 +7,7 @@ import logging
 import uuid
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -18,6 +19,9 @@ from kraft.sdk.errors import explained
 from kraft.sdk.flows.delay_format import wrapped
 from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.runtime import ClientRuntime
+
+if TYPE_CHECKING:
+    from kraft.sdk.reading.table import AsyncTable
 
 _log = logging.getLogger(__name__)
 
@@ -33,7 +37,7 @@ class Topics:
         self._runtime = runtime
         self._options = options
         self._client = Client(runtime)
-        self._table: Mapping[bytes, bytes] | None = None
+        self._table: AsyncTable[bytes, bytes] | None = None
         self._opening = asyncio.Lock()
 
     async def exists(self, topic: str) -> bool:
@@ -77,10 +81,15 @@ class Topics:
     async def bindings(self) -> list[Binding]:
         """The bindings that workers have stored. The first call starts to follow their topic."""
         async with self._opening:
-            if self._table is None:
-                topic = await self._ensure(self._options.bindings_topic, 1, _OF_BINDINGS)
-                self._table = await self._client.topic(topic, key=bytes).table()
-        return [binding for key in self._table if (binding := _decoded(key)) is not None]
+            if (table := self._table) is not None:
+                try:
+                    return _bindings_in(table)
+                except KafkaError:  # a table never recovers, for example from the deletion of its topic
+                    self._table = None
+                    await table.close()
+            topic = await self._ensure(self._options.bindings_topic, 1, _OF_BINDINGS)
+            self._table = await self._client.topic(topic, key=bytes).table()
+            return _bindings_in(self._table)
 
     async def store(self, bindings: Iterable[Binding], *, are_bound: bool) -> None:
         """Add bindings to the stored bindings, or remove them."""
@@ -89,6 +98,10 @@ class Topics:
             if (each in stored) != are_bound:
                 value = b"bound" if are_bound else None
                 await self.send(EncodedRecord(topic, value, msgspec.json.encode(each)))
+
+
+def _bindings_in(keys: Iterable[bytes]) -> list[Binding]:
+    return [binding for key in keys if (binding := _decoded(key)) is not None]
 
 
 @lru_cache(4096)

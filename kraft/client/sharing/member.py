@@ -53,6 +53,8 @@ class ShareMember:
         self.cluster = cluster
         self.options = options
         self.error: KafkaError | None = None
+        self.may_fetch: Callable[[str, PartitionId], bool] = lambda _topic, _place: True
+        """Asked for each partition, and again after `subscribe`."""
         self._on_records, self._on_lost, self._on_failure = on_records, on_lost, on_failure
         self._membership = ShareMembership(cluster, options.group_id, self._reroute)
         self.member_id = self._membership.member_id
@@ -251,7 +253,8 @@ class ShareMember:
             if broker not in self._sessions:
                 self._sessions[broker] = ShareSession(self, broker, self._purpose)
         for broker, session in self._sessions.items():
-            session.wanted = led.get(broker, {})
+            wanted = led.get(broker, {}).items()
+            session.wanted = {place: name for place, name in wanted if self.may_fetch(name.topic, place)}
             moved = [each for each in session.locks.partitions if self._routes.has_moved(each, broker)]
             self.lost(session.locks.lose(moved), "the partition has a new leader")
 

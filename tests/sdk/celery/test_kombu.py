@@ -5,7 +5,7 @@ from __future__ import annotations
 import ssl
 import uuid
 from collections.abc import Iterator
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -14,10 +14,14 @@ from kombu.exceptions import OperationalError
 
 import kraft
 import kraft.sync
+from kafkawire.apis import ApiKey
+from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kraft.celery.envelopes import Envelope
 from kraft.celery.options import options_of
 from kraft.celery.routing import Binding, Declarations
+from kraft.client.cluster import describe_topics
 from kraft.launch.children import reserve_port
+from kraft.testing import Cluster
 from tests.sdk.celery.sites import PATIENCE, until
 
 TASK = Envelope(b"", None, None, {"task": "add"}, {"correlation_id": "1"})
@@ -147,3 +151,40 @@ def test_a_private_queue_gets_only_later_messages_of_its_keys(connection: Connec
     for key in ("weather", "sport.b"):
         producer.publish(key, key, exchange=exchange)
     assert until(queue.get).payload == "sport.b"
+
+
+def _wipe(connection: Connection, bootstrap: str) -> None:
+    """Delete the group's start and the topics, as a new cluster at the same address would."""
+    client, resource = connection.transport.shared, IncrementalAlterConfigsRequest.AlterConfigsResource
+    cluster, group, delete = client.runtime.cluster, 32, 1
+    start = resource.AlterableConfig("share.auto.offset.reset", delete, None)
+    request = IncrementalAlterConfigsRequest([resource(group, "wiped", [start])])
+    client.call(cluster.call_any, ApiKey.INCREMENTAL_ALTER_CONFIGS, request, PATIENCE)
+
+    def topic_ids() -> set[bytes]:
+        response = client.call(cluster.metadata, ["wiped.jobs", "wiped-bindings", "kraft-delayed.wiped.jobs"])
+        return {each.topic_id for each in describe_topics(response)}
+
+    former = topic_ids()
+    with kraft.sync.connect(bootstrap) as k:
+        k.topic("wiped.jobs").delete()
+        k.topic("wiped-bindings").delete()
+    until(lambda: not former & topic_ids())
+
+
+@pytest.mark.long
+@pytest.mark.cluster
+@pytest.mark.kafka(brokers=1)
+def test_a_consumer_outlasts_the_loss_of_its_topics_and_settings(kafka: Cluster) -> None:
+    url, options = f"kraft://{kafka.bootstrap_servers}/wiped", {"client_id": "sender"}
+    with Connection(url) as connection, connection.SimpleQueue("jobs") as queue:
+        with pytest.raises(queue.Empty):
+            queue.get(timeout=0.01)
+        _wipe(connection, kafka.bootstrap_servers)
+        eta = (datetime.now(UTC) + timedelta(seconds=1)).isoformat()
+        with Connection(url, transport_options=options) as sender, sender.SimpleQueue("jobs") as jobs:
+            jobs.put("now")
+            jobs.put("later", headers={"task": "add", "eta": eta})
+        assert {queue.get(timeout=PATIENCE).payload for _ in range(2)} == {"now", "later"}
+        queue.put("own")
+        assert queue.get(timeout=PATIENCE).payload == "own"
