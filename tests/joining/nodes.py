@@ -6,7 +6,7 @@ import asyncio
 import io
 import json
 import os
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -15,7 +15,7 @@ import pytest
 
 from cli.embedded import run
 from cli.terminal.streams import Terminal
-from kraft.launch.children import ManagedProcess, StartError, reserve_pair
+from kraft.launch.children import ManagedProcess, StartError, reserve_pair, spawn_program
 from kraft.process.complaints import complaints_in
 from kraft.server.joining.tokens import JoinToken, read_token
 from kraft.server.processes.layout import PORT_STEP
@@ -41,15 +41,18 @@ class Machine:
     def token(self) -> JoinToken:
         return read_token(str(self.token_file))
 
-    async def start(self, *flags: object, environment: Mapping[str, str] | None = None) -> int:
-        """Start the node; returns its id once it serves."""
+    async def start(
+        self, *flags: object, environment: Mapping[str, str] | None = None, program: Sequence[str] = ()
+    ) -> int:
+        """Start the node; returns its id once it serves. A `program` is executed instead of a fork."""
+        command, spawn = (program, spawn_program) if program else (("kraft-node",), FORKS.spawn)
         own = ["--listeners", f"{self._listener}://{self.bootstrap}", "--node-listener", self.node_listener]
-        arguments = ["kraft-node", "run", *own, "--log-dirs", str(self.data), *map(str, flags)]
+        arguments = [*command, "run", *own, "--log-dirs", str(self.data), *map(str, flags)]
         outside = {
             name: text for name, text in os.environ.items() if not name.startswith(("KRAFT_", "KAFKA_"))
         }
         self.process = ManagedProcess(
-            self.data.name, arguments, self._log, {**outside, **(environment or {})}, FORKS.spawn
+            self.data.name, arguments, self._log, {**outside, **(environment or {})}, spawn
         )
         return (await self.process.start(2 * PATIENCE)).node_id
 

@@ -7,6 +7,7 @@ import fcntl
 import json
 import os
 import signal
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -143,6 +144,26 @@ async def test_a_node_gets_a_second_process_and_lives_and_dies_as_one(tmp_path: 
         assert node.process is not None
         assert await asyncio.wait_for(node.process.wait(), PATIENCE) == 1
         assert "process 2 (broker 1001) has ended with signal 9" in node.complaint()
+
+
+IMPATIENT_NODE = """
+from kraft.server.processes import further
+further.STOP_TIMEOUT = 0.1
+from kraft.__main__ import main
+main()
+"""
+
+
+@pytest.mark.cluster
+async def test_a_node_stops_although_a_process_hangs(tmp_path: Path) -> None:
+    async with machines(tmp_path, "a") as (node,):
+        await node.start("--node-id=1", "--processes=2", program=(sys.executable, "-P", "-c", IMPATIENT_NODE))
+        (second,) = (await get(node, "/status"))["processes"]
+        os.kill(second["pid"], signal.SIGSTOP)
+        assert node.process is not None
+        assert await node.process.terminate(PATIENCE) == 1
+        assert "process 2 (broker 1001) has not stopped within 0.1 s" in node.complaint()
+        await has_no_process(node)
 
 
 @pytest.mark.cluster

@@ -5,7 +5,7 @@
 2. A further process waits on its socket. The node sends the cluster's id once the cluster's level allows
    machines, because an older controller would ignore the machine in a registration.
 3. The process sends its readiness line when it serves. The end of its socket shows the end of the process.
-4. When any process ends, all others make a controlled shutdown.
+4. When any process ends, all others make a controlled shutdown. A process that is overdue is killed.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import contextlib
 import os
 import signal
 import socket
+import time
 import traceback
 from collections.abc import Callable
 from functools import partial
@@ -35,6 +36,11 @@ from logstore.checkpoints import read_meta_properties
 from logstore.disk.storage import LocalStorage
 from metadata.levels import Level, allows, require
 
+STOP_TIMEOUT: Final = 60.0
+"""Seconds for the shutdown of the further processes, which includes the sync of their logs."""
+_KILL_TIMEOUT: Final = 5.0
+"""Seconds to wait for killed processes. A process outlasts SIGKILL while it waits for a hung disk."""
+_REAP_INTERVAL: Final = 0.01
 _MAX_MESSAGE_BYTES: Final = 4096
 _CLEAN_ENDS: Final = (0, -signal.SIGTERM)
 """SIGTERM kills a process only after its shutdown, when the event loop has removed the signal handlers."""
@@ -50,10 +56,14 @@ class _Child:
         self.addresses: NodeAddresses | None = None
         self.status: int | None = None
 
-    def reap(self) -> None:
+    def reap(self, options: int = 0) -> bool:
+        """Returns whether the process has ended. `options` are those of `waitpid`."""
         if self.status is None:
-            self.status = os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
-            self.channel.close()
+            pid, status = os.waitpid(self.pid, options)
+            if pid:
+                self.status = os.waitstatus_to_exitcode(status)
+                self.channel.close()
+        return self.status is not None
 
 
 class FurtherProcesses:
@@ -69,7 +79,8 @@ class FurtherProcesses:
         self._metadata = MetadataCache()
         self._waits_for: str | None = None
         self._on_all_serve: Callable[[], None] | None = None
-        self._is_terminated = False
+        self._stop_deadline: float | None = None
+        self._overdue: list[_Child] = []
         self._have_ended = asyncio.Event()
         self._events = Events("node")
 
@@ -89,9 +100,18 @@ class FurtherProcesses:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.terminate()
-        for child in self._children:
-            child.reap()
+        self._overdue = self._running_at(self.terminate())
+        for child in self._overdue:
+            os.kill(child.pid, signal.SIGKILL)
+        self._running_at(time.monotonic() + _KILL_TIMEOUT)
+
+    def _running_at(self, deadline: float) -> list[_Child]:
+        """Block until all processes have ended, or until `deadline`. Returns those that still run."""
+        while True:
+            running = [each for each in self._children if not each.reap(os.WNOHANG)]
+            if not running or time.monotonic() >= deadline:
+                return running
+            time.sleep(_REAP_INTERVAL)
 
     def _fork(self, config: NodeConfig) -> None:
         ours, theirs = socket.socketpair()
@@ -201,22 +221,28 @@ class FurtherProcesses:
 
     # -- the end ----------------------------------------------------------------------------------
 
-    def terminate(self) -> None:
-        """Ask each process for a controlled shutdown, once."""
-        if not self._is_terminated:
-            self._is_terminated = True
+    def terminate(self) -> float:
+        """Ask each process for a controlled shutdown, once. Returns the deadline, in monotonic time."""
+        if self._stop_deadline is None:
+            self._stop_deadline = time.monotonic() + STOP_TIMEOUT
             for child in self._children:
                 if child.status is None:
                     os.kill(child.pid, signal.SIGTERM)
+        return self._stop_deadline
 
     async def ended(self) -> None:
-        """Wait for the end of `run`."""
-        await self._have_ended.wait()
+        """Wait for the end of `run`, at most until the deadline of the shutdown."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(self.terminate() - time.monotonic()):
+                await self._have_ended.wait()
 
     def failure(self) -> str | None:
         """The first process that has not ended cleanly, as a reason. Call it after the exit."""
         for number, child in enumerate(self._children, 2):
+            name = f"process {number} (broker {child.broker_id})"
+            if child in self._overdue:
+                return f"{name} has not stopped within {STOP_TIMEOUT:g} s, and was killed"
             if child.status is not None and child.status not in _CLEAN_ENDS:
                 how = f"status {child.status}" if child.status > 0 else f"signal {-child.status}"
-                return f"process {number} (broker {child.broker_id}) has ended with {how}"
+                return f"{name} has ended with {how}"
         return None
