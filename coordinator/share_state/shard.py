@@ -174,6 +174,24 @@ class ShareStateShard:
             return ShardDecision((), None)
         return self._decision(LogRecord(SNAPSHOT_KEY + name, None), None, now)
 
+    def replace(
+        self, name: bytes, seen: int, start_offset: int | None, now: float, now_ms: int
+    ) -> ShardDecision[PackedState | None]:
+        """Reset the share partition, or delete it without a `start_offset`.
+
+        `seen` is the state epoch that the sender has found, or UNSET. A late command thus spares a newer
+        state: it raises KafkaError(FENCED_STATE_EPOCH), unless that state is just what the command asks for.
+        """
+        share = self._shares.get(name)
+        if seen == (UNSET if share is None else share.snapshot.state_epoch):
+            if start_offset is None:
+                return self.delete(name, now)
+            return self.reset(name, start_offset, now, now_ms)
+        found = (None, b"") if share is None else (share.start_offset, share.batches(share.start_offset))
+        if found != (start_offset, b""):
+            raise KafkaError(ErrorCode.FENCED_STATE_EPOCH)
+        return ShardDecision((), None)
+
     def topics_deleted(self) -> None:
         """Schedule the deletion of the share partitions whose topics are gone."""
         self._sweeping = list(self._shares)

@@ -151,6 +151,25 @@ def test_late_commands_undo_nothing():
     assert node.read(A)[2:] == (5, 2, [(5, 5, AVAILABLE, 1), (6, 7, ACKNOWLEDGED, 2)])
 
 
+@pytest.mark.parametrize("start", [0, None], ids=["reset", "deletion"])
+def test_a_late_copy_of_a_reset_or_deletion_spares_the_newer_state(start):
+    node = Coordinator()
+    node.apply(node.shard.replace(A, UNSET, 3, *node.time))
+    seen = node.read(A)[0]
+
+    def command():
+        node.apply(node.shard.replace(A, seen, start, *node.time))
+
+    command()
+    command()  # the reply was lost
+    assert len(node.log) == 2
+    node.apply(node.shard.initialize(A, 0, *node.time))
+    node.write(A, 5)
+    node.reload()
+    assert refusal(command) is ErrorCode.FENCED_STATE_EPOCH
+    assert node.read(A)[2] == 5
+
+
 STATES = (AVAILABLE, ARCHIVING, ACKNOWLEDGED, ARCHIVED)
 BATCHES = st.lists(
     st.builds(

@@ -16,11 +16,12 @@ from coordinator.placement import partition_of
 from coordinator.share_state.batches import pack, unpack
 from coordinator.share_state.formats import key_of, name_of, placement_key
 from coordinator.share_state.shard import PackedState
-from coordinator.share_state.values import ShareKey, StateWrite, StoredState
+from coordinator.share_state.values import UNSET, ShareKey, StateWrite, StoredState
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.coordination.host import resolve
 from kraft.server.broker.coordination.share_state.coordinator import (
     COMMANDS_PER_CALL,
+    INITIALIZE,
     READ,
     SUMMARY,
     WAITING_LETTERS,
@@ -141,15 +142,34 @@ class ShareStates:
         return waiting, len(answers) == len(outcomes)
 
     async def change(self, commands: Sequence[tuple[int, ShareKey, int | None]]) -> list[ErrorCode]:
-        """Run commands of the kinds INITIALIZE and RESET, with their start offsets, and DELETE."""
-        return [_code(each) for each in await self._ask_all(commands)]
+        """Run commands of the kinds INITIALIZE and RESET, with their start offsets, and DELETE.
+
+        RESET and DELETE name the state epoch that they replace, so that a late copy spares a newer state.
+        """
+        replaced = [key for kind, key, _ in commands if kind != INITIALIZE]
+        seen: dict[ShareKey, int] = {}
+        for key, state in zip(replaced, await self.summaries(replaced), strict=True):
+            if isinstance(state, StoredState):
+                seen[key] = state.state_epoch
+            elif state is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                seen[key] = UNSET
+        sent = [
+            (kind, key, start if kind == INITIALIZE else (seen[key], start))
+            for kind, key, start in commands
+            if kind == INITIALIZE or key in seen
+        ]
+        outcomes = iter(await self._ask_all(sent))
+        return [
+            _code(next(outcomes) if kind == INITIALIZE or key in seen else _UNAVAILABLE)
+            for kind, key, _ in commands
+        ]
 
     def _ask(self, kind: int, key: ShareKey | int, argument: Any, patience: float) -> asyncio.Future[Outcome]:
         future: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
         self._send(_Errand(kind, key, argument, self._monotonic() + patience, partial(resolve, future)))
         return future
 
-    async def _ask_all(self, commands: Sequence[tuple[int, ShareKey | int, int | None]]) -> list[Outcome]:
+    async def _ask_all(self, commands: Sequence[tuple[int, ShareKey | int, Any]]) -> list[Outcome]:
         """Ask in parts. The parts share their patience, so a dead coordinator is waited for once."""
         outcomes: list[Outcome] = []
         deadline = self._monotonic() + SHORT_PATIENCE

@@ -24,7 +24,7 @@ from metadata.image import SHARE_GROUP_STATE
 from replication.log_starts import delete_records
 
 WRITE, READ, SUMMARY, INITIALIZE, RESET, DELETE, WAITING_LETTERS = range(7)
-"""The kinds of commands; see the methods of `ShareStateShard`."""
+"""The kinds of commands; see the methods of `ShareStateShard`. RESET and DELETE are its `replace`."""
 COMMANDS_PER_CALL: Final = 200
 
 Command: TypeAlias = tuple[int, int, bytes, Any]
@@ -74,11 +74,12 @@ class ShareCoordinator:
         if kind == WAITING_LETTERS:
             return self.runtime.observe(index, lambda shard, *_: shard.waiting_letters())
         if kind == DELETE:
-            return submit(index, lambda shard, now, _: shard.delete(name, now))
+            return submit(index, lambda shard, *now: shard.replace(name, argument[0], None, *now))
         # Every later coordinator then knows the topic too, and cannot take it for deleted.
         if kind in (INITIALIZE, RESET) and self._world.metadata.image.topics.find(topic_of(name)):
-            begin = ShareStateShard.initialize if kind == INITIALIZE else ShareStateShard.reset
-            return submit(index, lambda shard, *now: begin(shard, name, argument, *now))
+            if kind == INITIALIZE:
+                return submit(index, lambda shard, *now: shard.initialize(name, argument, *now))
+            return submit(index, lambda shard, *now: shard.replace(name, argument[0], argument[1], *now))
         refused = asyncio.get_running_loop().create_future()
         resolve(
             refused, KafkaError(ErrorCode.UNKNOWN_TOPIC_ID if kind <= DELETE else ErrorCode.INVALID_REQUEST)
