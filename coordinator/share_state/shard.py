@@ -115,13 +115,16 @@ class ShareStateShard:
     def read(
         self, name: bytes, leader_epoch: int, now: float, now_ms: int
     ) -> ShardDecision[PackedState | None]:
-        """The state, for a leader whose epoch then fences its predecessors. Raises FENCED_LEADER_EPOCH."""
+        """The state, for a leader whose epoch then fences its predecessors. Raises FENCED_LEADER_EPOCH.
+
+        The reply has the earlier leader epoch, to whose log the offsets belong.
+        """
         share = self._led(name, leader_epoch)
-        front = share.snapshot.state_epoch, leader_epoch, share.start_offset, share.complete
-        state = (*front, share.batches(share.start_offset))
+        state = (*self.summary(name)[:4], share.batches(share.start_offset))
         if leader_epoch == share.leader_epoch:
             return ShardDecision((), state)
-        return self._decision(self._record(name, share, (*front, b""), now_ms), state, now)
+        change = share.snapshot.state_epoch, leader_epoch, share.start_offset, share.complete, b""
+        return self._decision(self._record(name, share, change, now_ms), state, now)
 
     def summary(self, name: bytes) -> PackedState:
         """The state without its batches."""
@@ -148,9 +151,9 @@ class ShareStateShard:
         return self.reset(name, start_offset, now, now_ms)
 
     def reset(
-        self, name: bytes, start_offset: int, now: float, now_ms: int
+        self, name: bytes, start_offset: int, now: float, now_ms: int, leader_epoch: int = 0
     ) -> ShardDecision[PackedState | None]:
-        """Begin anew at `start_offset`, in a new state epoch.
+        """Begin anew at `start_offset` of the log of `leader_epoch`, in a new state epoch.
 
         The state epoch is the record's offset. Kafka takes the group epoch, which repeats when a group is
         deleted and created again, so that a leader's stale writes would pass.
@@ -159,7 +162,7 @@ class ShareStateShard:
         snapshot = Snapshot(
             snapshot_epoch=0 if old is None else (old.snapshot.snapshot_epoch + 1) % _EPOCHS,
             state_epoch=(self._last_offset + 1) % _EPOCHS,
-            leader_epoch=0 if old is None else old.leader_epoch,
+            leader_epoch=max(leader_epoch, 0 if old is None else old.leader_epoch),
             start_offset=start_offset,
             created_ms=now_ms,
             written_ms=now_ms,
@@ -175,18 +178,20 @@ class ShareStateShard:
         return self._decision(LogRecord(SNAPSHOT_KEY + name, None), None, now)
 
     def replace(
-        self, name: bytes, seen: int, start_offset: int | None, now: float, now_ms: int
+        self, name: bytes, change: tuple[int, int | None], now: float, now_ms: int, leader_epoch: int = 0
     ) -> ShardDecision[PackedState | None]:
-        """Reset the share partition, or delete it without a `start_offset`.
+        """Reset or delete the share partition.
 
-        `seen` is the state epoch that the sender has found, or UNSET. A late command thus spares a newer
-        state: it raises KafkaError(FENCED_STATE_EPOCH), unless that state is just what the command asks for.
+        `change` has the state epoch that the sender has seen, or UNSET, and the start offset, or None for a
+        deletion. A late command thus spares a newer state: it raises KafkaError(FENCED_STATE_EPOCH), unless
+        that state is just what the command asks for.
         """
+        seen, start_offset = change
         share = self._shares.get(name)
         if seen == (UNSET if share is None else share.snapshot.state_epoch):
             if start_offset is None:
                 return self.delete(name, now)
-            return self.reset(name, start_offset, now, now_ms)
+            return self.reset(name, start_offset, now, now_ms, leader_epoch)
         found = (None, b"") if share is None else (share.start_offset, share.batches(share.start_offset))
         if found != (start_offset, b""):
             raise KafkaError(ErrorCode.FENCED_STATE_EPOCH)

@@ -113,7 +113,7 @@ def test_a_read_fences_the_old_leader_also_after_a_load():
     assert refusal(lambda: node.read(A)) is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     node.reset(A, UNSET)
     node.write(A, 40, leader_epoch=1)
-    assert node.read(A, leader_epoch=2)[1:3] == (2, 40)
+    assert node.read(A, leader_epoch=2)[1:3] == (1, 40)
     node.reload()
     assert refusal(lambda: node.write(A, 50, leader_epoch=1)) is ErrorCode.FENCED_LEADER_EPOCH
     assert refusal(lambda: node.read(A, leader_epoch=1)) is ErrorCode.FENCED_LEADER_EPOCH
@@ -154,11 +154,11 @@ def test_late_commands_undo_nothing():
 @pytest.mark.parametrize("start", [0, None], ids=["reset", "deletion"])
 def test_a_late_copy_of_a_reset_or_deletion_spares_the_newer_state(start):
     node = Coordinator()
-    node.apply(node.shard.replace(A, UNSET, 3, *node.time))
+    node.apply(node.shard.replace(A, (UNSET, 3), *node.time))
     seen = node.read(A)[0]
 
     def command():
-        node.apply(node.shard.replace(A, seen, start, *node.time))
+        node.apply(node.shard.replace(A, (seen, start), *node.time))
 
     command()
     command()  # the reply was lost

@@ -26,7 +26,7 @@ from coordinator.share.partition import SharePartition
 from coordinator.share.runs import Phase
 from coordinator.share.sessions import ShareSession
 from coordinator.share.summary import ShareSummary
-from coordinator.share_state.values import UNSET, ShareKey
+from coordinator.share_state.values import UNSET, ShareKey, StoredState
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.events import Events
@@ -320,7 +320,7 @@ class LedPartition:
         world, replica = self._world, self.replica
         key = ShareKey(self.group_id, UUID(bytes=replica.key[0]), replica.index)
         try:
-            stored = await world.states.read(key, self.role.epoch)
+            stored = await self._read_state(key)
             has_predecessor = self.role.epoch > 0 and stored.start_offset != UNSET
             if has_predecessor:
                 await asyncio.sleep(LEASE)
@@ -341,6 +341,26 @@ class LedPartition:
                 self._events().warning("share.ahead_of_log", offset=self.core.end, end=replica.log.end_offset)
             self.wake()
         self._task = None
+
+    async def _read_state(self, key: ShareKey) -> StoredState:
+        """Read the state, and rewind it if it covers records that the log has lost. Raises KafkaError.
+
+        Other records take the lost offsets, and would count as finished.
+        """
+        states, log = self._world.states, self.replica.log
+        stored = await states.read(key, self.role.epoch)
+        if stored.leader_epoch == self.role.epoch or stored.start_offset == UNSET:
+            return stored
+        reached = stored.batches[-1][1] + 1 if stored.batches else stored.start_offset
+        kept = log.end_offset_for_epoch(stored.leader_epoch).end_offset
+        kept = log.end_offset if kept < 0 else kept
+        if reached <= kept:
+            return stored
+        self._check_role()
+        start = min(stored.start_offset, kept)
+        self._events().warning("share.rewound", offset=reached, start=start)
+        await states.rewind(key, stored.state_epoch, start)
+        return await states.read(key, self.role.epoch)
 
     async def _first_offset(self) -> int:
         """Resolve `share.auto.offset.reset`. Raises KafkaError, StorageError."""

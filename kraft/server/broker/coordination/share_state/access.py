@@ -23,6 +23,7 @@ from kraft.server.broker.coordination.share_state.coordinator import (
     COMMANDS_PER_CALL,
     INITIALIZE,
     READ,
+    RESET,
     SUMMARY,
     WAITING_LETTERS,
     WRITE,
@@ -127,6 +128,11 @@ class ShareStates:
         if isinstance(state, ErrorCode):
             raise KafkaError(state)
         return state
+
+    async def rewind(self, key: ShareKey, state_epoch: int, start_offset: int) -> None:
+        """Reset the state of this state epoch. Raises KafkaError."""
+        if code := _code(await self._ask(RESET, key, (state_epoch, start_offset), PATIENCE)):
+            raise KafkaError(code)
 
     async def summaries(self, keys: Sequence[ShareKey]) -> list[StoredState | ErrorCode]:
         """The states without their batches."""

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, Final, TypeAlias
 
-from coordinator.share_state.formats import topic_of
+from coordinator.share_state.formats import key_of, topic_of
 from coordinator.share_state.shard import PackedState, ShareStateConfig, ShareStateShard
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.coordination.group_wiring import led_partitions
@@ -74,12 +74,15 @@ class ShareCoordinator:
         if kind == WAITING_LETTERS:
             return self.runtime.observe(index, lambda shard, *_: shard.waiting_letters())
         if kind == DELETE:
-            return submit(index, lambda shard, *now: shard.replace(name, argument[0], None, *now))
+            return submit(index, lambda shard, *now: shard.replace(name, argument, *now))
         # Every later coordinator then knows the topic too, and cannot take it for deleted.
-        if kind in (INITIALIZE, RESET) and self._world.metadata.image.topics.find(topic_of(name)):
+        topics = self._world.metadata.image.topics
+        if kind in (INITIALIZE, RESET) and topics.find(topic_of(name)):
             if kind == INITIALIZE:
                 return submit(index, lambda shard, *now: shard.initialize(name, argument, *now))
-            return submit(index, lambda shard, *now: shard.replace(name, argument[0], argument[1], *now))
+            partition = topics.partition(topic_of(name), key_of(name).partition)
+            epoch = 0 if partition is None else partition.leader_epoch
+            return submit(index, lambda shard, now, now_ms: shard.replace(name, argument, now, now_ms, epoch))
         refused = asyncio.get_running_loop().create_future()
         resolve(
             refused, KafkaError(ErrorCode.UNKNOWN_TOPIC_ID if kind <= DELETE else ErrorCode.INVALID_REQUEST)
