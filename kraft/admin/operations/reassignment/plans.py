@@ -79,6 +79,7 @@ async def plan_replicas(target: Target, wanted: ReplicaLists) -> ReassignmentPla
     topics = await require_topics(target, indexes)
     for topic in topics:
         select_partitions(topic, indexes[topic.name])
+    _check_machines(wanted, await shared_machines(target))
     for key, move in ongoing.items():
         if set(move.after) != set(wanted[key]):
             raise _busy(move)
@@ -92,7 +93,6 @@ async def plan_replicas(target: Target, wanted: ReplicaLists) -> ReassignmentPla
     ):
         reason = f"the plan moves replicas to broker {broker}, which is down or unknown"
         raise OperationError(FailureKind.NOT_FOUND, reason, "See `kraft brokers list`.")
-    _check_machines(wanted, await shared_machines(target))
     return await _plan(target, moves, current.gaps)
 
 
