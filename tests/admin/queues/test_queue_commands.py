@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from typing import Any
 
 import pytest
 import yaml
@@ -25,13 +26,23 @@ from kraft.client.coordinators import CoordinatorType
 from kraft.client.sharing.deliveries import Outcome
 from kraft.launch.local_cluster import plan_cluster
 from tests.admin.queues.scenes import HOUR_MS, busy_queue, create_queue, figures, fill_tasks, worker
-from tests.admin.support import PATIENCE, only_kraft, settled, until
+from tests.admin.support import PATIENCE, CommandRunner, only_kraft, settled, until
 from tests.forked_nodes import forked_cluster
 
 
 async def stored(target: Target, topic: str) -> list[tuple[str, str, list[str]]]:
     records = (await find_records(target, RecordQuery(topic))).records
     return [(each.key.text, each.value.text, [header.name for header in each.headers]) for each in records]
+
+
+async def reported(cli: CommandRunner, command: str, queue: str) -> Any:
+    """The first description without gaps. A coordinator gives a leader only a second for its figures."""
+
+    async def whole() -> Any:
+        found = await cli.run_json(command, queue)
+        return None if found["gaps"] else found
+
+    return await until(whole)
 
 
 def letter(queue: str, topic: str, offset: int, value: bytes | None = None) -> RecordDraft:
@@ -43,16 +54,23 @@ def letter(queue: str, topic: str, offset: int, value: bytes | None = None) -> R
 
 @only_kraft
 async def test_a_busy_queue_shows_its_figures_and_keeps_depth_and_age_without_workers(cli, target, queue):
+    async def whole_row() -> list[str] | None:
+        cells = (await cli.run("queues list --observe 0", queue)).rows[1].split()
+        return None if "-" in cells else cells
+
+    async def is_stuck() -> bool:
+        return "stuck" in (await cli.run("queues describe --observe 1ms", queue)).stdout
+
     async with busy_queue(target, queue):
-        row = (await cli.run("queues list --observe 0", queue)).rows[1].split()
+        row = await until(whole_row)
         assert row[:3] + row[4:] == [queue, "1", "4", "2", "1", "1", queue]
         assert row[3].startswith("4h")
-        found = await cli.run_json("queues describe --observe 0", queue)
-        assert (found["failed"], found["dead_letters"]["recent"], found["gaps"]) == (1, 1, [])
+        found = await reported(cli, "queues describe --observe 0", queue)
+        assert (found["failed"], found["dead_letters"]["recent"]) == (1, 1)
         assert [each["start_offset"] for each in found["partitions"]] == [2]
-        group = await cli.run_json("groups describe --observe 0", queue)
+        group = await reported(cli, "groups describe --observe 0", queue)
         assert (group["lag"], group["lag_ms"] // HOUR_MS) == (4, 4)
-        assert "stuck" in (await cli.run("queues describe --observe 1ms", queue)).stdout
+        await until(is_stuck)
         for verb in ("purge --execute", "delete"):
             assert "has workers" in (await cli.run(f"queues {verb}", queue, status=1)).stderr
     idle = await figures(target, queue, lambda each: each.workers == 0 and each.in_flight == 0)
@@ -70,7 +88,7 @@ async def test_a_queue_is_created_altered_purged_reset_and_deleted(cli, target, 
     assert (await cli.run(creation)).rows[-1] == f"created queue {queue}, with 5 tasks in 1 partition"
     assert "exists" in (await cli.run(creation, status=1)).stderr
     await figures(target, queue, lambda each: each.depth == 5)
-    assert (await cli.run_json("queues describe", queue))["oldest_ms"] // HOUR_MS == 5
+    assert (await reported(cli, "queues describe", queue))["oldest_ms"] // HOUR_MS == 5
 
     await cli.run("queues alter --lock 45s", f"{queue[:-1]}?")
     assert "share.record.lock.duration.ms 45s" in (await cli.run("queues describe", queue)).rows
@@ -179,22 +197,22 @@ async def test_bad_input_gets_one_line_and_changes_nothing(cli, target, queue):
 
 @only_kraft
 async def test_the_doctor_names_each_trouble_of_a_queue(cli, target, queue):
-    async def rules() -> set[str]:
+    async def names(*rules: str) -> bool:
         report = await cli.run_json("doctor --observe 0", status=None)
         named = (each for each in report["findings"] if f"{queue} (" in " ".join(each["subjects"]))
-        return {each["rule"] for each in named}
+        return {each["rule"] for each in named} == set(rules)
 
     async with busy_queue(target, queue) as working:
-        assert await rules() == {"dead-letters-grow"}
+        await until(lambda: names("dead-letters-grow"))
         closed = {f"dlq.{queue}": {"errors.deadletterqueue.group.enable": "false"}}
         await alter_configs(target, ConfigScope.TOPIC, closed)
         working.member.settle((await working.take(1))[0], Outcome.REJECT)
         await figures(target, queue, lambda each: each.partitions[0].dead_letter_problem)
-        assert await rules() == {"dead-letters-grow", "dead-letters-blocked"}
+        await until(lambda: names("dead-letters-grow", "dead-letters-blocked"))
         await cli.run("queues alter --dead-letters", f"dlq.{queue}", queue)
         await figures(target, queue, lambda each: each.dead_letters.count == 2 and not each.note)
     await figures(target, queue, lambda each: each.workers == 0)
-    assert await rules() == {"dead-letters-grow", "queue-without-workers"}
+    await until(lambda: names("dead-letters-grow", "queue-without-workers"))
 
 
 @pytest.mark.cluster

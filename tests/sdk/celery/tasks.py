@@ -10,11 +10,13 @@ import time
 from pathlib import Path
 
 from celery import Celery
+from celery.worker.request import Request
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
 
 FOLDER = Path(os.environ["CELERY_FOLDER"])
 MAIN_PID = os.getpid()
+STARTS, NOTED_STARTS = os.pipe()
 
 app = Celery("tests")
 app.conf.update(json.loads(os.environ["CELERY_TEST"]))
@@ -57,8 +59,17 @@ def forward(label: str) -> None:
     note.delay(label)
 
 
-@app.task(name="crash")
+class NotedRequest(Request):
+    """Tells a task that the main process knows of its start. Before that, the pool reruns a lost task."""
+
+    def on_accepted(self, pid: int, time_accepted: float) -> None:
+        super().on_accepted(pid, time_accepted)
+        os.write(NOTED_STARTS, b".")
+
+
+@app.task(name="crash", Request=NotedRequest)
 def crash(whole_worker: bool) -> None:
+    os.read(STARTS, 1)
     write("crash")
     if whole_worker:
         os.kill(MAIN_PID, signal.SIGKILL)

@@ -91,7 +91,7 @@ def test_each_worker_serves_each_queue_within_its_prefetch(site: Site) -> None:
         for _ in range(3):
             site.send("hold", "media", queue="media")
         site.await_journal("media began", "media began")
-        assert [site.ask("reserved", worker) for worker in range(2)] == [[], []]
+        until(lambda: [site.ask("reserved", worker) for worker in range(2)] == [[], []])
     site.await_journal(*["media ended"] * 3)
 
 

@@ -109,9 +109,9 @@ async def test_a_task_without_an_outcome_stops_the_loop_and_returns(jobs: kraft.
 @pytest.mark.long
 async def test_locks_outlast_their_duration(jobs: kraft.Topic, name: str) -> None:
     await jobs.send(1)
-    async with jobs.queue(name, lock=4, backoff=0) as holder, jobs.queue(name) as rival:
+    async with jobs.queue(name, lock=9, backoff=0) as holder, jobs.queue(name) as rival:
         task = await anext(holder)
-        assert await rival.poll(5) == []
+        assert await rival.poll(10) == []
         task.accept()
         await holder.flush()
 
