@@ -65,8 +65,15 @@ async def test_the_api_shows_and_replays_only_what_the_user_may(target, queue):
         console_of(target, writable=True, authenticator=security, authorizer=security) as api,
     ):
         api.http.headers["Authorization"] = "alice"
-        (line,) = (each for each in (await api.get("queues"))["queues"] if each["name"] == queue)
-        assert (line["depth"], line["dead_letters"]["count"]) == (4, 1)
+
+        async def is_listed() -> bool:
+            (line,) = (each for each in (await api.get("queues"))["queues"] if each["name"] == queue)
+            return (line["depth"], line["dead_letters"]["count"]) == (4, 1)
+
+        async def has_grown() -> bool:
+            return (await api.get(f"queues/{queue}"))["queue"]["depth"] == 5
+
+        await until(is_listed)
         for denied in (f"DESCRIBE on TOPIC {letters}", f"DESCRIBE_CONFIGS on GROUP {queue}"):
             security.denied = {denied}
             assert letters not in f"{await api.get('queues')} {await api.get(f'queues/{queue}')}"
@@ -80,7 +87,7 @@ async def test_the_api_shows_and_replays_only_what_the_user_may(target, queue):
         first, second = [await api.post(f"queues/{queue}/replay") for _ in range(2)]
         assert (await api.apply(first))["removed"] == 1
         await api.apply(second, 409)
-        assert (await api.get(f"queues/{queue}"))["queue"]["depth"] == 5
+        await until(has_grown)
 
 
 @only_kraft
