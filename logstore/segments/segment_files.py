@@ -1,8 +1,9 @@
 """Opens the segment files of one log on demand, so that its descriptors do not grow with its segments.
 
 Open are the active segment, the last closed segment until its sync, and the closed segments that were opened
-last. With more logs than descriptors, a log opens even its active segment for each operation. Only the thread
-that owns the log opens and renames a `SegmentFile`. Other threads get a `Descriptor`.
+last. With more logs than descriptors, a log opens even its active segment for each operation, and pins that
+file instead. Only the thread that owns the log opens and renames a `SegmentFile`. Other threads get a
+`Descriptor`.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from kafkawire.aliases import Buffer
+from logstore.disk.pins import Pin, pin
 from logstore.disk.storage import (
     File,
     LocalFile,
@@ -45,9 +47,12 @@ class Descriptor(int):
 class FileSync:
     """A `Syncable` for a file that need not be open. A file that was deleted meanwhile needs no sync."""
 
-    __slots__ = ("_descriptor", "_storage", "path")
+    __slots__ = ("_descriptor", "_pin", "_storage", "path")
 
-    def __init__(self, storage: Storage, path: str, descriptor: Descriptor | None = None) -> None:
+    def __init__(
+        self, storage: Storage, path: str, descriptor: Descriptor | None = None, pinned: Pin | None = None
+    ) -> None:
+        self._pin = pinned
         self._storage = storage
         self.path = path
         self._descriptor = descriptor
@@ -57,6 +62,7 @@ class FileSync:
         descriptor, self._descriptor = self._opened(), None
         if descriptor is None:
             return
+        self._pin = None
         if isinstance(descriptor.file, LocalFile):
             yield from descriptor.file.write_back()
         descriptor.file.sync()
@@ -83,7 +89,7 @@ class FileSync:
 class SegmentFile:
     """A `File` that may give up its descriptor between two operations."""
 
-    __slots__ = ("_files", "_is_closed", "_unlinked", "edits", "held", "path")
+    __slots__ = ("_files", "_is_closed", "_unlinked", "edits", "held", "path", "pinned")
 
     def __init__(self, files: SegmentFiles, path: str, descriptor: Descriptor | None) -> None:
         self._files = files
@@ -94,6 +100,8 @@ class SegmentFile:
         """Counts the truncations and overwrites. Appends write to the descriptor, and do not count."""
         self.held: Descriptor | None = descriptor
         """The descriptor while the file is open."""
+        self.pinned: Pin | None = None
+        """Stands in for the descriptor of a file that may have unsynced data."""
 
     def descriptor(self) -> Descriptor:
         """The descriptor, which stays valid while the caller refers to it. Raises StorageError."""
@@ -154,12 +162,12 @@ class SegmentFile:
     def relocate(self, directory: str) -> None:
         """Go on with the file of the same name in another directory. Running operations end undisturbed."""
         self.path = f"{directory}/{self.path.rpartition('/')[2]}"
-        self.held = None
+        self.held = self.pinned = None
 
     def close(self) -> None:
         """Close the file for good, as soon as running operations have ended."""
         self._is_closed = True
-        self.held = self._unlinked = None
+        self.held = self.pinned = self._unlinked = None
 
 
 class SegmentFiles:
@@ -185,7 +193,9 @@ class SegmentFiles:
     def keep_open(self, file: SegmentFile, descriptor: Descriptor) -> None:
         """Let a file hold its descriptor, unless many logs could then take all that are left."""
         if file is self._active:
-            file.held = None if logs_have_their_share(descriptor) else descriptor
+            if is_scarce := logs_have_their_share(descriptor):
+                file.pinned = file.pinned or pin(descriptor)
+            file.held = None if is_scarce and file.pinned else descriptor
         elif not descriptors_are_scarce(descriptor):
             file.held = descriptor
             self.note_reading(file)
@@ -199,8 +209,7 @@ class SegmentFiles:
     def activate(self, file: SegmentFile) -> None:
         """Keep the active segment's file open. Raises StorageError.
 
-        The previous file stays open for its sync: only a descriptor from before a failed write is sure to
-        report the failure.
+        The previous file stays open or pinned for its sync, so that the kernel remembers a failed write.
         """
         if file is self._active:
             return
@@ -208,15 +217,16 @@ class SegmentFiles:
         if file in self._reading:
             self._reading.remove(file)
         if self._unsynced is not None and self._unsynced is not file:
+            self._unsynced.pinned = None
             self.note_reading(self._unsynced)
         self._unsynced, self._active = self._active, file
         self.keep_open(file, descriptor)
 
     def sync_of(self, file: SegmentFile) -> FileSync:
         """The sync of a file, for another thread."""
-        sync = FileSync(self.storage, file.path, file.held)
+        sync = FileSync(self.storage, file.path, file.held, file.pinned)
         if file is self._unsynced:
-            self._unsynced = None
+            self._unsynced = file.pinned = None
             self.note_reading(file)
         return sync
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -13,7 +14,7 @@ from logstore.checkpoints import read_epochs
 from logstore.config import LogConfig
 from logstore.disk.files import LOG, path_of
 from logstore.disk.memory import MemoryStorage
-from logstore.disk.storage import Storage
+from logstore.disk.storage import LocalStorage, Storage
 from logstore.log import Log, LogAppendInfo
 from logstore.recovery import summary as summaries
 from logstore.recovery.summary import LogSummary
@@ -181,5 +182,9 @@ def test_a_log_works_without_a_descriptor_of_its_own(place, monkeypatch: pytest.
     log = restored(storage, close(log), directory)
     assert answers(log) == before
     append(log)
-    assert log.integrity.content.segments.active.file.held is None
+    active = log.integrity.content.segments.active.file
+    if isinstance(storage, LocalStorage):
+        assert active.held is None
+        assert active.path in Path("/proc/self/maps").read_text(), "the kernel may forget a failed write"
     log.close(clean=False)
+    assert directory not in Path("/proc/self/maps").read_text()

@@ -35,8 +35,13 @@ def listed(wire: Any) -> set[str]:
     return {each.resource_name for each in found}
 
 
+def consumer_configs(wire: Any, name: str) -> list[Any]:
+    """The group's configs without those of share groups."""
+    return [each for each in described(wire, name).configs if not each.name.startswith(("share.", "errors."))]
+
+
 def values(wire: Any, name: str) -> dict[str, tuple[str, int]]:
-    return {each.name: (each.value, each.config_source) for each in described(wire, name).configs}
+    return {each.name: (each.value, each.config_source) for each in consumer_configs(wire, name)}
 
 
 def beat(wire: Any, group: str) -> Any:
@@ -64,7 +69,7 @@ def test_a_group_has_values_of_its_own(wire: Any) -> None:
     assert alter(wire, "own", (HEARTBEAT, SET, "7000")) is ErrorCode.NONE
     assert values(wire, "own") == {**others, HEARTBEAT: ("7000", DYNAMIC_GROUP)}
     assert values(wire, "another")[HEARTBEAT] == ("5000", DEFAULT)
-    synonyms = {each.name: [one.value for one in each.synonyms] for each in described(wire, "own").configs}
+    synonyms = {each.name: [one.value for one in each.synonyms] for each in consumer_configs(wire, "own")}
     assert synonyms == {SESSION: ["45000"], HEARTBEAT: ["7000", "5000"], ASSIGNMENT: ["1000"]}
     assert "own" in listed(wire)
     assert "another" not in listed(wire)
