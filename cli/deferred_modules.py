@@ -64,7 +64,7 @@ def deferred(modules: Mapping[str, Sequence[str]]) -> Iterator[dict[str, ModuleT
 
 def import_checksums() -> None:
     """Import crc32c without its command line, and without the search for its own version number."""
-    with deferred({"argparse": (), "importlib.metadata": ()}) as stand_ins:
+    with deferred({"argparse": (), "importlib.metadata": (), "mmap": ()}) as stand_ins:
         if "importlib.metadata" in stand_ins:
             vars(stand_ins["importlib.metadata"])["version"] = lambda _: "unknown"
         importlib.import_module("crc32c")

@@ -22,6 +22,7 @@ _CA_VARIABLES: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR")
 """The environment variables that override OpenSSL's CA locations."""
 _UNUSED: Final = {
     "argparse": ("ArgumentParser",),
+    "email.parser": ("HeaderParser",),
     "email.policy": ("HTTP",),
     "gzip": (),
     "html": ("escape",),

@@ -7,7 +7,6 @@ it has the inode in memory. A mapping holds the inode as a descriptor does. Sour
 from __future__ import annotations
 
 import ctypes
-import mmap
 import weakref
 from typing import Final
 
@@ -18,7 +17,8 @@ _libc = ctypes.CDLL(None)
 _libc.mmap.restype = ctypes.c_void_p
 _FAILED: Final = ctypes.c_void_p(-1).value
 _LENGTH: Final = ctypes.c_size_t(1)
-_NO_ACCESS: Final = 0
+_PROT_NONE: Final = 0
+_MAP_SHARED: Final = 1
 
 
 class Pin:
@@ -40,7 +40,7 @@ def pin(descriptor: int) -> Pin | None:
     """Pin an open file. None if no further mapping is possible."""
     if len(_pins) >= MOST_PINS:
         return None
-    address = _libc.mmap(None, _LENGTH, _NO_ACCESS, mmap.MAP_SHARED, descriptor, ctypes.c_int64(0))
+    address = _libc.mmap(None, _LENGTH, _PROT_NONE, _MAP_SHARED, descriptor, ctypes.c_int64(0))
     if address == _FAILED:
         return None
     made = Pin(address)

@@ -64,6 +64,7 @@ NOT_WHILE_IDLE = (
     "yaml",
     # imported by libraries, for features that a node does not use
     "argparse",
+    "email.parser",
     "email.policy",
     "frozenlist._frozenlist",
     "html",
@@ -76,6 +77,8 @@ NOT_WHILE_IDLE = (
     "kraft.sdk",
     "kraft.server.metrics",
     "kraft.server.joining.entry",
+    "kraft.server.broker.network.login",
+    "kraft.server.broker.network.tls_handshakes",
     "kraft.server.broker.handlers.configs.client_quotas",
     "kraft.server.broker.handlers.groups.join_group",
     "kraft.server.broker.handlers.security.delegation_tokens",

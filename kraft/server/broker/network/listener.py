@@ -12,7 +12,7 @@ import contextlib
 import socket
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from kraft.process.clock import SystemClock
 from kraft.process.events import Events
@@ -21,7 +21,6 @@ from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.connection_quota import UNLIMITED, ConnectionCounts, ConnectionQuota
 from kraft.server.broker.network.logins import Logins
 from kraft.server.broker.network.request_memory import RequestMemory
-from kraft.server.broker.network.tls_handshakes import Arrival, Handshake, Handshakes
 from kraft.server.broker.network.unread_responses import UnreadResponses
 from kraft.server.config.values import SecurityProtocol
 from kraft.server.security.audit import AuditLog
@@ -29,6 +28,9 @@ from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.system.open_files import FilesForClients, limit
 from kraft.server.transport.binding import bind_host, start_listening
 from kraft.server.transport.raw_sockets import next_connection
+
+if TYPE_CHECKING:
+    from kraft.server.broker.network.tls_handshakes import Handshakes
 
 IDLE_CHECKS: Final = 40
 """Checks of all connections per `connections.max.idle.ms`."""
@@ -83,6 +85,7 @@ class Listeners:
         self.protocols: dict[str, SecurityProtocol] = {}
         """The protocol of each listener, set before the listener accepts. The default is PLAINTEXT."""
         self.tls: NodeTls | None = None
+        self._audit: AuditLog | None = None
         self._handshakes: Handshakes | None = None
         self.logins: Logins | None = None
 
@@ -90,7 +93,7 @@ class Listeners:
         """Set the protocols of the file's listeners, the source of certificates, and the log of refusals."""
         self.protocols.update(protocols)
         self.tls = tls
-        self._handshakes = Handshakes(tls, audit)
+        self._audit = audit
 
     @property
     def connections(self) -> dict[ClientConnection, None]:
@@ -209,7 +212,11 @@ class Listeners:
 
         begin: Callable[[], asyncio.BufferedProtocol] = connect
         if self._uses_tls(listener):
-            assert self._handshakes is not None
+            from kraft.server.broker.network.tls_handshakes import Arrival, Handshake, Handshakes
+
+            assert self.tls is not None
+            assert self._audit is not None
+            self._handshakes = self._handshakes or Handshakes(self.tls, self._audit)
             begin = partial(Handshake, self._handshakes, Arrival(listener, connect, lost))
         try:
             await asyncio.get_running_loop().connect_accepted_socket(begin, accepted)
