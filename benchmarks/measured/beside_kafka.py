@@ -9,9 +9,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+import os
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -37,7 +37,8 @@ from kraft.client.cluster import ClusterClient
 
 WARM_UP = 90
 """Seconds of single records before Kafka is measured."""
-WARMING_TAILED_RATE = 200
+LATER_WARM_UP = 8
+"""Seconds for which Kafka takes each later load of single records before that load is measured."""
 BOUNDS = {"3 replicas, plain, single records: CPU": 0.5, "3 replicas, plain, single records: p50": 0.8}
 
 Costs = Mapping[tuple[str, str], float]
@@ -79,17 +80,20 @@ async def _compare(bench: Bench, jars: Path, nodes: int) -> list[Figure]:
                 ratio(f"{size}: start to the first record", [own.started_in], [kafka.started_in], "s"),
                 _memory(f"{size}: memory after the start", pair),
             ]
-            bench.say(f"{size}: warm up")
-            await asyncio.to_thread(_warm_up, bench, kafka, bench.rounds(WARM_UP, 5))
+            warm_up = bench.rounds(WARM_UP, 5)
             # Bulk comes last, because the kernel writes its records back for a long time.
             for name, load in (("single records", _single), ("tailing readers", _tailing), ("bulk", _bulk)):
                 for is_encrypted in (False, True):
                     title = f"{size}, {'TLS' if is_encrypted else 'plain'}, {name}"
                     sides = [_Side(bench, each, each.client(is_encrypted=is_encrypted)) for each in pair]
-                    figures += await asyncio.to_thread(_in_turns, title, load, sides)
+                    figures += await asyncio.to_thread(
+                        _in_turns, title, load, sides, 0 if load is _bulk else warm_up
+                    )
+                    warm_up = bench.rounds(LATER_WARM_UP, 0)
             figures.append(_memory(f"{size}: memory after the loads", pair))
             if nodes > 1:
                 bench.say(f"{size}: failover")
+                await asyncio.to_thread(os.sync)  # the bulk records would delay the controllers' syncs
                 ours, theirs = [[await _failover(each)] for each in pair]
                 figures.append(
                     ratio(f"{size}: a producer's wait after its leader is killed", ours, theirs, "s")
@@ -102,30 +106,22 @@ def _memory(name: str, pair: Sequence[Rival]) -> Figure:
     return ratio(name, ours, theirs, "MB")
 
 
-def _warm_up(bench: Bench, kafka: Rival, seconds: int) -> None:
-    """Send single records. For two thirds of the time, also warm the code for TLS and for readers."""
-    side = _Side(bench, kafka, kafka.client(is_encrypted=False))
-
-    def tail(topic: str) -> None:
-        with loads.tailed_records(kafka.tls, topic, loads.READERS) as send:
-            send(seconds * 2 / 3, WARMING_TAILED_RATE)
-
-    with ThreadPoolExecutor(1) as thread, loads.single_records(side.client, side.new_topic()) as send:
-        tailing = thread.submit(tail, side.new_topic())
-        send(seconds, loads.SINGLE_RATE)
-        tailing.result()
-
-
 def _in_turns(
-    title: str, load: Callable[[_Side], contextlib.AbstractContextManager[Turn]], sides: Sequence[_Side]
+    title: str,
+    load: Callable[[_Side], contextlib.AbstractContextManager[Turn]],
+    sides: Sequence[_Side],
+    warm_up: int,
 ) -> list[Figure]:
-    """Give each side a round that is not counted, and then the measured rounds."""
+    """Measure after rounds that are not counted: one for kraft-node, and `warm_up` seconds more for Kafka."""
     bench = sides[0].bench
     share = 0.4 if bench.quick else 1
     costs: list[list[Costs]] = [[], []]
     with contextlib.ExitStack() as stack:
         turns = [stack.enter_context(load(side)) for side in sides]
         turns[0](share / 4)  # an interpreter needs no long warm-up
+        warm_at = time.monotonic() + warm_up
+        while time.monotonic() < warm_at:
+            turns[1](share)
         turns[1](share)
         for _ in range(bench.rounds(3, 1)):
             for index, turn in enumerate(turns):

@@ -141,8 +141,7 @@ class Listeners:
             try:
                 first, address = await next_connection(bound)
                 accepted[first] = address
-                if self._uses_tls(listener):
-                    assert self._handshakes is not None, "a TLS listener accepts nobody without its stores"
+                if self._handshakes is not None and self._uses_tls(listener):
                     await self._handshakes.until_room()
                 # Another listener may have used up the quota meanwhile.
                 await self._until_room(listener)
@@ -214,7 +213,7 @@ class Listeners:
         if self._uses_tls(listener):
             from kraft.server.broker.network.tls_handshakes import Arrival, Handshake, Handshakes
 
-            assert self.tls is not None
+            assert self.tls is not None, "a TLS listener accepts nobody without its stores"
             assert self._audit is not None
             self._handshakes = self._handshakes or Handshakes(self.tls, self._audit)
             begin = partial(Handshake, self._handshakes, Arrival(listener, connect, lost))
