@@ -21,6 +21,8 @@ from tests.node.test_internal_topics import ask
 from tests.own_nodes import OwnNodes
 
 MANY = MAX_REQUEST_ITEMS // 2
+RESOURCES = 1_750_000 // sum(len(name) + 1 for name in BROKER_KEYS)
+"""Resources that name all keys, within the node's limit of 2 MB for a request."""
 OTHERS = 30
 """Responses that another client gets during a long request. A blocking request would allow only one."""
 
@@ -68,7 +70,7 @@ LONG: Mapping[str, tuple[int, int, Mapping[str, Any]]] = {
         {
             "resources": [
                 {"resource_type": 4, "resource_name": "1", "configuration_keys": [*BROKER_KEYS, f"{n}"]}
-                for n in range(300)
+                for n in range(RESOURCES)
             ],
             "include_synonyms": True,
             "include_documentation": True,
@@ -90,7 +92,7 @@ def test_others_are_answered_while_a_long_request_is_worked_on(connect: Callable
         for name in ("topics", "coordinators", "results")
         if getattr(response, name, None) is not None
     ]
-    assert len(items) in (MANY, 300, 1)
+    assert len(items) in (MANY, RESOURCES, 1)
 
 
 def test_more_than_the_limit_ends_the_connection(connect: Callable[[], Any]) -> None:
