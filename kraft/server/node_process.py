@@ -56,6 +56,7 @@ async def run_node(
     gc.freeze()
     LongLived().enable()
     await node.run(unlocked)
+    gc.freeze()  # the interpreter collects at its exit even when collections are disabled
 
 
 def main(config: NodeConfig) -> int:
