@@ -18,6 +18,8 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 
+from msgspec.structs import replace
+
 from kafkawire.errors import KafkaError
 from kraft.celery.options import TransportOptions
 from kraft.celery.topics import Topics
@@ -40,6 +42,8 @@ _PATIENCE = 30.0
 """Seconds for which a suspect waits for the running tasks, and for which new tasks then wait for it."""
 _LINGER = 0.01
 """Seconds after an arrival in which outcomes wait for the next fetch, if the worker has room to spare."""
+_GATHER = 0.003
+"""Seconds between the fetches of a steady stream of tasks. See `ShareOptions`."""
 _JOIN_TIMEOUT = 60.0
 _UNLIMITED = 1000
 """The prefetch count that stands for 0, no limit."""
@@ -67,7 +71,7 @@ class Intake:
         self.ready: deque[Delivery] = deque()
         self.error: KafkaError | None = None
         self._runtime, self._options, self._topics, self._ring = runtime, options, topics, ring
-        sharing = ShareOptions(options.namespace, ignores_assignment=True)
+        sharing = ShareOptions(options.namespace, ignores_assignment=True, gather=_GATHER)
         self._member = ShareMember(runtime.cluster, sharing, self._arrive, self._note_loss, self._fail)
         self._member.may_fetch = self._may_fetch
         self._has_joined = False
@@ -115,7 +119,7 @@ class Intake:
         group = await configure_group(runtime, topic, options.namespace, options.group, level)
         await ensure_delay_topic(runtime, topic)
         self._attempts = group.attempts or _USUAL_ATTEMPTS
-        member.options = ShareOptions(options.namespace, renews=group.renews, ignores_assignment=True)
+        member.options = replace(member.options, renews=group.renews)
         self._topic_ids[topic] = known.topic_id if known else b""
 
     def _may_fetch(self, topic: str, place: PartitionId) -> bool:
@@ -209,12 +213,18 @@ class Intake:
                 self._trial = asyncio.create_task(self._run_alone(each))
         (self.ready if self._held_back is None else self._held_back).extend(ordinary)
         self._take_outcomes()
-        if 2 * self._member.unsettled <= self._member.limit:
+        unsettled, limit = self._member.unsettled, self._member.limit
+        if len(deliveries) > 1 and unsettled < limit:
+            self._hold_outcomes(0.9 * _GATHER)  # until just before the next fetch
+        elif 2 * unsettled <= limit:
             # An outcome would interrupt the waiting fetch, which costs two requests and a change of threads.
-            self._is_woken = True
-            self._linger = asyncio.get_running_loop().call_later(_LINGER, self._take_outcomes)
+            self._hold_outcomes(_LINGER)
         if self.ready:
             self._ring()
+
+    def _hold_outcomes(self, seconds: float) -> None:
+        self._is_woken = True
+        self._linger = asyncio.get_running_loop().call_later(seconds, self._take_outcomes)
 
     def _note_loss(self, deliveries: list[Delivery], reason: str) -> None:
         if lost := [each for each in deliveries if each.outcome is not Outcome.RELEASE]:

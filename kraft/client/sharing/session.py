@@ -53,6 +53,9 @@ class ShareOptions(msgspec.Struct, frozen=True):
     `max_wait` is seconds. `renews` must be false for a group with `share.renew.acknowledge.enable=false`.
     With `ignores_assignment`, the member fetches from all partitions of its topics. Leaders allow that, and
     no partition then depends on one busy member.
+
+    A fetch that gets several records and leaves none behind is a sign of a steady stream. The next request
+    to that broker then waits for `gather` seconds, so that it carries more records.
     """
 
     group_id: str
@@ -60,6 +63,7 @@ class ShareOptions(msgspec.Struct, frozen=True):
     max_bytes: int = 50 * 1024 * 1024
     renews: bool = True
     ignores_assignment: bool = False
+    gather: float = 0.0
 
 
 class SessionOwner(Protocol):
@@ -280,6 +284,8 @@ class ShareSession:
             self._may_have_records = count is None or count >= ask.records
         else:
             self._may_have_records = not was_interrupted and now < sent.at + ask.wait
+        if (gather := self._owner.options.gather) and 1 < (count or 0) < ask.records:
+            self._resumes_at = max(self._resumes_at, now + gather)
         if count != 0 or now - sent.at > _ALARM_PAUSE:
             self._false_alarms, self._waits_from = 0, -math.inf
         elif ask.wait and not was_interrupted:

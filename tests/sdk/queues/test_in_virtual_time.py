@@ -254,6 +254,32 @@ async def test_the_engine_changes_its_topics_and_its_limit_while_it_runs(sim: Si
         assert (problems, all(each.is_confirmed for each in got)) == ([], True)
 
 
+@healthy
+async def test_the_engine_gathers_only_after_several_records_that_leave_room(sim: Simulation) -> None:
+    async with connect() as k:
+        jobs = await filled(k, 0)
+        await configure_group(k.runtime, "jobs", "q", {}, 2)
+        got, problems = [], []
+        lost = lambda *reason: problems.append(reason)  # noqa: E731
+        member = ShareMember(
+            k.runtime.cluster, ShareOptions("q", gather=1), got.extend, lost, problems.append
+        )
+        member.subscribe(["jobs"])
+        await member.start()
+        member.limit = 4
+        await sim.elapse(2)
+        for sent, arrived in ((1, 1), (1, 2), (4, 6), (2, 8), (1, 8), (0, 8), (0, 9)):
+            if sent:
+                await jobs.send_many(range(sent))
+            await sim.elapse(0.2)
+            assert len(got) == arrived
+            for each in got:
+                member.settle(each, Outcome.ACCEPT)
+            await sim.elapse(0.1 if sent else 0.4)
+        await member.close(5)
+        assert (problems, all(each.is_confirmed for each in got)) == ([], True)
+
+
 @pytest.mark.long
 @simulated(histories=HISTORIES)
 async def test_every_task_is_done_or_set_aside_under_faults(sim: Simulation) -> None:
