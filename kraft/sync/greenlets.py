@@ -8,6 +8,7 @@ handlers stay greenlets. gevent's own locks and queues must not be shared betwee
 from __future__ import annotations
 
 import asyncio
+import os
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -24,6 +25,9 @@ T = TypeVar("T")
 
 _BLOCKING_WAIT = 0.005
 """Seconds for which a greenlet may stop all greenlets while it waits for the event loop's thread."""
+_EXIT_POLL = 0.001
+"""Seconds between two looks at a thread that is exiting."""
+_EXIT_POLLS = 10_000
 
 
 def _start_native(run: Callable[[], None]) -> None:
@@ -146,6 +150,7 @@ class GreenThreads(ClientThreads):
         self.loop = _GreenLoop(self.busy)
         self.workers = _GreenWorkers()
         self._has_ended = False
+        self._native_id = 0
         self._ending = _Doorbell()
 
     def new_inbox(self) -> Inbox:
@@ -153,6 +158,7 @@ class GreenThreads(ClientThreads):
 
     def start(self, run: Callable[[], None]) -> None:
         def run_and_tell() -> None:
+            self._native_id = unpatched("_thread", "get_native_id")()
             try:
                 run()
             finally:
@@ -162,4 +168,9 @@ class GreenThreads(ClientThreads):
         _start_native(run_and_tell)
 
     def join(self) -> None:
+        """Wait until the thread is gone: greenlet crashes if a thread exits after the interpreter."""
         self._ending.wait(lambda: self._has_ended)
+        for _ in range(_EXIT_POLLS):
+            if not os.path.exists(f"/proc/self/task/{self._native_id}"):
+                return
+            gevent.sleep(_EXIT_POLL)

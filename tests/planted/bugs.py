@@ -286,7 +286,7 @@ BUGS = {
         "test_epochs_that_changed_beside_the_log_are_found_out_from_its_batches[True-config0]",
     ),
     "copy-of-a-broker-is-answered": PlantedEdit(
-        "kraft.server.broker.peers.neighbours:Neighbours.registered_only",
+        "kraft.server.broker.peers.neighbours:Neighbours.check_registered",
         "known is not None",
         "False",
         "broker/peers/test_neighbours.py",

@@ -72,7 +72,21 @@ def patched_first() -> None:
     with numbers.read(group=TOPIC).handle_in_background(look, concurrency=4):
         assert {seen.get(timeout=40) for _ in range(50)} == {(n, None, gevent.get_hub()) for n in range(50)}
     assert asyncio._get_running_loop() is None
+    closed_clients_leave_no_thread()
     numbers.send_soon(50)  # is flushed at the exit
+
+
+def closed_clients_leave_no_thread() -> None:
+    """greenlet crashes if a thread is still exiting when the interpreter ends."""
+    from kraft.sync.loop_thread import _RUNNING
+
+    for _ in range(20):
+        before = set(_RUNNING)
+        with kraft.sync.connect(BOOTSTRAP):
+            (loop,) = _RUNNING - before
+            thread = f"/proc/self/task/{loop._threads._native_id}"
+            assert os.path.exists(thread)
+        assert not os.path.exists(thread)
 
 
 def patched_after_import() -> None:
