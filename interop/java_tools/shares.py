@@ -95,7 +95,7 @@ def share_dead_letter(tools: Tools) -> None:
 
 def share_describe_group(tools: Tools) -> None:
     """List a group with one member, and describe its state and assignment."""
-    queue = _Queue(tools, "described", 1)
+    queue = _Queue(tools, "listed-queue", 1)
     with queue.member("v0:1"):
         expect("the group is listed", queue.name in tools.run("share-groups", "--list").split(), True)
         expect("state and members", queue.admin("--describe", "--state").split()[-2:], ["Stable", "1"])
