@@ -94,6 +94,17 @@ class Listeners:
         self.protocols.update(protocols)
         self.tls = tls
         self._audit = audit
+        if any(map(self._uses_tls, protocols)):
+            self._tls_handshakes()
+
+    def _tls_handshakes(self) -> Handshakes:
+        """A broker without a TLS listener does not load the code of handshakes."""
+        from kraft.server.broker.network.tls_handshakes import Handshakes
+
+        assert self.tls is not None, "a TLS listener accepts nobody without its stores"
+        assert self._audit is not None
+        self._handshakes = self._handshakes or Handshakes(self.tls, self._audit)
+        return self._handshakes
 
     @property
     def connections(self) -> dict[ClientConnection, None]:
@@ -141,8 +152,8 @@ class Listeners:
             try:
                 first, address = await next_connection(bound)
                 accepted[first] = address
-                if self._handshakes is not None and self._uses_tls(listener):
-                    await self._handshakes.until_room()
+                if self._uses_tls(listener):
+                    await self._tls_handshakes().until_room()
                 # Another listener may have used up the quota meanwhile.
                 await self._until_room(listener)
                 most = TLS_ACCEPTS_PER_PASS if self._uses_tls(listener) else ACCEPTS_PER_PASS
@@ -211,12 +222,9 @@ class Listeners:
 
         begin: Callable[[], asyncio.BufferedProtocol] = connect
         if self._uses_tls(listener):
-            from kraft.server.broker.network.tls_handshakes import Arrival, Handshake, Handshakes
+            from kraft.server.broker.network.tls_handshakes import Arrival, Handshake
 
-            assert self.tls is not None, "a TLS listener accepts nobody without its stores"
-            assert self._audit is not None
-            self._handshakes = self._handshakes or Handshakes(self.tls, self._audit)
-            begin = partial(Handshake, self._handshakes, Arrival(listener, connect, lost))
+            begin = partial(Handshake, self._tls_handshakes(), Arrival(listener, connect, lost))
         try:
             await asyncio.get_running_loop().connect_accepted_socket(begin, accepted)
         except OSError:
