@@ -11,12 +11,11 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
+from metadata.records import ConfigResourceType
 
 SHORT_LOCKS = {"group.share.min.record.lock.duration.ms": "1000"}
 """The setting that the nodes need."""
 LETTER_PREFIX = "__dlq.errors."
-_GROUP = 32
-"""The resource type of a group's configs."""
 
 Headers = Sequence[tuple[str, bytes | None]]
 
@@ -71,7 +70,7 @@ async def prepare_queue(cluster: ClusterClient, queue: Queue, replicas: int) -> 
     )
     resource = IncrementalAlterConfigsRequest.AlterConfigsResource
     configs = [resource.AlterableConfig(name=key, value=value) for key, value in queue.configs().items()]
-    request = IncrementalAlterConfigsRequest([resource(_GROUP, queue.group, configs)])
+    request = IncrementalAlterConfigsRequest([resource(ConfigResourceType.GROUP, queue.group, configs)])
     (result,) = (await cluster.call_any(ApiKey.INCREMENTAL_ALTER_CONFIGS, request)).responses
     if result.error_code:
         raise KafkaError(ErrorCode.of(result.error_code), result.error_message or "")

@@ -20,11 +20,6 @@ class ShareCounters(msgspec.Struct, gc=False):
     exhausted: int = 0
     """Given up at the delivery limit."""
 
-    def add(self, other: ShareCounters) -> None:
-        """Add each of the other's numbers."""
-        for name in self.__struct_fields__:
-            setattr(self, name, getattr(self, name) + getattr(other, name))
-
 
 class ShareSummary(msgspec.Struct, frozen=True):
     """One share partition, as its leader sees it."""

@@ -24,6 +24,12 @@ class NodeEndpoint(NamedTuple):
 
 def encode_endpoints(endpoints: Sequence[NodeEndpoint]) -> bytes:
     """Encode a response's tagged fields, with the endpoints as tag 0."""
+    field = endpoint_array(endpoints)
+    return b"\x01\x00" + unsigned(len(field)) + field
+
+
+def endpoint_array(endpoints: Sequence[NodeEndpoint]) -> bytes:
+    """Encode the endpoints as a compact array."""
     parts = [unsigned(len(endpoints) + 1)]
     for node_id, host, port, rack in endpoints:
         parts += (
@@ -33,8 +39,7 @@ def encode_endpoints(endpoints: Sequence[NodeEndpoint]) -> bytes:
             compact_nullable(rack),
             b"\0",
         )
-    field = b"".join(parts)
-    return b"\x01\x00" + unsigned(len(field)) + field
+    return b"".join(parts)
 
 
 def read_endpoints(field: FieldReader | None) -> list[NodeEndpoint]:

@@ -10,10 +10,10 @@ import msgspec
 
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.apis import ApiKey
-from kafkawire.codec.primitives import compact_nullable, compact_string
+from kafkawire.codec.primitives import compact_nullable
 from kafkawire.codec.varints import unsigned
 from kafkawire.errors import KafkaError
-from kafkawire.frequent.endpoints import NodeEndpoint
+from kafkawire.frequent.endpoints import NodeEndpoint, endpoint_array
 
 _INT32: Final = Struct(">i")
 _HEAD: Final = Struct(">ixih")
@@ -69,10 +69,7 @@ def encode_share_response(
         for index, result in partitions:
             _write_partition(out, payloads, index, result, is_fetch=is_fetch)
         out.append(b"\0")
-    out.append(unsigned(len(endpoints) + 1))
-    for node_id, host, port, rack in endpoints:
-        out += (_INT32.pack(node_id), compact_string(host), _INT32.pack(port), compact_nullable(rack), b"\0")
-    out.append(b"\0")
+    out += (endpoint_array(endpoints), b"\0")
     return _frame(out, payloads)
 
 

@@ -16,7 +16,7 @@ PIECE: Final = 8 << 20
 
 _WAIT_BEFORE: Final = 1
 _WAIT_BEFORE_WRITE_AND_WAIT_AFTER: Final = 7
-_WHOLE_FILE: Final = ctypes.c_int64(0)
+_WHOLE_FILE: Final = 0
 _NOT_FOR_THIS_FILE: Final = (errno.ENOSYS, errno.EINVAL, errno.ESPIPE, errno.EOPNOTSUPP)
 
 _sync_file_range = getattr(ctypes.CDLL(None, use_errno=True), "sync_file_range", None)
@@ -27,21 +27,19 @@ def write_back(descriptor: int, position: int) -> None:
 
     Raises OSError, which a later sync does not report again.
     """
-    if _sync_file_range is None:
-        return
-    start, size = ctypes.c_int64(position), ctypes.c_int64(PIECE)
-    if _sync_file_range(descriptor, start, size, _WAIT_BEFORE_WRITE_AND_WAIT_AFTER) == 0:
-        return
-    code = ctypes.get_errno()
-    if code not in _NOT_FOR_THIS_FILE:
-        raise OSError(code, os.strerror(code))
+    _sync_range(descriptor, position, PIECE, _WAIT_BEFORE_WRITE_AND_WAIT_AFTER)
 
 
 def check_written(descriptor: int) -> bool:
     """Raise OSError if the kernel has failed to write any of the file's pages. False if unsupported."""
+    return _sync_range(descriptor, 0, _WHOLE_FILE, _WAIT_BEFORE)
+
+
+def _sync_range(descriptor: int, position: int, size: int, flags: int) -> bool:
+    """Call sync_file_range(2). False if unsupported; raises OSError."""
     if _sync_file_range is None:
         return False
-    if _sync_file_range(descriptor, _WHOLE_FILE, _WHOLE_FILE, _WAIT_BEFORE) == 0:
+    if _sync_file_range(descriptor, ctypes.c_int64(position), ctypes.c_int64(size), flags) == 0:
         return True
     code = ctypes.get_errno()
     if code not in _NOT_FOR_THIS_FILE:

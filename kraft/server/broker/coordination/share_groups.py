@@ -109,8 +109,7 @@ class ShareGroupService:
         for key in keys:
             if (partition := self._world.metadata.image.topics.partition(*key)) is not None:
                 by_leader.setdefault(partition.leader, []).append(key)
-        answers = await asyncio.gather(*(self._ends.ask(*each) for each in by_leader.items()))
-        return {key: found for answer in answers for key, found in answer.items()}
+        return await self._ends.ask_each(by_leader)
 
     async def reset(self, group_id: str, offsets: Mapping[KnownTopic, Mapping[int, int]]) -> None:
         """Set the start offsets of an empty group, by topic and partition."""

@@ -9,7 +9,7 @@ from kraft.server.transport.client.client import Peer
 from metadata.delta import MetadataDelta
 
 if TYPE_CHECKING:
-    from coordinator.share.summary import ShareCounters, ShareSummary
+    from coordinator.share.summary import ShareSummary
 
 WRITE_DEAD_LETTERS: Final = "shares.write_dead_letters"
 
@@ -17,14 +17,9 @@ WRITE_DEAD_LETTERS: Final = "shares.write_dead_letters"
 class Leader(Protocol):
     """See `ShareLeader`."""
 
-    @property
-    def session_count(self) -> int: ...
-
-    def summaries(self, group_id: str | None) -> Iterator[ShareSummary]: ...
+    def summaries(self) -> Iterator[ShareSummary]: ...
 
     def summary(self, group_id: str, topic_id: bytes, partition: int) -> ShareSummary | None: ...
-
-    def totals(self) -> ShareCounters: ...
 
     def metadata_changed(self, delta: MetadataDelta) -> None: ...
 
@@ -38,22 +33,13 @@ class ShareDoor:
         self.peer = peer
         self.leader: Leader | None = None
 
-    @property
-    def session_count(self) -> int:
-        """The number of open share sessions."""
-        return 0 if self.leader is None else self.leader.session_count
-
-    def summaries(self, group_id: str | None = None) -> Iterator[ShareSummary]:
-        """The loaded share partitions of one group, or of all groups. They may be taken in steps."""
-        return iter(()) if self.leader is None else self.leader.summaries(group_id)
+    def summaries(self) -> Iterator[ShareSummary]:
+        """The loaded share partitions of all groups. They may be taken in steps."""
+        return iter(()) if self.leader is None else self.leader.summaries()
 
     def summary(self, group_id: str, topic_id: bytes, partition: int) -> ShareSummary | None:
         """One share partition, if it is loaded."""
         return None if self.leader is None else self.leader.summary(group_id, topic_id, partition)
-
-    def totals(self) -> ShareCounters | None:
-        """The counters of all share partitions since the broker's start; None before the first request."""
-        return None if self.leader is None else self.leader.totals()
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
         """Follow the published metadata."""

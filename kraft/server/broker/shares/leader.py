@@ -4,10 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterator
 
-from msgspec.structs import replace
-
 from coordinator.share.sessions import ShareSession, ShareSessions
-from coordinator.share.summary import ShareCounters, ShareSummary
+from coordinator.share.summary import ShareSummary
 from coordinator.share_state.values import ShareKey
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
@@ -25,7 +23,6 @@ class ShareLeader:
         self.sessions = ShareSessions(context.configuration.number("group.share.max.share.sessions"))
         self._replicas = context.replicas
         self._groups: dict[str, dict[TopicIdPartition, LedPartition]] = {}
-        self._unloaded = ShareCounters()
         self._is_closed = False
         self.world.states.on_reset.append(self._reset)
 
@@ -70,8 +67,6 @@ class ShareLeader:
         del group[led.replica.key]
         if not group:
             del self._groups[led.group_id]
-        if led.core is not None:
-            self._unloaded.add(led.core.counters)
 
     def _reset(self, key: ShareKey) -> None:
         if (led := self._get(key.group_id, (key.topic_id.bytes, key.partition))) is not None:
@@ -105,27 +100,14 @@ class ShareLeader:
 
     # -- see `ShareDoor` --------------------------------------------------------------------------
 
-    @property
-    def session_count(self) -> int:
-        return len(self.sessions)
-
-    def summaries(self, group_id: str | None) -> Iterator[ShareSummary]:
+    def summaries(self) -> Iterator[ShareSummary]:
         """The figures of the loaded share partitions."""
-        chosen = self._all() if group_id is None else list(self._groups.get(group_id, {}).values())
-        return (summary for led in chosen if (summary := led.summary()) is not None)
+        return (summary for led in self._all() if (summary := led.summary()) is not None)
 
     def summary(self, group_id: str, topic_id: bytes, partition: int) -> ShareSummary | None:
         """The figures of one share partition."""
         led = self._get(group_id, (topic_id, partition))
         return None if led is None else led.summary()
-
-    def totals(self) -> ShareCounters:
-        """The sums of all counters, also of unloaded share partitions."""
-        totals = replace(self._unloaded)
-        for led in self._all():
-            if led.core is not None:
-                totals.add(led.core.counters)
-        return totals
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
         """Apply changed settings."""
