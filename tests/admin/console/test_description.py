@@ -105,7 +105,10 @@ async def test_generated_requests_get_described_responses(own_api: ApiClient, ow
 
 
 def exercise(url: str, description: dict, existing: dict) -> None:
-    """Call each route successfully once, and then with valid and invalid generated arguments."""
+    """Call each route successfully once, and only then with valid and invalid generated arguments.
+
+    Generated calls change the cluster, and their previews evict the plan of `existing`.
+    """
     import requests
     import schemathesis
     from schemathesis.specs.openapi.checks import content_type_conformance, response_schema_conformance
@@ -142,6 +145,7 @@ def exercise(url: str, description: dict, existing: dict) -> None:
 
     with requests.Session() as session:
         session.trust_env = False
+        generated = []
         for route in (each for each in ROUTES if each.handler.__name__ not in WITH_LOGIN):
             operation = schema[route.path][route.method]
             known = {name: existing[name] for name in route.path_parameters}
@@ -153,7 +157,9 @@ def exercise(url: str, description: dict, existing: dict) -> None:
             assert call(operation.Case(path_parameters=known, **body)) == 200, route.path
             if route.arguments.__struct_fields__:
                 valid, invalid = (operation.as_strategy(mode) for mode in schemathesis.GenerationMode)
-                generate(valid | invalid, known)
+                generated.append((valid | invalid, known))
+        for cases, known in generated:
+            generate(cases, known)
 
 
 @pytest.mark.tools
