@@ -25,7 +25,7 @@ from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import note_batch, restore_producers
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
 from logstore.recovery.recovery import LoadedLog
-from logstore.segments.segment import LastBatch, Segment
+from logstore.segments.segment import Segment
 from logstore.segments.segments import Segments
 from logstore.validation import StampedBatch
 
@@ -48,12 +48,13 @@ class LogContent:
         "epochs",
         "epochs_unsaved",
         "failure",
+        "last_written",
         "now_ms",
         "prepared",
         "producers",
         "purges",
         "replacements",
-        "restored_batch",
+        "restored_checksum",
         "rewrites",
         "rewriting",
         "segments",
@@ -102,8 +103,17 @@ class LogContent:
         """The number of finished and abandoned replacements, which may have rewritten transaction indexes."""
         self.prepared: tuple[int, ...] | None = None
         """The `version` for which the files are ready for a summary (see `logstore.recovery.summary`)."""
-        self.restored_batch: LastBatch | None = None
-        """The last batch at the start, if the log was opened from a summary."""
+        self.restored_checksum: tuple[int, int] | None = None
+        """The end offset and the checksum of the last batch in the log's summary."""
+        self.last_written: BatchHeader | None = None
+        """The header of the last batch if this process has appended that batch; its offsets may be stale."""
+
+    def known_checksum(self, next_offset: int) -> int | None:
+        """The checksum of the uncompacted batch before `next_offset`, if it is known without a read."""
+        if self.restored_checksum is None or self.truncations or self.replacements:
+            return None
+        end, checksum = self.restored_checksum
+        return checksum if end == next_offset else None
 
     @property
     def version(self) -> tuple[int, ...]:
@@ -212,7 +222,7 @@ class LogContent:
             segment.note(batch.size, batch.next_offset, batch.largest_timestamp)
             if batch.header.producer_id >= 0:
                 self.note_producer(batch.header, batch.control, batch.header.base_offset)
-        self.end_offset = segment.next_offset
+        self.end_offset, self.last_written = segment.next_offset, last.header
 
     def begin_inside_batch(self, base_offset: int) -> None:
         """Let an empty log's first segment start below the log start.
@@ -308,6 +318,7 @@ class LogContent:
         with self.all_or_failed():
             if offset < self.end_offset:
                 self.truncations += 1
+                self.last_written = None
                 self.durability.lower(offset)
                 self.segments.truncate(offset)
                 self.end_offset = self.segments.active.next_offset
@@ -329,6 +340,7 @@ class LogContent:
         """Drop everything and start empty at `offset`; raises StorageError."""
         with self.all_or_failed():
             self.truncations += 1
+            self.last_written = None
             self.durability.lower(offset)
             self.segments.reset(offset, self.config, self.now_ms)
             self.snapshots.remove_after(-1)

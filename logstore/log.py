@@ -32,7 +32,7 @@ from logstore.producers.producers import NO_EPOCH, ProducerState, ProducerStates
 from logstore.producers.replay import control_of
 from logstore.recovery.integrity import Integrity
 from logstore.recovery.recovery import LoadedLog, LogLoader
-from logstore.recovery.summary import LogSummary, prepare, restore, summarize
+from logstore.recovery.summary import LogSummary, has_valid_end, prepare, restore, summarize
 from logstore.retention import delete_expired_segments
 from logstore.segments.deletion import ExpiredFile
 from logstore.segments.slices import EMPTY_SLICE, LogSlice
@@ -110,19 +110,33 @@ class Log:
 
     @classmethod
     def from_summary(
-        cls, storage: Storage, directory: str, config: LogConfig, summary: LogSummary, now_ms: int, start: int
+        cls,
+        storage: Storage,
+        directory: str,
+        config: LogConfig,
+        summary: LogSummary,
+        now_ms: int,
+        start: int,
+        *,
+        high_watermark: int = 0,
     ) -> Log | None:
         """Open a log that `close_with_summary` has closed, at the log start offset `start`.
 
-        None if a file has changed since. Raises StorageError.
+        None if a file has changed since, or if the last batch is corrupt and above `high_watermark`. Raises
+        StorageError.
         """
         end = summary.end_offset
         loaded = restore(storage, directory, config, summary, now_ms) if start <= end else None
         if loaded is None:
             return None
         content = LogContent(storage, directory, config, loaded, recovery_point=end, now_ms=now_ms)
+        if high_watermark < end and not has_valid_end(content):
+            content.close(clean=False)
+            return None
         content.start_offset = max(start, content.start_offset)
-        content.prepared, content.restored_batch = content.version, summary.last_batch
+        content.prepared = content.version
+        if summary.checksum is not None:
+            content.restored_checksum = end, summary.checksum
         if end:  # an empty log was not synced
             content.durability.names_changed = False
             content.durability.epochs_changed = summary.epochs_unsaved
@@ -271,7 +285,7 @@ class Log:
             content.roll()
         segment = content.write(batch)
         segment.note(size, next_offset, max_timestamp)  # only now do the segment's size and indexes count it
-        content.end_offset = next_offset
+        content.end_offset, content.last_written = next_offset, header
         if header.producer_id >= 0:
             content.note_producer(header, marker, first_offset)
         return LogAppendInfo(first_offset, next_offset - 1, append_time_ms, content.start_offset, False)
@@ -357,10 +371,7 @@ class Log:
     def known_checksum(self, offset: int) -> int | None:
         """The checksum of the uncompacted batch that ends with `offset`, if it is known without a read."""
         content = self._content
-        last = content.restored_batch
-        if last is None or last.next_offset != offset + 1 or content.truncations or content.replacements:
-            return None
-        return last.checksum if offset >= content.start_offset else None
+        return content.known_checksum(offset + 1) if offset >= content.start_offset else None
 
     def epoch_at(self, offset: int) -> int:
         """The leader epoch in which `offset` was or will be written, -1 if it is not known."""

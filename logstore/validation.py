@@ -176,3 +176,9 @@ def writable(records: Buffer) -> bytearray | memoryview:
     if isinstance(records, memoryview):
         return bytearray(records) if records.readonly else records
     return bytearray(records) if isinstance(records, bytes) else records
+
+
+def comparable_checksum(header: BatchHeader) -> int | None:
+    """The batch's CRC, which all replicas share. None if compaction has changed the batch."""
+    is_compacted = header.record_count <= header.last_offset_delta or header.has_delete_horizon
+    return None if is_compacted else header.crc

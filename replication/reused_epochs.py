@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 from kafkawire.errors import KafkaError
 from kafkawire.records import check_crc, read_header
 from logstore.log import EpochEnd, Log
+from logstore.validation import comparable_checksum
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
@@ -83,5 +84,5 @@ def _checksum(log: Log, offset: int) -> int:
         is_valid = header.base_offset <= offset and check_crc(data, 0, header)
     except KafkaError:
         return NO_CHECKSUM
-    is_compacted = header.record_count <= header.last_offset_delta or header.has_delete_horizon
-    return header.crc if is_valid and not is_compacted else NO_CHECKSUM
+    checksum = comparable_checksum(header) if is_valid else None
+    return NO_CHECKSUM if checksum is None else checksum

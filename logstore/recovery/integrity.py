@@ -40,7 +40,7 @@ MAX_VERIFIED_BATCHES = 256
 
 
 class UnverifiedRange(msgspec.Struct):
-    """The unverified bytes `start` to `end` of a segment, starting at a batch.
+    """The unverified bytes `start` to `end` of a segment, starting at a batch, and below `end_offset`.
 
     The preceding batch spans `previous` to `next_offset`. `truncations` is the log's truncation count at that
     time.
@@ -48,6 +48,7 @@ class UnverifiedRange(msgspec.Struct):
 
     segment: Segment
     end: int
+    end_offset: int
     previous: int
     next_offset: int
     truncations: int
@@ -75,18 +76,13 @@ class Integrity:
         self._epochs_refuted = False
         """Whether batches have shown that the epoch checkpoint is wrong."""
         self._mark_unverified(inherited)
-        if (last := content.restored_batch) is not None:  # the start has verified this batch
-            file = content.segments.active.file
-            self.unverified[file].end = last.position
-            if not last.position:
-                del self.unverified[file]
 
     def _mark_unverified(self, segments: Iterable[Segment]) -> None:
         for segment in segments:
             if segment.size:
                 base = segment.base_offset
                 self.unverified[segment.file] = UnverifiedRange(
-                    segment, segment.size, base, base, self.content.truncations
+                    segment, segment.size, segment.next_offset, base, base, self.content.truncations
                 )
 
     def mark_all_unverified(self) -> None:
@@ -166,7 +162,7 @@ class Integrity:
             found.size
             and segments.all[segments.holding(offset)].file is found.file
             # The preceding unverified range may hide the requested batch.
-            and (span is None or found.position != span.end)
+            and (span is None or found.position != span.end or offset >= span.end_offset)
         ):
             return found
         self._confirm_gap(offset, found)

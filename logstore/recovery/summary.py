@@ -1,13 +1,14 @@
 """Summarizes a log at a clean stop, and opens the log again from that summary.
 
-A summary spares a start the listing of the log's directory, and all its files but the last batch. A summary
-only saves time: the log's own files always allow a recovery.
+A log that starts from its summary opens no segment before the segment's first use. Its batches count as
+unverified (see `integrity`). Only a last batch that may be uncommitted is read at once: no other replica may
+be able to repair that batch. A summary only saves time: the log's own files always allow a recovery.
 
 1. `prepare` brings the files up to date. A small active segment loses its offset index instead: the summary
    holds its indexes, and a start without the summary recovers a segment that has no index.
 2. The caller syncs the log.
 3. `summarize` notes the state, and the stamps of the directory and of each segment.
-4. `restore` compares the stamps and the last batch. After any difference the log is opened in the usual way.
+4. `restore` compares the stamps. After any difference the log is opened in the usual way.
 """
 
 from __future__ import annotations
@@ -15,21 +16,21 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 import msgspec
-from crc32c import crc32c
 
-from kafkawire.errors import KafkaError
-from kafkawire.records import check_crc, read_header
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.records import BatchHeader, check_crc, read_header
 from logstore.config import LogConfig
 from logstore.content import LogContent
-from logstore.disk.files import LEFTOVERS, OFFSET_INDEX
+from logstore.disk.files import LEFTOVERS
 from logstore.disk.storage import Stamp, Storage
 from logstore.epochs import EpochCache, EpochStart
 from logstore.producers.producers import ProducerState, ProducerStates, RememberedBatch
 from logstore.recovery.epoch_evidence import contradicts
 from logstore.recovery.recovery import LoadedLog
 from logstore.segments.index import CorruptIndexError
-from logstore.segments.segment import LastBatch, Segment
+from logstore.segments.segment import Segment
 from logstore.segments.segment_files import SegmentFiles
+from logstore.validation import comparable_checksum
 
 SMALL_SEGMENT: Final = 1 << 20
 """Bytes of an active segment whose indexes are part of the summary."""
@@ -59,11 +60,14 @@ class _ProducerSummary(NamedTuple):
 
 
 class LogSummary(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The state of a closed log. `stamp` is its directory's. `indexes` is None if they are in their files."""
+    """The state of a closed log. `stamp` is its directory's. `indexes` is None if they are in their files.
+
+    `checksum` is the CRC of the active segment's last batch, unless compaction has changed that batch.
+    """
 
     stamp: Stamp
     segments: tuple[_SegmentSummary, ...]
-    last_batch: LastBatch | None
+    checksum: int | None
     indexes: tuple[bytes, bytes] | None
     epochs: tuple[EpochStart, ...]
     epochs_unsaved: bool
@@ -96,7 +100,7 @@ def prepare(content: LogContent) -> None:
         content.snapshots.save(content.end_offset, content.producers)
         content.snapshots.prune(each.base_offset for each in content.segments.all)
     elif content.end_offset or content.truncations:
-        content.segments.files.storage.remove(active.path(OFFSET_INDEX))
+        active.remove_offset_index()
         if active.aborted or content.truncations:
             active.save_aborted()
     durability.names_changed = True
@@ -121,15 +125,18 @@ def summarize(content: LogContent) -> LogSummary | None:
         segments.append(
             _SegmentSummary(stamp, each.base_offset, each.next_offset, *timestamps, bool(each.aborted))
         )
-    last_batch, stamp = _last_batch(content), storage.stamp(content.directory)
-    if stamp is None or (active.size and last_batch is None):
+    try:
+        checksum, stamp = _last_checksum(content), storage.stamp(content.directory)
+    except KafkaError:
+        return None
+    if stamp is None:
         return None
     entries = content.epochs.entries
     epochs = tuple(each for each in entries if each.start_offset < content.end_offset)
     return LogSummary(
         stamp,
         tuple(segments),
-        last_batch,
+        checksum,
         active.indexes.encode() if active.size <= SMALL_SEGMENT else None,
         epochs,
         content.epochs_unsaved or len(epochs) < len(entries),
@@ -138,25 +145,33 @@ def summarize(content: LogContent) -> LogSummary | None:
     )
 
 
-def _last_batch(content: LogContent) -> LastBatch | None:
-    """The active segment's last batch, if there is one and it is valid."""
-    active, known = content.segments.active, content.restored_batch
-    if not active.size:
-        return None
-    if known is not None and known.next_offset == content.end_offset and not content.truncations:
+def _last_checksum(content: LogContent) -> int | None:
+    """See `LogSummary.checksum`. Raises KafkaError if a batch that must be read is corrupt; StorageError."""
+    known = content.known_checksum(content.end_offset)
+    if known is not None or not content.segments.active.size:
         return known
+    return comparable_checksum(content.last_written or _read_last_header(content))
+
+
+def has_valid_end(content: LogContent) -> bool:
+    """Whether the active segment is empty, or ends with a valid batch. Raises StorageError."""
     try:
-        position = active.locate(content.end_offset - 1)
-        data = active.file.read_at(position, active.size - position)
-        header = read_header(data)
+        if content.segments.active.size:
+            _read_last_header(content)
     except KafkaError:
-        return None
+        return False
+    return True
+
+
+def _read_last_header(content: LogContent) -> BatchHeader:
+    active = content.segments.active
+    position = active.locate(content.end_offset - 1)
+    data = active.file.read_at(position, active.size - position)
+    header = read_header(data)
     fits = header.size == len(data) and header.next_offset == content.end_offset
     if not fits or not check_crc(data, 0, header) or contradicts(content.epochs, header):
-        return None
-    is_compacted = header.record_count <= header.last_offset_delta or header.has_delete_horizon
-    checksum = None if is_compacted else header.crc
-    return LastBatch(position, header.base_offset, header.next_offset, crc32c(data), checksum)
+        raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "the last batch is damaged")
+    return header
 
 
 def restore(
@@ -179,14 +194,10 @@ def restore(
             if segments:
                 segments[-1].release()
             segments.append(segment)
-        active, last = segments[-1], summary.last_batch
-        active.resume(summary.indexes, last)
+        segments[-1].resume(summary.indexes)
     except CorruptIndexError:
         return None
-    files.activate(active.file)
-    if last and crc32c(active.file.read_at(last.position, active.size - last.position)) != last.bytes_crc:
-        files.close()
-        return None
+    files.resume(segments[-1].file)
     producers = ProducerStates(map(_state_of, summary.producers))
     if summary.producers:
         producers.expire(now_ms, config.producer_id_expiration_ms)

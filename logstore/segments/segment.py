@@ -10,11 +10,11 @@ from __future__ import annotations
 import contextlib
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
-from typing import NamedTuple, TypeVar
+from typing import TypeVar
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, check_crc, read_header
-from logstore.disk.files import LOG, path_of
+from logstore.disk.files import LOG, OFFSET_INDEX, path_of
 from logstore.disk.storage import StorageError
 from logstore.segments.aborted import AbortedTransactions
 from logstore.segments.index import CorruptIndexError, IndexEntry
@@ -32,19 +32,6 @@ _NO_LIMIT = 2**63 - 1
 _Found = TypeVar("_Found")
 
 
-class LastBatch(NamedTuple):
-    """The last batch of a segment. `bytes_crc` covers all its bytes.
-
-    `checksum` is the batch's own CRC, or None if compaction has changed the batch.
-    """
-
-    position: int
-    base_offset: int
-    next_offset: int
-    bytes_crc: int
-    checksum: int | None
-
-
 class Segment:
     """The batches in [`base_offset`, `next_offset`): `size` bytes in `file`.
 
@@ -59,6 +46,7 @@ class Segment:
         "_indexes",
         "_interval",
         "_largest",
+        "_may_have_index",
         "_nexts",
         "_positions",
         "_resume",
@@ -88,6 +76,7 @@ class Segment:
         self.file = SegmentFile(files, self.path(LOG), None) if exists else files.open(self.path(LOG))
         self.opened_ms = self.written_ms = now_ms
         self._resume: dict[int, int] = {}
+        self._may_have_index = True
         self.clear()
 
     def path(self, suffix: str) -> str:
@@ -141,9 +130,15 @@ class Segment:
 
     def save(self, *, durable: bool = False) -> list[str]:
         """Save indexes and aborted transactions; returns the paths to sync. Raises StorageError."""
+        self._may_have_index = True
         paths = self.indexes.save(self._storage, self._directory, self.base_offset, durable=durable)
         self.save_aborted()
         return paths
+
+    def remove_offset_index(self) -> None:
+        """Remove the file of the offset index, if there may be one. Raises StorageError."""
+        if self._may_have_index:
+            self._storage.remove(self.path(OFFSET_INDEX))
 
     def save_aborted(self) -> None:
         """Write the transaction index; raises StorageError."""
@@ -226,7 +221,7 @@ class Segment:
             if not self.aborted:
                 raise CorruptIndexError("the transaction index is missing")
 
-    def resume(self, encoded: tuple[bytes, bytes] | None, last: LastBatch | None) -> None:
+    def resume(self, encoded: tuple[bytes, bytes] | None) -> None:
         """Open a restored segment for writing. Without `encoded`, the indexes come from their files.
 
         Raises CorruptIndexError, StorageError.
@@ -234,11 +229,9 @@ class Segment:
         if encoded is None:
             self._indexes = self._load_indexes(self.next_offset)
         else:
+            self._may_have_index = False
             self.indexes.decode(self.base_offset, encoded, size=self.size, next_offset=self.next_offset)
         self.indexes.resume(self.size, self._largest)
-        if last is not None:
-            self._floor = last.base_offset if last.position else self.base_offset
-            self._nexts, self._positions = [last.next_offset], [last.position]
 
     def _load_indexes(self, next_offset: int) -> Indexes:
         return Indexes.load(
@@ -298,6 +291,7 @@ class Segment:
     def rebuild_indexes(self) -> Indexes:
         """Rebuild the indexes from the batches in the file; raises StorageError, KafkaError."""
         self._indexes = Indexes.rebuild(self.file, self.base_offset, size=self.size, interval=self._interval)
+        self._may_have_index = True
         with contextlib.suppress(StorageError):  # the disk may be full; the indexes also work from memory
             self._indexes.save(self._storage, self._directory, self.base_offset, durable=True)
         return self._indexes

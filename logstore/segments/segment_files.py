@@ -222,6 +222,10 @@ class SegmentFiles:
         self._unsynced, self._active = self._active, file
         self.keep_open(file, descriptor)
 
+    def resume(self, file: SegmentFile) -> None:
+        """Make a file the active segment's file, which then stays open from its first use on."""
+        self._active = file
+
     def sync_of(self, file: SegmentFile) -> FileSync:
         """The sync of a file, for another thread."""
         sync = FileSync(self.storage, file.path, file.held, file.pinned)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
 import random
 from pathlib import Path
 from typing import Any
@@ -9,7 +11,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from kafkawire.records import build_batch
+from kafkawire.errors import KafkaError
+from kafkawire.records import build_batch, read_header, stamp
 from logstore.checkpoints import read_epochs
 from logstore.config import LogConfig
 from logstore.disk.files import LOG, path_of
@@ -47,9 +50,12 @@ def close(log: Log) -> LogSummary | None:
     return msgspec.msgpack.decode(msgspec.msgpack.encode(summary), type=LogSummary | None)
 
 
-def restored(storage: Storage, summary: LogSummary | None, directory: str = DIRECTORY) -> Log | None:
+def restored(
+    storage: Storage, summary: LogSummary | None, directory: str = DIRECTORY, *, committed: bool = False
+) -> Log | None:
     assert summary is not None
-    return Log.from_summary(storage, directory, CONFIG, summary, NOW_MS, 0)
+    high_watermark = summary.end_offset if committed else 0
+    return Log.from_summary(storage, directory, CONFIG, summary, NOW_MS, 0, high_watermark=high_watermark)
 
 
 def answers(log: Log) -> Any:
@@ -80,7 +86,7 @@ def test_any_mix_of_starts_keeps_the_log(seed: int, small: int, monkeypatch: pyt
         summary = close(log)
         storage.crash()
         if summary is not None and rng.random() < 0.7:
-            log = restored(storage, summary)
+            log = restored(storage, summary, committed=rng.random() < 0.7)
         else:
             clean = rng.random() < 0.5
             log = Log.open(storage, DIRECTORY, CONFIG, now_ms=NOW_MS, recovery_point=end, clean=clean)
@@ -148,7 +154,9 @@ def test_a_changed_segment_voids_the_summary(place: tuple[Storage, str], harm: s
 
 
 @pytest.mark.parametrize("byte", [7, 11, 15, 70], ids=["offset", "length", "epoch", "record"])
-def test_rot_in_the_last_batch_voids_the_summary(open_log, memory: MemoryStorage, byte: int) -> None:
+def test_rot_in_an_uncommitted_last_batch_voids_the_summary(
+    open_log, memory: MemoryStorage, byte: int
+) -> None:
     log = open_log(config=CONFIG)
     append(log)
     position = log.size
@@ -156,6 +164,65 @@ def test_rot_in_the_last_batch_voids_the_summary(open_log, memory: MemoryStorage
     summary = close(log)
     memory.flip_bit(path_of(DIRECTORY, 0, LOG), 8 * (position + byte))
     assert restored(memory, summary) is None
+
+
+@pytest.mark.parametrize("appends", [0, 1])
+@pytest.mark.parametrize("earlier", [0, 2])
+def test_rot_in_a_committed_last_batch_is_never_served(memory, do_all, earlier: int, appends: int) -> None:
+    for bit in range(0, 8 * 75, 3):
+        directory = f"/data/t-{bit}"
+        log = Log.open(memory, directory, CONFIG, now_ms=NOW_MS)
+        for _ in range(earlier):
+            append(log)
+        position, offset = log.size, append(log).first_offset
+        written = log.read(offset, 1, up_to=log.end_offset).bytes()
+        summary = close(log)
+        memory.flip_bit(path_of(directory, 0, LOG), 8 * position + bit)
+        log = restored(memory, summary, directory, committed=True)
+        for _ in range(appends):
+            append(log)
+        served = []
+        for at in (offset, offset + 1):
+            with contextlib.suppress(KafkaError):
+                served.append(log.read(at, 1, up_to=log.end_offset).bytes())
+        do_all(log.integrity.scrub(4096))
+        assert served == ([] if log.integrity.damaged else [written] * 2), bit
+
+
+def test_a_committed_log_opens_no_file_before_its_first_use(tmp_path: Path) -> None:
+    def open_files() -> list[str]:
+        links = (os.path.realpath(each) for each in Path("/proc/self/fd").iterdir())
+        return [link for link in links if link.startswith(directory)]
+
+    storage, directory = LocalStorage(), f"{tmp_path.resolve()}/t-0"
+    log = Log.open(storage, directory, CONFIG, now_ms=NOW_MS)
+    while log.segment_count < 3:
+        append(log)
+    summary = close(log)
+    log = restored(storage, summary, directory, committed=True)
+    log.assign_epoch(1)
+    assert (log.apply_retention(NOW_MS, log.end_offset), open_files()) == (0, [])
+    assert log.known_checksum(log.end_offset - 1) == summary.checksum is not None
+    append(log, 1)
+    assert open_files() == [path_of(directory, summary.segments[-1].base_offset, LOG)]
+    log.close(clean=False)
+
+
+@pytest.mark.parametrize("change", ["append", "copy", "truncate", "none"])
+def test_the_summary_has_the_checksum_of_the_last_batch(open_log, memory, change: str) -> None:
+    log = open_log(config=CONFIG)
+    append(log)
+    log = restored(memory, close(log), committed=True)
+    if change != "none":
+        append(log)
+    if change == "copy":
+        batch = bytearray(build_batch([(NOW_MS, None, b"copied")]))
+        stamp(batch, 0, log.end_offset, 0)
+        log.append_as_follower(batch)
+    elif change == "truncate":
+        log.truncate_to(2)
+    last = read_header(log.read(log.end_offset - 1, 1, up_to=log.end_offset).bytes())
+    assert close(log).checksum == last.crc
 
 
 def test_rot_in_an_earlier_batch_is_found_by_the_verification(open_log, memory, do_all) -> None:

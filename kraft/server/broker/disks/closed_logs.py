@@ -20,7 +20,7 @@ from logstore.disk.storage import Stamp, Storage, StorageFullError
 from logstore.recovery.summary import LogSummary
 
 CLOSED_LOGS: Final = "closed-logs"
-_VERSION: Final = 1
+_VERSION: Final = 2
 _CHECKSUM_BYTES: Final = 4
 
 

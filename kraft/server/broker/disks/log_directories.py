@@ -269,7 +269,16 @@ class LogDirectories:
         if known[RECOVERY_POINTS] not in (0, summary.end_offset):
             return None
         directory, now_ms = f"{parent}/{name}", self._clock.wall_ms()
-        work = partial(Log.from_summary, self._storage, directory, config, summary, now_ms, known[LOG_STARTS])
+        work = partial(
+            Log.from_summary,
+            self._storage,
+            directory,
+            config,
+            summary,
+            now_ms,
+            known[LOG_STARTS],
+            high_watermark=known[HIGH_WATERMARKS],
+        )
         return (yield from _opened(directory, Aside(work, is_short=summary.is_quick)))
 
     def _open_files(
