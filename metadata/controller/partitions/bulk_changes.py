@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable, Sequence
 from itertools import accumulate, chain
-from operator import itemgetter
 from typing import Final
 
 from metadata.controller.decision import TopicRules, View
@@ -28,6 +27,9 @@ AT_ONCE: Final = EFFORT_PER_STEP // (1 + NEW_STATE_COST + TOPIC_COST)
 
 SEARCHED_PER_STEP: Final = 10_000
 """Partitions after which a search pauses, at the end of a topic."""
+
+PARTITIONS_PER_TURN: Final = 128
+"""Partitions of a topic that change before the next topic's. Every node copies each topic of a step."""
 
 MakeChange = Callable[[PartitionImage, TopicRules], Change]
 """Computes a partition's change, which may depend on its replicas but not on its epochs."""
@@ -121,8 +123,12 @@ def find(view: View, pick: Pick, among: Iterable[TopicImage] | None = None) -> S
         while position >= starts[owner + 1]:
             owner += 1
         found.append((position - starts[owner], topics[owner].name))
-    found.sort(key=itemgetter(0))
-    return found
+    return _in_turns(found)
+
+
+def _in_turns(selected: SelectedPartitions) -> SelectedPartitions:
+    turns = [number // PARTITIONS_PER_TURN for number, _ in selected]
+    return [selected[position] for position in sorted(range(len(turns)), key=turns.__getitem__)]
 
 
 def find_in_steps(
@@ -140,7 +146,7 @@ def find_in_steps(
             found += find(view, pick, topics)
             topics, size = [], 0
             latest = yield ()
-    return latest, sorted(found + find(view, pick, topics), key=itemgetter(0))
+    return latest, _in_turns(found + find(view, pick, topics))
 
 
 def change_in_steps(

@@ -169,3 +169,17 @@ def test_allowing_unclean_elections_in_the_cluster() -> None:
     assert not cluster.partition("t0").has_leader
     assert longest_step(cluster, setting("unclean.leader.election.enable", "true")) < MAX_CALLS
     assert {topic.partitions[0].leader for topic in cluster.image.topics} == {1}
+
+
+def test_a_handover_replaces_each_topic_about_once_and_small_topics_first() -> None:
+    cluster = with_topics(1, 5000)
+    cluster.ask(CreateTopics(tuple(NewTopic(f"u{n}", 100, 3) for n in range(100))))
+    leaving = BrokerHeartbeat(1, cluster.epochs[1], cluster.image.offset, want_shutdown=True)
+    deciding, replaced = begin(cluster, leaving), []
+    while deciding.reply is None:
+        before = cluster.image.topics
+        cluster.controller.commit(deciding.step(cluster.image))
+        replaced += [each.name for each in cluster.image.topics if each is not before.by_name[each.name]]
+    assert len(set(replaced)) == 101
+    assert len(replaced) < 120, "every node copies and compares all partitions of a replaced topic"
+    assert replaced[-1] == "t0"
