@@ -40,7 +40,7 @@ def test_short_and_partial_collections_exempt_nothing() -> None:
     assert gc.get_freeze_count() == 0
 
 
-def test_cycles_are_looked_for_everywhere_once_in_a_while() -> None:
+def test_cycles_are_looked_for_everywhere_whenever_the_heap_has_grown() -> None:
     now = 0.0
 
     def later() -> float:
@@ -49,10 +49,13 @@ def test_cycles_are_looked_for_everywhere_once_in_a_while() -> None:
         return now
 
     gc.unfreeze()
-    spared = LongLived(later)
-    for number in range(1, MOST_EXEMPTIONS + 1):
+    heaps = iter([100, 149, 150, 160, 80, 120])
+    spared, thawed = LongLived(later, lambda: next(heaps)), []
+    for _ in range(6):
+        for number in range(1, MOST_EXEMPTIONS + 1):
+            collect(spared)
+            assert spared.exemptions == number
+        assert gc.get_freeze_count() > 0
         collect(spared)
-        assert spared.exemptions == number
-    assert gc.get_freeze_count() > 0
-    collect(spared)
-    assert gc.get_freeze_count() == 0
+        thawed.append(gc.get_freeze_count() == 0)
+    assert thawed == [False, False, True, False, False, True]

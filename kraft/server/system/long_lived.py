@@ -2,13 +2,15 @@
 
 A full collection visits every container. With thousands of partitions, it blocks the event loop for a quarter
 of a second. So the survivors of a long collection are frozen (`gc.freeze`). Reference counting still frees
-frozen objects, except for cycles. After many freezes, all objects are collected again, so that cycles do not
-accumulate.
+frozen objects, except for cycles. After many freezes, all objects are collected again if the heap has grown,
+so that cycles do not accumulate.
 """
 
 from __future__ import annotations
 
 import gc
+import math
+import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -18,6 +20,8 @@ LONG_COLLECTION: Final = 0.003
 """CPU seconds from which a full collection counts as long: about ten thousand containers."""
 MOST_EXEMPTIONS: Final = 400
 """Freezes before all objects are collected again. Ten thousand new partitions cause some dozens."""
+GROWTH: Final = 1.5
+"""The growth of the heap before all objects are collected again. Their cost is then a share of the work."""
 FULL: Final = 2
 FULL_COLLECTION_AFTER: Final = 0
 """The threshold at which a full collection may follow each collection of the middle generation."""
@@ -42,7 +46,13 @@ def building_long_lived() -> Iterator[None]:
 class LongLived:
     """Counts the exemptions. `processor_time` returns this thread's CPU seconds."""
 
-    def __init__(self, processor_time: Callable[[], float] = time.thread_time) -> None:
+    def __init__(
+        self,
+        processor_time: Callable[[], float] = time.thread_time,
+        heap_size: Callable[[], int] = sys.getallocatedblocks,
+    ) -> None:
+        self._heap_size = heap_size
+        self._smallest_heap = math.inf
         self.exemptions = 0
         self._processor_time = processor_time
         self._began = 0.0
@@ -60,9 +70,15 @@ class LongLived:
         if phase == "start":
             self._began = self._processor_time()
         elif self._processor_time() - self._began >= LONG_COLLECTION:
-            if self.exemptions < MOST_EXEMPTIONS:
-                self.exemptions += 1
+            self.exemptions = (self.exemptions + 1) % (MOST_EXEMPTIONS + 1)
+            if self.exemptions or not self._has_grown():
                 gc.freeze()
             else:
-                self.exemptions = 0
                 gc.unfreeze()
+
+    def _has_grown(self) -> bool:
+        """Whether the heap exceeds by GROWTH its smallest size since all objects were last collected."""
+        size = self._heap_size()
+        has_grown = size >= GROWTH * self._smallest_heap
+        self._smallest_heap = size if has_grown else min(size, self._smallest_heap)
+        return has_grown
