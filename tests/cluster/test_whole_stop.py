@@ -1,8 +1,9 @@
-"""All nodes of a cluster stop, and start again."""
+"""Several or all nodes of a cluster stop, and start again."""
 
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,7 @@ from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import ClusterPlan, NodePlan
 from kraft.server.broker.disks.closed_logs import CLOSED_LOGS
 from kraft.server.node import LEAVE_TIMEOUT
+from tests.admin.support import until
 from tests.forked_nodes import forked_cluster
 
 pytestmark = [
@@ -30,6 +32,10 @@ async def write(plan: ClusterPlan, value: bytes) -> None:
     async with ClusterClient(plan.bootstrap) as client, IdempotentProducer(client) as producer:
         async with asyncio.timeout(TIMEOUT):
             await (await producer.send("orders", value, partition=0))
+
+
+async def has_logged(path: Path, event: str) -> bool:
+    return event in await asyncio.to_thread(path.read_text)
 
 
 async def test_the_last_node_waits_for_nobody_and_all_records_return(read_back: Any, tmp_path: Path) -> None:
@@ -51,3 +57,18 @@ async def test_the_last_node_waits_for_nobody_and_all_records_return(read_back: 
         await write(plan, b"after")
         records = await read_back(plan.bootstrap, "orders", 1)
     assert [record.value for _, record in records] == [b"before", b"after"]
+
+
+async def test_a_follower_that_joins_many_isrs_gets_one_line_for_many(tmp_path: Path) -> None:
+    roles = {1: "controller,broker", 2: "broker", 3: "broker"}
+    plan = ClusterPlan(tuple(NodePlan(n, roles[n], reserve_port(), reserve_port()) for n in roles), tmp_path)
+    async with forked_cluster(plan) as nodes:
+        await nodes.start(TIMEOUT)
+        async with ClusterClient(plan.bootstrap) as client:
+            await Admin(client).create_topic("orders", partitions=400, replication_factor=3)
+        for follower in (2, 3):
+            assert await nodes.processes[follower].terminate(TIMEOUT) == 0
+        await nodes.processes[2].start(TIMEOUT)
+        await until(partial(has_logged, nodes.processes[1].log_path, "isr.expanded"))
+        await nodes.processes[3].start(TIMEOUT)
+        await until(partial(has_logged, nodes.processes[1].log_path, "isr.completed"))

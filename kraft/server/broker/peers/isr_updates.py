@@ -26,7 +26,7 @@ TIMEOUT = 30.0
 MAX_CHANGES = 200
 """Changes per request. Applying the reply to this many takes a few milliseconds."""
 MAX_LOGGED = 20
-"""Refusals of one reply that are logged. If a reply completes more ISRs, one line counts them."""
+"""Refusals of one reply that are logged. If a reply completes or expands more ISRs, a line counts them."""
 
 
 class IsrUpdates:
@@ -88,12 +88,15 @@ class IsrUpdates:
             return
         results = list(zip(changes, reply.partitions, strict=True))
         complete = {partition for (partition, _), result in results if _is_complete(partition, result)}
+        expanded = {partition for (partition, _), result in results if _expands(partition, result)} - complete
+        refused = [partition for (partition, _), result in results if result.error_code is not ErrorCode.NONE]
+        unlogged = set(refused[MAX_LOGGED:])
         if len(complete) > MAX_LOGGED:
             self._events.info("isr.completed", partitions=len(complete))
-        else:
-            complete.clear()
-        refused = [partition for (partition, _), result in results if result.error_code is not ErrorCode.NONE]
-        unlogged = complete.union(refused[MAX_LOGGED:])
+            unlogged |= complete
+        if len(expanded) > MAX_LOGGED:
+            self._events.info("isr.expanded", partitions=len(expanded))
+            unlogged |= expanded
         for (partition, change), result in results:
             self._apply_result(partition, change, result, logs=partition not in unlogged)
 
@@ -120,6 +123,13 @@ def _is_complete(partition: LocalReplica, result: AlterPartitionResult) -> bool:
     role = partition.role
     is_accepted = result.error_code is ErrorCode.NONE
     return is_accepted and isinstance(role, LeaderRole) and len(result.isr) == len(role.replicas)
+
+
+def _expands(partition: LocalReplica, result: AlterPartitionResult) -> bool:
+    """Whether the controller has accepted an ISR that only adds replicas."""
+    role = partition.role
+    is_accepted = result.error_code is ErrorCode.NONE
+    return is_accepted and isinstance(role, LeaderRole) and role.isr.committed.members < set(result.isr)
 
 
 def alter_partition_item(change: IsrChange) -> AlterPartitionItem:

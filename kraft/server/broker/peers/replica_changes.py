@@ -33,7 +33,7 @@ SLOW_DISK: Final = 0.05
 MANY_LOGS: Final = 1000
 SKIPPED_CHECK: Final = 0.1
 """Seconds by which the next check of the deadlines comes later, for every MANY_LOGS active partitions."""
-MOST_SKIPPED_CHECKS: Final = 5
+MOST_SKIPPED_CHECKS: Final = 10
 PUBLISH_INTERVAL: Final = 0.1
 """Seconds between publications of newly opened topics."""
 PUBLISH_SHARE: Final = 0.05
