@@ -17,7 +17,7 @@ from metadata.controller.commands.all_commands import (
     AlterPartitionResult,
     IsrMember,
 )
-from replication.isr import IsrChange
+from replication.isr import IsrChange, PendingExpand
 from replication.leader import LeaderRole
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
@@ -75,6 +75,7 @@ class IsrUpdates:
             self._controller.broker_epoch,
             tuple(alter_partition_item(change) for _, change in changes),
         )
+        expanding = {partition for partition, _ in changes if _expands(partition)}
         try:
             reply = await self._controller.call(command, TIMEOUT)
             assert isinstance(reply, AlterPartitionReply)
@@ -88,8 +89,8 @@ class IsrUpdates:
             return
         results = list(zip(changes, reply.partitions, strict=True))
         complete = {partition for (partition, _), result in results if _is_complete(partition, result)}
-        expanded = {partition for (partition, _), result in results if _expands(partition, result)} - complete
         refused = [partition for (partition, _), result in results if result.error_code is not ErrorCode.NONE]
+        expanded = expanding.difference(complete, refused)
         unlogged = set(refused[MAX_LOGGED:])
         if len(complete) > MAX_LOGGED:
             self._events.info("isr.completed", partitions=len(complete))
@@ -125,11 +126,9 @@ def _is_complete(partition: LocalReplica, result: AlterPartitionResult) -> bool:
     return is_accepted and isinstance(role, LeaderRole) and len(result.isr) == len(role.replicas)
 
 
-def _expands(partition: LocalReplica, result: AlterPartitionResult) -> bool:
-    """Whether the controller has accepted an ISR that only adds replicas."""
-    role = partition.role
-    is_accepted = result.error_code is ErrorCode.NONE
-    return is_accepted and isinstance(role, LeaderRole) and role.isr.committed.members < set(result.isr)
+def _expands(partition: LocalReplica) -> bool:
+    """Whether the pending ISR change adds replicas. The metadata may settle the change before the reply."""
+    return isinstance(partition.role, LeaderRole) and isinstance(partition.role.isr, PendingExpand)
 
 
 def alter_partition_item(change: IsrChange) -> AlterPartitionItem:
