@@ -57,8 +57,13 @@ class UnverifiedRange(msgspec.Struct):
     def restart_if_truncated(self, truncations: int) -> None:
         """Restart after a truncation, since `start` may now lie inside another batch."""
         if self.truncations != truncations:
-            self.truncations, self.start = truncations, 0
-            self.previous = self.next_offset = self.segment.base_offset
+            self.truncations = truncations
+            self.restart()
+
+    def restart(self) -> None:
+        """Count all batches before `end` as unverified again."""
+        self.start = 0
+        self.previous = self.next_offset = self.segment.base_offset
 
 
 class Integrity:
@@ -318,7 +323,8 @@ class Integrity:
         segment = span.segment
         span.restart_if_truncated(self.content.truncations)
         reader = BatchReader(segment, span.start, chunk)
-        while reader.position < min(span.end, segment.size):
+        # The batch at `span.end` is read too: only a successor shows that a base offset is too high.
+        while reader.position <= span.end and reader.position < segment.size:
             try:
                 header, _ = yield from reader.next()
             except KafkaError:
@@ -328,6 +334,7 @@ class Integrity:
                 return
             if header.base_offset < span.next_offset:
                 self._mark_damaged(segment, span.previous)  # this batch or its predecessor has a wrong offset
+                span.restart()  # so that readers verify the predecessor
                 return
             span.previous, span.next_offset, span.start = (
                 span.next_offset,

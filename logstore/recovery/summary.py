@@ -69,6 +69,7 @@ class LogSummary(msgspec.Struct, frozen=True, array_like=True, gc=False):
     segments: tuple[_SegmentSummary, ...]
     checksum: int | None
     indexes: tuple[bytes, bytes] | None
+    may_have_index: bool
     epochs: tuple[EpochStart, ...]
     epochs_unsaved: bool
     producers: tuple[_ProducerSummary, ...]
@@ -138,6 +139,7 @@ def summarize(content: LogContent) -> LogSummary | None:
         tuple(segments),
         checksum,
         active.indexes.encode() if active.size <= SMALL_SEGMENT else None,
+        active.may_have_index,
         epochs,
         content.epochs_unsaved or len(epochs) < len(entries),
         tuple(map(_summary_of, content.producers)),
@@ -195,6 +197,7 @@ def restore(
                 segments[-1].release()
             segments.append(segment)
         segments[-1].resume(summary.indexes)
+        segments[-1].may_have_index = summary.may_have_index
     except CorruptIndexError:
         return None
     files.resume(segments[-1].file)

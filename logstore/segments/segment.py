@@ -46,7 +46,6 @@ class Segment:
         "_indexes",
         "_interval",
         "_largest",
-        "_may_have_index",
         "_nexts",
         "_positions",
         "_resume",
@@ -55,6 +54,7 @@ class Segment:
         "base_offset",
         "file",
         "first_timestamp",
+        "may_have_index",
         "next_offset",
         "opened_ms",
         "size",
@@ -76,7 +76,8 @@ class Segment:
         self.file = SegmentFile(files, self.path(LOG), None) if exists else files.open(self.path(LOG))
         self.opened_ms = self.written_ms = now_ms
         self._resume: dict[int, int] = {}
-        self._may_have_index = True
+        self.may_have_index = True
+        """False if the offset index is known to have no file."""
         self.clear()
 
     def path(self, suffix: str) -> str:
@@ -130,15 +131,16 @@ class Segment:
 
     def save(self, *, durable: bool = False) -> list[str]:
         """Save indexes and aborted transactions; returns the paths to sync. Raises StorageError."""
-        self._may_have_index = True
+        self.may_have_index = True
         paths = self.indexes.save(self._storage, self._directory, self.base_offset, durable=durable)
         self.save_aborted()
         return paths
 
     def remove_offset_index(self) -> None:
         """Remove the file of the offset index, if there may be one. Raises StorageError."""
-        if self._may_have_index:
+        if self.may_have_index:
             self._storage.remove(self.path(OFFSET_INDEX))
+            self.may_have_index = False
 
     def save_aborted(self) -> None:
         """Write the transaction index; raises StorageError."""
@@ -229,7 +231,6 @@ class Segment:
         if encoded is None:
             self._indexes = self._load_indexes(self.next_offset)
         else:
-            self._may_have_index = False
             self.indexes.decode(self.base_offset, encoded, size=self.size, next_offset=self.next_offset)
         self.indexes.resume(self.size, self._largest)
 
@@ -291,7 +292,7 @@ class Segment:
     def rebuild_indexes(self) -> Indexes:
         """Rebuild the indexes from the batches in the file; raises StorageError, KafkaError."""
         self._indexes = Indexes.rebuild(self.file, self.base_offset, size=self.size, interval=self._interval)
-        self._may_have_index = True
+        self.may_have_index = True
         with contextlib.suppress(StorageError):  # the disk may be full; the indexes also work from memory
             self._indexes.save(self._storage, self._directory, self.base_offset, durable=True)
         return self._indexes

@@ -15,7 +15,7 @@ from kafkawire.errors import KafkaError
 from kafkawire.records import build_batch, read_header, stamp
 from logstore.checkpoints import read_epochs
 from logstore.config import LogConfig
-from logstore.disk.files import LOG, path_of
+from logstore.disk.files import LOG, OFFSET_INDEX, path_of
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import LocalStorage, Storage
 from logstore.log import Log, LogAppendInfo
@@ -166,10 +166,13 @@ def test_rot_in_an_uncommitted_last_batch_voids_the_summary(
     assert restored(memory, summary) is None
 
 
+@pytest.mark.parametrize("scrubs_first", [False, True])
 @pytest.mark.parametrize("appends", [0, 1])
 @pytest.mark.parametrize("earlier", [0, 2])
-def test_rot_in_a_committed_last_batch_is_never_served(memory, do_all, earlier: int, appends: int) -> None:
-    for bit in range(0, 8 * 75, 3):
+def test_rot_in_a_committed_last_batch_is_never_served(
+    memory, do_all, earlier: int, appends: int, scrubs_first: bool
+) -> None:
+    for bit in (*range(8 * 17), *range(8 * 17, 8 * 75, 23)):
         directory = f"/data/t-{bit}"
         log = Log.open(memory, directory, CONFIG, now_ms=NOW_MS)
         for _ in range(earlier):
@@ -181,6 +184,8 @@ def test_rot_in_a_committed_last_batch_is_never_served(memory, do_all, earlier: 
         log = restored(memory, summary, directory, committed=True)
         for _ in range(appends):
             append(log)
+        if scrubs_first:
+            do_all(log.integrity.scrub(4096))
         served = []
         for at in (offset, offset + 1):
             with contextlib.suppress(KafkaError):
@@ -223,6 +228,17 @@ def test_the_summary_has_the_checksum_of_the_last_batch(open_log, memory, change
         log.truncate_to(2)
     last = read_header(log.read(log.end_offset - 1, 1, up_to=log.end_offset).bytes())
     assert close(log).checksum == last.crc
+
+
+def test_an_index_that_was_rebuilt_in_between_does_not_outlive_its_records(open_log, memory) -> None:
+    log = open_log(config=CONFIG)
+    append(log)
+    log = restored(memory, close(log), committed=True)
+    log.integrity.content.segments.active.rebuild_indexes()
+    log = restored(memory, close(log), committed=True)
+    append(log)
+    assert close(log) is not None
+    assert not memory.exists(path_of(DIRECTORY, 0, OFFSET_INDEX))
 
 
 def test_rot_in_an_earlier_batch_is_found_by_the_verification(open_log, memory, do_all) -> None:
