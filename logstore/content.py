@@ -138,6 +138,11 @@ class LogContent:
         """The offset below which compaction has removed records: here, or in the log that was copied."""
         return max(self.cleaned_to, self.purged_to)
 
+    @property
+    def is_compacted(self) -> bool:
+        """Whether compaction may have removed records of the present segments, now or earlier."""
+        return self.config.compacts or self.compacted_to > self.segments.first_offset
+
     def note_purge(self, end: int) -> None:
         """Raise `purged_to` to `end`, without a sync. Raises StorageError."""
         self.purges.store(max(end, self.purged_to))

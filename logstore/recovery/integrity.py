@@ -5,7 +5,8 @@ verified by their first reader, or by a background scan. Batches that this proce
 verified.
 
 The checksum does not cover a batch's base offset and leader epoch. These must fit the neighbouring batches,
-the segment and the epoch checkpoint.
+the segment and the epoch checkpoint. A closed segment must end where the next one begins: otherwise its end,
+or a whole segment, is missing.
 """
 
 from __future__ import annotations
@@ -84,7 +85,7 @@ class Integrity:
 
     def _mark_unverified(self, segments: Iterable[Segment]) -> None:
         for segment in segments:
-            if segment.size:
+            if segment.size or segment.next_offset > segment.base_offset:
                 base = segment.base_offset
                 self.unverified[segment.file] = UnverifiedRange(
                     segment, segment.size, segment.next_offset, base, base, self.content.truncations
@@ -227,11 +228,19 @@ class Integrity:
         end = found.position if here else segment.size if found.size else segment.locate(offset)
         if span is not None and end > span.start:
             self._confirm_before(segment, offset, end)
+        if span is not None and not here and end == segment.size and self._needs_whole_end(segment):
+            raise _damaged(offset)
         if not found.size and end < segment.size:
             if span is not None and span.start <= end < span.end:
                 self._confirm_unread(segment, offset, end)
             return True
         return here
+
+    def _needs_whole_end(self, segment: Segment) -> bool:
+        """Whether a segment's batches must reach the next segment. Kafka's compaction may leave a gap."""
+        content = self.content
+        is_readable = segment is not content.segments.active and segment.next_offset > content.start_offset
+        return is_readable and not content.is_compacted
 
     def _confirm_before(self, segment: Segment, offset: int, end: int) -> None:
         """Check that no batch before position `end` contains `offset`."""
@@ -342,7 +351,11 @@ class Integrity:
                 reader.position,
             )
             yield None
-        if self.unverified.get(segment.file) is span:  # unless it was marked unverified again
+        is_short = reader.position >= segment.size and span.next_offset < segment.next_offset
+        if is_short and self._needs_whole_end(segment):
+            self._mark_damaged(segment, span.next_offset)
+            span.restart()  # an unverified read ends with its last batch, and not with the segment
+        elif self.unverified.get(segment.file) is span:  # unless it was marked unverified again
             del self.unverified[segment.file]
 
     # Repairing other replicas.

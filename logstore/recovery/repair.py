@@ -206,7 +206,7 @@ def repairing(integrity: Integrity, high_watermark: int, chunk: int) -> Iterator
     (number,) = found
     if segments.all[number] is segments.active or content.purged_to > segments.active.base_offset:
         content.roll()
-    compacted = content.config.compacts or content.compacted_to > segments.first_offset
+    compacted = content.is_compacted
     old = _replaced(content, number) if compacted else [segments.all[number]]
     if old[-1].next_offset > high_watermark:
         raise RepairAborted("the range to repair is not fully committed yet")

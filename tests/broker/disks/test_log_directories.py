@@ -84,6 +84,19 @@ def test_a_log_without_records_leaves_nothing_to_save() -> None:
     assert opened(directories(storage)).end_offset == 2
 
 
+def test_a_missing_last_segment_is_reported(caplog: pytest.LogCaptureFixture) -> None:
+    storage = storage_with_root()
+    place = directories(storage)
+    log = opened(place)
+    append(log, 3)
+    sync(log)
+    place.checkpoint_recovery_points([hosted(log)])
+    storage.remove(f"{log.directory}/{0:020}.log")
+    caplog.clear()
+    assert opened(directories(storage)).end_offset == 0
+    assert [record.levelname for record in caplog.records if record.message == "log.cut"] == ["ERROR"]
+
+
 @pytest.mark.parametrize("synced", [2, 3])
 def test_recovery_truncates_and_reports_an_unsynced_tail(
     synced: int, caplog: pytest.LogCaptureFixture

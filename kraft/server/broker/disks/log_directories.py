@@ -58,6 +58,7 @@ from logstore.checkpoints import (
 from logstore.config import LogConfig
 from logstore.disk.storage import CrossDeviceError, File, Storage, StorageError, StorageFullError, Syncable
 from logstore.log import Log
+from logstore.recovery.recovery import Recovered
 from logstore.recovery.summary import LogSummary
 from logstore.segments.segment_files import FileSync
 from logstore.steps import Aside, LogSteps, run
@@ -248,7 +249,7 @@ class LogDirectories:
         self._found.pop(name, None)  # the log's checkpoints were kept until now
         self._live[key] = _LiveLog(topic_id, log)
         self._recovery.advance(len(self._found))
-        self._report_truncation(log)
+        self._report_truncation(log, known[RECOVERY_POINTS])
         if restored is None:  # a log with a mark gets no summary
             self.shortened.note(topic_id, index, log, known[RECOVERY_POINTS])
         log.compaction.cleaned_to = min(known[CLEANED_OFFSETS], log.end_offset)
@@ -381,8 +382,10 @@ class LogDirectories:
         self.shortened.mark(log, synced)
         return log
 
-    def _report_truncation(self, log: Log) -> None:
+    def _report_truncation(self, log: Log, synced: int) -> None:
         lost = log.recovered
+        if lost is None and log.end_offset < synced:  # the last batches or segments were missing
+            lost = Recovered(log.end_offset, 0, was_synced=True)
         if lost is None:
             return
         # A torn tail is normal after a kill or power cut. The loss of synced records is an error.

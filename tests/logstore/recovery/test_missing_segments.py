@@ -1,0 +1,65 @@
+"""A closed segment that is missing or has lost its end counts as damage, and is never skipped."""
+
+from __future__ import annotations
+
+import pytest
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.records import headers
+from tests.rotten_logs import COMPACTED, SMALL, DoAll, Replica, batches_of, filled, repair, verify_all
+
+
+def harm(replica: Replica, how: str, *, clean: bool = True) -> None:
+    """Harm the second segment of a closed log, then open the log."""
+    replica.close_cleanly()
+    storage, (_, second, third, *_) = replica.storage, replica.segments()
+    if how.startswith("remove"):
+        for path in (second, third) if how == "remove two" else (second,):
+            storage.remove(path)
+    else:
+        file = storage.open(second)
+        starts = [position for position, _ in headers(file.read_at(0, file.size()))]
+        file.truncate({"empty": 0, "cut between batches": starts[2], "cut in a batch": starts[2] + 70}[how])
+    replica.log = replica.open(clean=clean, recovery_point=replica.log.end_offset)
+
+
+@pytest.mark.parametrize("found_by", ["a reader", "the scrubber"])
+@pytest.mark.parametrize("clean", [True, False])
+@pytest.mark.parametrize("how", ["remove", "remove two", "empty", "cut between batches", "cut in a batch"])
+def test_missing_batches_are_refused_and_repaired(
+    do_all: DoAll, how: str, clean: bool, found_by: str
+) -> None:
+    harmed, healthy = filled(SMALL, SMALL)
+    end = healthy.log.end_offset
+    harm(harmed, how, clean=clean)
+    log = harmed.log
+    if found_by == "the scrubber":
+        verify_all(log, do_all)
+        assert log.integrity.damaged
+    with pytest.raises(KafkaError) as refused:
+        batches_of(log)
+    assert refused.value.code == ErrorCode.CORRUPT_MESSAGE
+    repair(log, healthy.log, do_all)
+    verify_all(log, do_all)
+    assert not log.integrity.damaged
+    assert batches_of(log) == batches_of(healthy.log)
+    assert log.aborted_transactions(0, end) == healthy.log.aborted_transactions(0, end)
+
+
+def test_a_hole_below_the_log_start_is_no_damage(do_all: DoAll) -> None:
+    (replica,) = filled(SMALL)
+    third = replica.log.integrity.content.segments.all[2].base_offset
+    harm(replica, "remove")
+    replica.log.advance_start(third)
+    verify_all(replica.log, do_all)
+    assert not replica.log.integrity.damaged
+    assert batches_of(replica.log)
+
+
+def test_a_compacted_log_may_have_a_gap_between_segments_as_in_kafka(do_all: DoAll) -> None:
+    (replica,) = filled(COMPACTED)
+    whole = batches_of(replica.log)
+    harm(replica, "cut between batches")
+    verify_all(replica.log, do_all)
+    assert not replica.log.integrity.damaged
+    assert batches_of(replica.log)[-1] == whole[-1]
