@@ -19,6 +19,7 @@ from chaos.cluster.machines.late_metadata import LateBroker
 from chaos.cluster.machines.links import ProvenIdentity, SimulatedPeer, SimulatedServer
 from chaos.cluster.machines.loops import ProcessLoop, World
 from chaos.cluster.machines.streams import StreamEnd, Streams, StreamTransport
+from chaos.replication.invariants import ViolationError
 from chaos.simulation.batches import BatchOnDisk, stored_batches
 from chaos.simulation.disk import CuttableStorage, DiskConditions, PowerCutError, SimulatedDisk
 from chaos.simulation.virtual_time import SimulatedClock
@@ -246,6 +247,9 @@ class NodeProcess:
         streams.listen((host(self.node_id), NODE_PORT), self.loop, self.node_id, server.accept)
 
     def _started(self) -> None:
+        assert self.broker is not None
+        if self.broker.metadata.image.brokers[self.node_id].fenced:
+            raise ViolationError(f"broker {self.node_id} has started, but hides itself from its clients")
         self.serving = True
         address = (host(self.node_id), KAFKA_PORT)
         self.machine.site.streams.listen(address, self.loop, self.node_id, self._client)

@@ -467,7 +467,15 @@ class BrokerServer:
     @property
     def serving(self) -> bool:
         """Whether clients may connect, the controller lets this broker lead, and other nodes reach it."""
-        return self._membership.lifecycle.unfenced.is_set() and not self._membership.contact.is_aside
+        membership = self._membership
+        return (
+            membership.lifecycle.unfenced.is_set() and self._is_listed() and not membership.contact.is_aside
+        )
+
+    def _is_listed(self) -> bool:
+        """Whether the published metadata show this broker as unfenced."""
+        own = self.metadata.image.brokers.get(self._base.identity.node_id)
+        return own is not None and not own.fenced
 
     # -- start and stop ---------------------------------------------------------------------------
 
@@ -506,6 +514,8 @@ class BrokerServer:
                 highest_producer_id(self.replicas), self.metadata.image.next_producer_id
             )
             await apply_tls_configs(self._base.configuration, self.metadata)
+            while not self._is_listed():  # the feed may lag behind the heartbeat's reply
+                await self.metadata.changed()
             self.listeners.listen()
             group.create_task(self.listeners.accept())
             group.create_task(serve_added_listeners(self.listeners, self._base.configuration, self.metadata))
