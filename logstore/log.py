@@ -464,7 +464,10 @@ class Log:
         self, now_ms: int, high_watermark: int, *, at_most: int = 2**31, urgently: bool = False
     ) -> int:
         """See `delete_expired_segments`."""
-        return delete_expired_segments(self._content, now_ms, high_watermark, at_most, urgently=urgently)
+        deleted = delete_expired_segments(self._content, now_ms, high_watermark, at_most, urgently=urgently)
+        if deleted:
+            self.integrity.forget_deleted()
+        return deleted
 
     def take_expired_files(self, now_ms: int, *, urgently: bool = False) -> list[ExpiredFile]:
         """The files of segments that were deleted `file_delete_delay_ms` ago; the caller removes them.

@@ -115,6 +115,12 @@ class Integrity:
             self.unverified.pop(segment.file, None)
             self.damaged.pop(segment.base_offset, None)
 
+    def forget_deleted(self) -> None:
+        """Drop the state of the segments that retention has deleted."""
+        first = self.content.segments.first_offset
+        self.forget([span.segment for span in self.unverified.values() if span.segment.base_offset < first])
+        self.damaged = {base: offset for base, offset in self.damaged.items() if base >= first}
+
     def fits(self, header: BatchHeader, segment: Segment, position: int) -> bool:
         """Whether the unchecksummed fields of a batch fit its `position`.
 

@@ -287,26 +287,28 @@ class LogLoader:
             if found is not None:
                 resumed = read_header(segment.file.read_at(found, BATCH_OVERHEAD))
                 resumes_at = resumed.base_offset
-                self._keep_epochs_of_gap(epochs, after, resumed)
+                self._keep_epochs_of_gap(epochs, after, resumes_at, resumed.partition_leader_epoch)
                 gap_end = min(gap_end, resumes_at)
                 if resumes_at == self._recovery_point:
                     segment.next_offset = resumes_at  # the corrupt batch was the last synced batch
             producers.note_gap(after, gap_end)
             if found is not None:
                 self._note_batches(segment, limit, producers, epochs)
+        is_short = segment.next_offset < limit <= self._recovery_point and not self._config.compacts
+        if is_short and segment not in self._corrupt:  # synced batches, or whole segments, are missing
+            self._corrupt.append(segment)
+            producers.note_gap(segment.next_offset, limit)
         if segment in self._corrupt and not is_last:
+            self._keep_epochs_of_gap(epochs, segment.next_offset, limit - 1, self._known_epochs.latest)
             segment.next_offset = limit
         if segment.size < file_size:
             segment.file.truncate(segment.size)
         return file_size - segment.size
 
-    def _keep_epochs_of_gap(self, epochs: EpochCache, start: int, resumed: BatchHeader) -> None:
-        """Take the epochs from `start` up to a valid batch from the checkpoint, since the gap shows none."""
+    def _keep_epochs_of_gap(self, epochs: EpochCache, first: int, last: int, newest: int) -> None:
+        """Take the epochs that begin at offsets `first` to `last` from the checkpoint: a gap shows none."""
         for epoch, offset in self._known_epochs.entries:
-            if (
-                start <= offset <= resumed.base_offset
-                and epochs.latest < epoch <= resumed.partition_leader_epoch
-            ):
+            if first <= offset <= last and epochs.latest < epoch <= newest:
                 epochs.assign(epoch, offset)
 
     def _note_batches(

@@ -6,10 +6,10 @@ import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import headers
-from tests.rotten_logs import COMPACTED, SMALL, DoAll, Replica, batches_of, filled, repair, verify_all
+from tests.rotten_logs import COMPACTED, NOW_MS, SMALL, DoAll, Replica, batches_of, filled, repair, verify_all
 
 
-def harm(replica: Replica, how: str, *, clean: bool = True) -> None:
+def harm(replica: Replica, how: str, *, clean: bool = True, synced_to: int | None = None) -> None:
     """Harm the second segment of a closed log, then open the log."""
     replica.close_cleanly()
     storage, (_, second, third, *_) = replica.storage, replica.segments()
@@ -20,7 +20,7 @@ def harm(replica: Replica, how: str, *, clean: bool = True) -> None:
         file = storage.open(second)
         starts = [position for position, _ in headers(file.read_at(0, file.size()))]
         file.truncate({"empty": 0, "cut between batches": starts[2], "cut in a batch": starts[2] + 70}[how])
-    replica.log = replica.open(clean=clean, recovery_point=replica.log.end_offset)
+    replica.log = replica.open(clean=clean, recovery_point=synced_to or replica.log.end_offset)
 
 
 @pytest.mark.parametrize("found_by", ["a reader", "the scrubber"])
@@ -44,6 +44,32 @@ def test_missing_batches_are_refused_and_repaired(
     assert not log.integrity.damaged
     assert batches_of(log) == batches_of(healthy.log)
     assert log.aborted_transactions(0, end) == healthy.log.aborted_transactions(0, end)
+
+
+@pytest.mark.parametrize("how", ["remove", "empty", "cut between batches", "cut in a batch"])
+def test_recovery_keeps_what_follows_a_hole_at_the_recovery_point(do_all: DoAll, how: str) -> None:
+    harmed, healthy = filled(SMALL, SMALL)
+    end = healthy.log.end_offset
+    harm(harmed, how, clean=False, synced_to=harmed.log.integrity.content.segments.all[2].base_offset)
+    log = harmed.log
+    assert (log.end_offset, log.recovered) == (end, None)
+    verify_all(log, do_all)
+    repair(log, healthy.log, do_all)
+    assert batches_of(log) == batches_of(healthy.log)
+    assert log.aborted_transactions(0, end) == healthy.log.aborted_transactions(0, end)
+
+
+def test_damage_goes_with_the_deleted_records(do_all: DoAll) -> None:
+    (replica,) = filled(SMALL)
+    third = replica.log.integrity.content.segments.all[2].base_offset
+    harm(replica, "remove")
+    log = replica.log
+    verify_all(log, do_all)
+    assert log.integrity.has_findings
+    log.advance_start(third)
+    log.apply_retention(NOW_MS, log.end_offset)
+    assert not log.integrity.has_findings
+    assert batches_of(log)
 
 
 def test_a_hole_below_the_log_start_is_no_damage(do_all: DoAll) -> None:

@@ -80,7 +80,7 @@ class Queue:
         return self
 
     def send(self, *values: bytes, **options: Any) -> None:
-        assert self.admin.produce(self.topic, batch_of(*values, **options)).error_code == 0
+        assert self.admin.produce(self.topic, batch_of(*values, **options), timeout_ms=14_000).error_code == 0
 
     def stored(self) -> tuple[int, int]:
         """The stored start offset, and the lag."""

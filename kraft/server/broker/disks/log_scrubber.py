@@ -203,10 +203,15 @@ class LogScrubber:
     def _report_damage(self, partition: LocalReplica) -> None:
         """Log each corrupt segment once."""
         self._reported = {each for each in self._reported if self._replicas.by_key(each[0])}
-        for base_offset, offset in partition.log.integrity.damaged.items():
+        integrity = partition.log.integrity
+        segments = integrity.content.segments
+        for base_offset, offset in integrity.damaged.items():
             if (partition.key, base_offset) not in self._reported:
                 self._reported.add((partition.key, base_offset))
-                self._events.error("log.damaged", **_name(partition), segment=base_offset, offset=offset)
+                end = segments.all[segments.holding(base_offset)].next_offset
+                self._events.error(
+                    "log.damaged", **_name(partition), segment=base_offset, offset=offset, segment_end=end
+                )
 
     def _sources(self, partition: LocalReplica) -> Iterator[tuple[int, Peer]]:
         """The reachable other replicas: the leader, then in-sync replicas, then the rest."""
