@@ -19,7 +19,8 @@ import gevent
 from gevent.event import Event
 
 from kraft.sdk.workers import BlockingJob, WorkerThreads
-from kraft.sync.threads import ClientLoop, ClientThreads, Inbox, unpatched
+from kraft.sync.green_logs import LogRelay
+from kraft.sync.threads import ClientLoop, ClientThreads, Inbox, Lock, unpatched
 
 T = TypeVar("T")
 
@@ -30,8 +31,9 @@ _EXIT_POLL = 0.001
 _EXIT_POLLS = 10_000
 
 
-def _start_native(run: Callable[[], None]) -> None:
+def _start_native(run: Callable[[], None], logs: LogRelay) -> None:
     def run_and_clean_up() -> None:
+        logs.serve_this_thread()
         hub = gevent.get_hub()  # patched sockets make a hub in each thread, with descriptors of its own
         try:
             run()
@@ -42,7 +44,7 @@ def _start_native(run: Callable[[], None]) -> None:
 
 
 class _YieldingLock:
-    """Lets other greenlets run during a long wait: the loop's thread may wait for their lock of a log."""
+    """Lets other greenlets run during a long wait: the loop's thread may wait for one of their locks."""
 
     def __init__(self) -> None:
         self._lock = unpatched("_thread", "RLock")()
@@ -130,10 +132,14 @@ class _GreenWorkers(WorkerThreads):
 class _GreenLoop(ClientLoop):
     under_gevent = True
 
+    def __init__(self, busy: Lock, logs: LogRelay) -> None:
+        super().__init__(busy)
+        self._logs = logs
+
     def run_in_executor(self, _: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
         """Use a new thread, because an executor's greenlets would never get a turn in the loop's thread."""
         job = BlockingJob(partial(func, *args))
-        _start_native(partial(_run_quietly, job))
+        _start_native(partial(_run_quietly, job), self._logs)
         return cast("asyncio.Future[T]", job.result)
 
     async def getaddrinfo(self, host: Any, port: Any, **options: int) -> Any:
@@ -147,7 +153,8 @@ class GreenThreads(ClientThreads):
 
     def __init__(self) -> None:
         self.busy = _YieldingLock()
-        self.loop = _GreenLoop(self.busy)
+        self._logs = LogRelay()
+        self.loop = _GreenLoop(self.busy, self._logs)
         self.workers = _GreenWorkers()
         self._has_ended = False
         self._native_id = 0
@@ -165,11 +172,12 @@ class GreenThreads(ClientThreads):
                 self._has_ended = True
                 self._ending.ring()
 
-        _start_native(run_and_tell)
+        _start_native(run_and_tell, self._logs)
 
     def join(self) -> None:
         """Wait until the thread is gone: greenlet crashes if a thread exits after the interpreter."""
         self._ending.wait(lambda: self._has_ended)
+        self._logs.write()
         for _ in range(_EXIT_POLLS):
             if not os.path.exists(f"/proc/self/task/{self._native_id}"):
                 return

@@ -10,6 +10,7 @@ if PROGRAM == "patched_first":
 
 import asyncio  # noqa: E402
 import gc  # noqa: E402
+import logging  # noqa: E402
 import os  # noqa: E402
 import warnings  # noqa: E402
 
@@ -73,6 +74,7 @@ def patched_first() -> None:
         assert {seen.get(timeout=40) for _ in range(50)} == {(n, None, gevent.get_hub()) for n in range(50)}
     assert asyncio._get_running_loop() is None
     closed_clients_leave_no_thread()
+    only_greenlets_write_logs()
     numbers.send_soon(50)  # is flushed at the exit
 
 
@@ -87,6 +89,24 @@ def closed_clients_leave_no_thread() -> None:
             thread = f"/proc/self/task/{loop._threads._native_id}"
             assert os.path.exists(thread)
         assert not os.path.exists(thread)
+
+
+def only_greenlets_write_logs() -> None:
+    """A greenlet may never wake if it waits for a handler's lock that the client's thread holds."""
+    import gevent
+
+    class Hubs(logging.Handler):
+        def emit(self, record: logging.LogRecord) -> None:
+            hubs.add(gevent.get_hub())
+
+    hubs, logger, handler = set(), logging.getLogger("kraft"), Hubs()
+    logger.addHandler(handler)
+    logger.setLevel(logging.INFO)
+    with kraft.sync.connect(BOOTSTRAP):
+        pass
+    logger.removeHandler(handler)
+    logger.setLevel(logging.NOTSET)
+    assert hubs == {gevent.get_hub()}
 
 
 def patched_after_import() -> None:

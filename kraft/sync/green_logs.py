@@ -1,0 +1,60 @@
+"""Under gevent, lets the application's greenlets write the log records of a client's threads.
+
+A log handler's lock is a gevent lock. If a greenlet waits for such a lock while another thread holds the
+lock, the greenlet may never wake. A handler's sockets also belong to one thread.
+"""
+
+from __future__ import annotations
+
+import contextvars
+import logging
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+
+import gevent
+
+from kraft.sync.threads import unpatched
+
+_MOST_WAITING = 10_000
+"""Log records that wait for a greenlet. The oldest record gives way."""
+
+_OF_THREAD = unpatched("_thread", "_local")()
+_handle = logging.Logger.handle
+
+
+class LogRelay:
+    """Carries log records to the thread that has made the relay."""
+
+    def __init__(self) -> None:
+        self._hub = gevent.get_hub()
+        self._waiting: deque[Callable[[], None]] = deque(maxlen=_MOST_WAITING)
+        self._is_scheduled = False
+
+    def serve_this_thread(self) -> None:
+        """Carry the current thread's log records from now on, of all loggers."""
+        _OF_THREAD.relay = self
+
+    def carry(self, logger: logging.Logger, record: logging.LogRecord) -> None:
+        """Let a greenlet handle the record, in the caller's context."""
+        self._waiting.append(partial(contextvars.copy_context().run, _handle, logger, record))
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            self._hub.loop.run_callback_threadsafe(gevent.spawn, self.write)
+
+    def write(self) -> None:
+        """Handle the waiting records. Only for greenlets."""
+        self._is_scheduled = False
+        while self._waiting:
+            self._waiting.popleft()()
+
+
+def _handle_in_greenlet(self: logging.Logger, record: logging.LogRecord) -> None:
+    if (relay := getattr(_OF_THREAD, "relay", None)) is None:
+        _handle(self, record)
+    else:
+        relay.carry(self, record)
+
+
+# A filter would miss the loggers of asyncio, of serializers, and of modules that are imported later.
+logging.Logger.handle = _handle_in_greenlet  # type: ignore[method-assign]
