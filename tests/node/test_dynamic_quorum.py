@@ -55,6 +55,7 @@ class Nodes:
         self._directory = directory
         self._caplog = caplog
         self._running: dict[int, OwnNodes] = {}
+        self._becomes_dynamic = False
 
     def address(self, node_id: int) -> str:
         return f"{HOST}:{self.plans[node_id].node_port}"
@@ -66,6 +67,7 @@ class Nodes:
         plan = ClusterPlan((), self._directory)
         nodes = OwnNodes(plan, self._stack, self._directory, self.keys | (keys or {}))
         self._running[node_id] = nodes
+        self._becomes_dynamic |= STANDALONE.items() <= (keys or {}).items()
         await nodes.start([self.plans[node_id]])
 
     async def stop(self, node_id: int) -> None:
@@ -84,14 +86,18 @@ class Nodes:
             return await client.call_any(key, request_class(key)(**fields), PATIENCE)
 
     async def until_shown(self, expected: dict[int, str]) -> dict[int, Any]:
-        """Wait until `kraft quorum` shows these controllers, and all but the dead have caught up."""
+        """Wait until `kraft quorum` shows these controllers, and all but the dead have caught up.
+
+        A standalone controller begins as a fixed voter, which has no directory id yet.
+        """
 
         async def shown() -> dict[int, Any]:
             state = await self.cli.run_json("quorum", status=None)
             nodes = [each for each in state["voters"] + state["observers"] if each["state"] != "observer"]
             found = [(each["node_id"], each["state"].replace("active", "voter")) for each in nodes]
             is_level = all(each["lag"] == 0 for each in nodes if each["state"] != "down")
-            matches = is_level and sorted(found) == sorted(expected.items())
+            is_formed = not self._becomes_dynamic or all(each["directory_id"] for each in state["voters"])
+            matches = is_level and is_formed and sorted(found) == sorted(expected.items())
             return {each["node_id"]: each for each in nodes} if matches else {}
 
         return await until(shown)
