@@ -46,13 +46,18 @@ class Operator(Observer):
             pytest.fail(f"`kraft {line}` still shows {shown}")
 
     async def until_at_rest(self, holders: set[int], voters: int) -> None:
-        """Wait until exactly `holders` have replicas, three of each partition, and `voters` of them vote."""
+        """Wait until exactly `holders` have replicas, three of each partition, and `voters` of them vote.
+
+        A broker whose disk filled first may be empty: its replicas moved away, and do not return that day.
+        """
 
         def rests(status: Any) -> bool:
             holding = {node["node_id"] for node in status["nodes"] if node["replicas"]}
             voting = {node["node_id"] for node in status["nodes"] if node["vote"] == "voter"}
             has_voters = len(voting) == voters and voting <= holders
-            return status["state"] == "resting" and holding == holders and has_voters
+            actions = " ".join(each["text"] for each in status["history"])
+            relieved = {each for each in holders if f"the disks of broker {each} are nearly full" in actions}
+            return status["state"] == "resting" and holding | relieved == holders and has_voters
 
         async def is_replicated() -> bool:
             partitions = (await self.admin.topic(TOPIC)).partitions
