@@ -39,6 +39,8 @@ class Level(IntEnum):
     """A dynamic quorum, joining, the autopilot, and log directories that go offline."""
     QUEUES = 6
     """Share groups, and brokers that share a machine."""
+    BEST_COPY = 7
+    """Logs that list their segments, reports of damaged replicas, and elections that compare logs."""
 
 
 NEWEST_LEVEL: Final = max(Level).value
@@ -46,7 +48,7 @@ FIRST_STATED_LEVEL: Final = Level.SELF_MANAGEMENT.value
 """Releases below this level state no levels, and do not compare the cluster's level with their own."""
 
 FIRST_RELEASES: Final[Mapping[int, str]] = MappingProxyType(
-    {Level.SECURITY: "0.3.0", Level.SELF_MANAGEMENT: "0.4.0", Level.QUEUES: "0.5.0"}
+    {Level.SECURITY: "0.3.0", Level.SELF_MANAGEMENT: "0.4.0", Level.QUEUES: "0.5.0", Level.BEST_COPY: "0.6.0"}
 )
 """The first release of kraft-node for each level."""
 

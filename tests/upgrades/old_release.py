@@ -10,8 +10,8 @@ from benchmarks import baseline
 from kraft.launch.local_cluster import LocalCluster
 
 OLDEST = baseline.COMMIT
-PREVIOUS = "c148bf16"
-"""0.4.0: the release before this release."""
+PREVIOUS = "692f4a10"
+"""0.5.0: the release before this release."""
 
 
 def unpacked_wheel(folder: Path, commit: str) -> Path:
