@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -71,6 +72,10 @@ async def test_a_cluster_grows_rotates_its_token_and_outlives_its_first_node(tmp
 
         await until(has_rotated)
         assert "the join token was rotated" in await d.refusal("--join", first)
+        audit = "".join(each.log() for each in (a, b, c))
+        assert re.search(r"audit.login_failed peer=\S+ listener=\S+ mechanism=join-token .*rotated", audit)
+        for node_id, each in zip(ids, (b, c), strict=True):
+            assert re.search(f"audit.change .*admit node {node_id} at {each.node_listener}", audit)
 
         await a.kill()
         await b.stop()

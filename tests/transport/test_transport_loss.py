@@ -334,7 +334,7 @@ async def test_a_peer_that_leaves_while_its_link_is_opened_is_no_failure(
         session = open_session(authorization, now)
         if not left.is_set():
             left.set()
-            for connection in server._runner.server.connections:
+            for connection in server._port._runner.server.connections:
                 connection.transport.close()
         return session
 

@@ -16,6 +16,7 @@ import pytest
 from aiohttp import web
 
 from kraft.process.certificates import Identity, Validity, issue_node, make_authority
+from kraft.process.http_port import MAX_HEADER_BYTES
 from kraft.server.config import Setting, build_config
 from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.transport import CallResult, Limits, PeerOptions
@@ -93,7 +94,9 @@ class CountedWaits(random.Random):
 
 def schemes(server: Any) -> set[bool]:
     """Whether each link and bulk connection is encrypted."""
-    transports = [each.transport for each in server._authenticated if each.transport]
+    port = server._port
+    trusted = set(port._runner.server.connections).difference(port._strangers.unanswered)
+    transports = [each.transport for each in trusted if each.transport]
     return {each.get_extra_info("ssl_object") is not None for each in transports}
 
 
@@ -292,7 +295,7 @@ async def test_a_malformed_request_is_not_quoted_in_the_log(
     loopback: Any, caplog: pytest.LogCaptureFixture
 ) -> None:
     _, port = await serve(loopback, SECRET_ONLY)
-    for header in (b"Authorization: Bearer hush" + b"h" * 9000, b"Authorization : Basic hush"):
+    for header in (b"Authorization: Bearer hush" + b"h" * MAX_HEADER_BYTES, b"Authorization : Basic hush"):
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         with contextlib.closing(writer):
             writer.write(b"GET /page HTTP/1.1\r\nHost: it\r\n" + header + b"\r\n\r\n")

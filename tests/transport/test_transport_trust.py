@@ -13,6 +13,7 @@ import cbor2
 import pytest
 from aiohttp import web
 
+from kraft.process.events import Events
 from kraft.server.transport import (
     AuthenticationError,
     CallResult,
@@ -30,6 +31,8 @@ from kraft.server.transport.handshake import (
     Signer,
 )
 from kraft.server.transport.server.routes import PROBES
+from kraft.server.transport.server.server import AuthenticationFailures
+from tests.own_nodes import ShiftedClock
 
 OTHER_SECRET = b"another secret, of equal length ."
 
@@ -64,6 +67,21 @@ async def test_repeated_failures_are_logged_once(loopback: Any, watch: Callable[
             assert await post(http, port, HELLO_PATH, b"nonsense") == (400, None)
     assert server.failures.count == 5
     assert len(noted.all) == 1
+
+
+def test_refusals_are_logged_again_in_each_minute(watch: Callable[[str], Any]) -> None:
+    noted, clock = watch("peer.refused"), ShiftedClock()
+    failures = AuthenticationFailures(Events("transport"), clock.monotonic)
+    for number in range(2000):
+        failures.add(f"reason {number}", "192.0.2.1")
+    failures.add("another caller", "192.0.2.2")
+    clock.ahead += 60
+    failures.add("reason 0", "192.0.2.1")
+    lines = [(each["reason"], each.get("omitted")) for each in noted.all]
+    assert lines[59:] == [("reason 59", None), ("another caller", 1940), ("reason 0", None)]
+    for number in range(2000):
+        failures.add("many callers", f"2001:db8::{number}")
+    assert len(noted.all) == 61 + 120
 
 
 async def test_a_tagged_value_that_fails_in_a_way_of_its_own_is_refused(

@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from functools import partial
+from typing import Final
 
 from aiohttp import web
 from aiohttp.typedefs import Handler, Middleware
 
 from kraft.admin.console.api.dispatch import api_error, dispatch
 from kraft.admin.console.guard import AccessRules, ApiError, RequestSlots
-from kraft.admin.console.handover import MAX_HEADER_BYTES
 from kraft.admin.console.login.sessions import SessionStore
 from kraft.admin.console.page_files import PageFiles
 from kraft.admin.console.routes import ROUTES
 from kraft.admin.console.state import ConsoleOptions, ConsoleState
 from kraft.admin.operations.target import Target
+from kraft.process.http_port import HttpPort
+
+MAX_CONNECTIONS: Final = 256
+"""A further caller displaces the oldest."""
 
 
 def create_console(target: Target, options: ConsoleOptions) -> web.Application:
@@ -65,29 +70,21 @@ def _guarding(access: AccessRules | None) -> Middleware:
 
 
 @asynccontextmanager
-async def running(app: web.Application) -> AsyncIterator[web.AppRunner]:
+async def running(app: web.Application) -> AsyncIterator[HttpPort]:
     """Run the application without a listener. A caller that disconnects cancels its request."""
-    runner = web.AppRunner(
-        app,
-        access_log=None,
-        handler_cancellation=True,
-        shutdown_timeout=0.1,
-        keepalive_timeout=60.0,
-        max_field_size=MAX_HEADER_BYTES,
-        max_line_size=MAX_HEADER_BYTES,  # a cursor grows with the partitions
-    )
-    await runner.setup()
+    port = HttpPort(app, lambda: MAX_CONNECTIONS, shutdown_seconds=0.1, cancels=True)
+    await port.start()
     try:
-        yield runner
+        yield port
     finally:
-        await runner.cleanup()
+        await port.close()
 
 
 @asynccontextmanager
 async def serving(app: web.Application, host: str, port: int) -> AsyncIterator[str]:
     """Listen, and give the page's URL. Port 0 takes a free port. Raises OSError."""
-    async with running(app) as runner:
-        await web.TCPSite(runner, host, port).start()
-        bound, port, *_ = runner.addresses[0]
-        reached = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(bound, bound)
-        yield f"http://[{reached}]:{port}/" if ":" in reached else f"http://{reached}:{port}/"
+    async with running(app) as http:
+        with closing(await asyncio.get_running_loop().create_server(http.accept, host, port)) as server:
+            bound, port, *_ = server.sockets[0].getsockname()
+            reached = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(bound, bound)
+            yield f"http://[{reached}]:{port}/" if ":" in reached else f"http://{reached}:{port}/"

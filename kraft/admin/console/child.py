@@ -50,11 +50,10 @@ async def _serve(settings: ChildSettings, control: socket.socket) -> None:
     login = BrokerLogin(client, DEFAULT_TIMEOUT) if settings.listener.has_login else None
     options = ConsoleOptions(name=settings.cluster_id, writable=settings.writable, access=None, login=login)
     target = login.nobody if login else Target(client)
-    async with running(create_console(target, options)) as runner:
-        assert runner.server is not None
+    async with running(create_console(target, options)) as port:
         while descriptors := (await asyncio.to_thread(socket.recv_fds, control, 1, 1))[1]:
             connection = socket.socket(fileno=descriptors[0])
-            await asyncio.get_running_loop().connect_accepted_socket(runner.server, connection)
+            await asyncio.get_running_loop().connect_accepted_socket(port.accept, connection)
     await target.close(failing=True)
 
 

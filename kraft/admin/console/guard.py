@@ -131,7 +131,9 @@ class RequestSlots:
 
 
 async def read_body(request: web.BaseRequest) -> bytes:
-    """Read a request's body. Raises ApiError if the body is too long, too slow or badly encoded."""
+    """Read a request's body. Raises ApiError if the body is too long, too slow or compressed."""
+    if request.headers.get("Content-Encoding", "identity").lower() != "identity":
+        raise ApiError(415, "invalid", "the body is compressed", "Send the body without Content-Encoding.")
     try:
         async with asyncio.timeout(BODY_SECONDS):
             await request.content.readexactly(MAX_BODY_BYTES + 1)

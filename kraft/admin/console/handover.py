@@ -14,9 +14,8 @@ ELECTIONS_HEADER: Final = "Kraft-Elections"
 CLUSTER_PATH: Final = "/api/cluster"
 
 MAX_ELECTIONS: Final = 100
+"""As many fit into a header if their topics have the longest names."""
 NAMED_PARTITIONS: Final = 3
-MAX_HEADER_BYTES: Final = 128 * 1024
-"""Fits MAX_ELECTIONS whose topics have the longest names."""
 
 
 TRUSTED_VARIABLE: Final = "KRAFT_TRUSTED_"

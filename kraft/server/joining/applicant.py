@@ -8,11 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import math
 import time
 from collections.abc import AsyncIterator, Mapping
-from functools import partial
 from typing import Final
 
 import msgspec
@@ -20,6 +18,7 @@ from aiohttp import web
 
 from kraft.process.bind_errors import bind_failure
 from kraft.process.events import Events
+from kraft.process.http_port import HttpPort
 from kraft.server.config import Address, NetworkConfig
 from kraft.server.joining.calls import ask, respond
 from kraft.server.joining.errors import JoinError
@@ -164,26 +163,15 @@ async def listening(address: Address, token: JoinToken, attempt: str) -> AsyncIt
 
     app = web.Application()
     Routes(app, tls=None, refused=lambda *_: None).add("*", "/{path:.*}", handle, PROBES)
-    quiet = logging.getLogger("aiohttp.applicant")
-    quiet.disabled = True  # former peers dial with TLS, which aiohttp would log with tracebacks
-    runner = web.AppRunner(app, access_log=None, logger=quiet, handle_signals=False, shutdown_timeout=1.0)
-    await runner.setup()
-    loop, accept = asyncio.get_running_loop(), partial(_accept, runner)
+    port, loop = HttpPort(app, lambda: MAX_CALLERS), asyncio.get_running_loop()
+    await port.start()
     async with contextlib.AsyncExitStack() as stack:
-        stack.push_async_callback(runner.cleanup)
+        stack.push_async_callback(port.close)
         try:
             for bound in await bind_host("" if address.host == "::" else address.host, address.port):
                 start_listening(bound, _BACKLOG)
-                server = await loop.create_server(accept, sock=bound, backlog=_BACKLOG)
+                server = await loop.create_server(port.accept, sock=bound, backlog=_BACKLOG)
                 stack.push_async_callback(close_server, server)
         except OSError as error:
             raise _bind_error(address, error) from None
         yield
-
-
-def _accept(runner: web.AppRunner) -> asyncio.BaseProtocol:
-    assert runner.server is not None
-    for oldest in runner.server.connections[: 1 - MAX_CALLERS]:
-        if oldest.transport is not None:
-            oldest.transport.abort()
-    return runner.server()

@@ -16,6 +16,7 @@ from kraft.server.joining.calls import ask, respond
 from kraft.server.joining.errors import JoinError
 from kraft.server.joining.exchange import Answer, Application, Deferred, Granted, Question, Refused, Waiting
 from kraft.server.joining.tokens import JoinToken
+from kraft.server.security.join_audit import JoinAudit
 from kraft.server.transport.errors import PeerUnavailable
 from metadata.controller.commands.join_commands import AdmitNode, AdmitNodeReply
 from metadata.records import PeerEndpoint
@@ -40,12 +41,14 @@ class Door:
         token: Callable[[], JoinToken | None],
         grant: Callable[[int], Granted],
         refused: Callable[[str, str | None], None],
+        audit: JoinAudit,
     ) -> None:
         self._own = own
         self._controller = controller
         self._token = token
         self._grant = grant
         self._refused = refused
+        self._audit = audit
         self._applicants = asyncio.Semaphore(MAX_APPLICANTS)
 
     async def handle(self, request: web.Request) -> web.Response:
@@ -61,11 +64,15 @@ class Door:
                 result = await self._admit(token, question.application)
             if isinstance(result, Refused):
                 self._refused(f"a node cannot join: {result.reason}", request.remote)
+                self._audit.refused(request, result.reason)
+            elif isinstance(result, Granted):
+                self._audit.admitted(request, result.node_id, question.application.address)
             return result
 
         response = await respond(request, token, answer)
         if response.status == 403:
             self._refused(f"{request.remote} asks to join without the current join token", request.remote)
+            self._audit.refused(request, "the join token is wrong, or has been rotated")
         return response
 
     async def _admit(self, token: JoinToken, application: Application) -> Answer:

@@ -30,6 +30,7 @@ from kraft.server.joining.exchange import JOIN_PATH, Granted
 from kraft.server.joining.membership import read_membership, write_membership
 from kraft.server.joining.secure_layout import ADMIN, MECHANISMS, SecureLayout
 from kraft.server.joining.tokens import MAX_ADDRESSES, TOKEN_FILE, JoinToken
+from kraft.server.security.join_audit import JoinAudit
 from kraft.server.transport.server.routes import PROBES
 from kraft.server.transport.server.server import NodeServer
 from metadata.controller.commands.client_commands import AlterUserScramCredentials, ScramUpsertion
@@ -67,7 +68,8 @@ class Keeper:
         self._problems: dict[str, str] = {}
         self._events = Events("join")
         own = config.network.advertised_node_listener
-        door = Door(own, broker.controller, self._current_token, self._grant, server.failures.add)
+        audit = JoinAudit(broker.context.rights.audit, config.network.node_listener_name)
+        door = Door(own, broker.controller, self._current_token, self._grant, server.failures.add, audit)
         server.routes.add("POST", JOIN_PATH, door.handle, PROBES)  # the exchange has its own encryption
         broker.lifecycle.on_unregistered = self._stop_if_removed
         broker.lifecycle.removal_advice = (

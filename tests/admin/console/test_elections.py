@@ -6,7 +6,8 @@ from uuid import UUID
 
 import msgspec
 
-from kraft.admin.console.handover import MAX_ELECTIONS, MAX_HEADER_BYTES, RememberedElection
+from kraft.admin.console.handover import MAX_ELECTIONS, RememberedElection
+from kraft.process.http_port import MAX_HEADER_BYTES
 from kraft.server.gateway.elections import ElectionMemory
 from metadata.image import PartitionImage, TopicImage, TopicsImage
 

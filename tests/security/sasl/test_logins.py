@@ -231,6 +231,27 @@ async def test_strangers_take_no_memory_of_members(start: Any, monkeypatch: pyte
     assert await end_offset(observer) == 1
 
 
+async def test_slow_strangers_give_way_and_members_stay(
+    start: Any, logged: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(logins, "MAX_STRANGERS", 2)
+    monkeypatch.setattr(logins, "PATIENCE", 20.0)
+    node = await start()
+    member, strangers = await node.logged_in("PLAIN", "ann", "a"), []
+    for _ in range(2):
+        strangers.append(await node.connect())
+        await strangers[-1].handshake("PLAIN")
+    waiting = asyncio.create_task(node.logged_in("PLAIN", "bob", "b"))
+    assert await (await node.connect("OPEN")).is_served()
+    assert logged(FAILED) == []
+    node.clock.ahead += logins.PATIENCE
+    assert await (await waiting).is_served()
+    assert await strangers[0].rest() == b""
+    assert [each["reason"] for each in logged(FAILED)] == ["the login is too slow while other clients wait"]
+    await strangers[1].exchange(b"\0ann\0a")
+    assert await member.is_served()
+
+
 async def test_a_removed_user_is_disconnected_but_a_new_password_is_not(start: Any, logged: Any) -> None:
     node = await start()
     for mechanism in (SHA_256, SHA_512):

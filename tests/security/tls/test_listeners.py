@@ -16,8 +16,8 @@ from cryptography.hazmat.primitives import serialization
 from kafkawire.apis import ApiKey
 from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kraft.launch.local_cluster import HOST, reserve_port
+from kraft.process import line_budget
 from kraft.process.certificates import Validity
-from kraft.server.broker.network import bad_frames
 from kraft.server.node import NodeFailureError
 from kraft.server.security.tls import clients
 from tests.security.sasl.logins import PLAIN_MODULE, Client, RunningNode, frame, running
@@ -133,7 +133,7 @@ async def test_each_refused_client_gets_one_line(
 async def test_tls_on_a_plain_port_is_logged_at_a_limited_rate(
     node: RunningNode, log: Log, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(bad_frames, "LINES_PER_MINUTE", 2)
+    monkeypatch.setattr(line_budget, "LINES_PER_PERIOD", 4)
     for ahead in (0, 0, 0, 0, 0, 61):
         node.clock.ahead = ahead
         assert not await is_served(node.port("OPEN"), context_of())

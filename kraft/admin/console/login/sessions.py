@@ -20,6 +20,7 @@ from kraft.admin.console.login.brokers import BrokerLogin, LoginProbe
 from kraft.admin.console.login.credentials import Credentials, credentials_of_header, login_needed
 from kraft.admin.console.state import ConsoleOptions, ConsoleState
 from kraft.process.events import Events
+from kraft.process.line_budget import LineBudget
 
 MAX_SESSIONS: Final = 64
 MAX_SESSIONS_OF_USER: Final = 8
@@ -63,6 +64,7 @@ class SessionStore:
         self._sweeping: asyncio.Task[None] | None = None
         self._closing: set[asyncio.Task[None]] = set()
         self._events = Events("console")
+        self._failures = LineBudget()
 
     async def log_in(self, credentials: Credentials, address: str) -> tuple[str, UserSession]:
         """Begin a session, and return its cookie too. Raises ApiError."""
@@ -131,8 +133,9 @@ class SessionStore:
         try:
             target = await self.brokers.log_in(credentials)
         except ApiError as error:
-            # Without the name, which may be a password in the wrong field.
-            self._events.warning("console.login_failed", address=address, reason=str(error))
+            if (more := self._failures.take(self._monotonic(), address)) is not None:
+                # Without the name, which may be a password in the wrong field.
+                self._events.warning("console.login_failed", address=address, reason=str(error), **more)
             raise
         if (known := self._current(key)) is not None:  # the same header came from two addresses
             return known

@@ -17,11 +17,10 @@ import msgspec
 from kafkawire.errors import KafkaError
 from kafkawire.frames import FrameError
 from kafkawire.messages import LONG_REQUEST
-from kraft.process.events import Events
-from kraft.server.broker.network.bad_frames import BadFrames
 from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.flow_control import ENDED_BY_BROKER, WITHOUT_SOCKET, FlowControl, Pause, Turn
 from kraft.server.broker.network.outgoing import Outgoing, ResponsePart
+from kraft.server.broker.network.refusal_log import RefusalLog
 from kraft.server.broker.network.request_buffer import RequestBuffer
 from kraft.server.broker.network.request_memory import RequestMemory
 from kraft.server.broker.network.response_slot import Amend, ResponseSlot
@@ -35,8 +34,6 @@ _CLOCK_CHECK_EVERY = 8
 """Requests between two readings of the clock."""
 _IDLE, _RUNNING = Turn.IDLE, Turn.RUNNING  # looking up an enum member would cost every request
 
-_EVENTS = Events("listener")
-
 
 class SharedByConnections(msgspec.Struct, frozen=True):
     """Keeps the connections of one broker from harming each other. `now` gives monotonic seconds."""
@@ -48,7 +45,7 @@ class SharedByConnections(msgspec.Struct, frozen=True):
     """Open connections, oldest first."""
     backlogged: set[ClientConnection] = set()
     """Connections with requests left after their turn. They share the time of one turn."""
-    bad_frames: BadFrames = msgspec.field(default_factory=BadFrames)
+    refusals: RefusalLog = msgspec.field(default_factory=RefusalLog)
 
 
 class Dispatch(Protocol):
@@ -274,11 +271,8 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def refuse(self, error: KafkaError) -> None:
         """Close after a malformed request, as Kafka does: the rest of the stream cannot be trusted."""
-        _EVENTS.info(
-            "connection.refused",
-            peer=self.session.peer,
-            reason=error.message or error.code.name,
-        )
+        reason = error.message or error.code.name
+        self._shared.refusals.refused(self._shared.now(), self.session.address[0], self.session.peer, reason)
         self.close()
 
     def abort(self) -> None:
@@ -351,7 +345,8 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def _close_after_bad_frame(self, reason: str) -> None:
         if self._gate is None or not self._gate.bad_frame(reason):
-            self._shared.bad_frames.log(self.session.peer, reason, self._shared.now())
+            session = self.session
+            self._shared.refusals.bad_frame(self._shared.now(), session.address[0], session.peer, reason)
         self.close()
 
     def _prepare_to_read(self) -> None:

@@ -154,6 +154,8 @@ class Listeners:
                 accepted[first] = address
                 if self._uses_tls(listener):
                     await self._tls_handshakes().until_room()
+                if self.logins is not None and self._protocol(listener).uses_sasl:
+                    await self.logins.until_room()
                 # Another listener may have used up the quota meanwhile.
                 await self._until_room(listener)
                 most = TLS_ACCEPTS_PER_PASS if self._uses_tls(listener) else ACCEPTS_PER_PASS
@@ -209,7 +211,8 @@ class Listeners:
         if not self._within_rate(accepted, address):
             return
         if not self._counts.add(listener, address, self._quota(listener)):
-            _EVENTS.info("connection.refused", peer=address, reason="too many connections from this address")
+            reason = "too many connections from this address"
+            self._shared.refusals.refused(self._shared.now(), address, address, reason)
             accepted.close()
             await asyncio.sleep(0)  # otherwise a reconnecting client monopolises the loop
             return
@@ -232,12 +235,15 @@ class Listeners:
             lost()
             raise
 
+    def _protocol(self, listener: str) -> SecurityProtocol:
+        return self.protocols.get(listener, SecurityProtocol.PLAINTEXT)
+
     def _uses_tls(self, listener: str) -> bool:
-        return self.protocols.get(listener, SecurityProtocol.PLAINTEXT).uses_tls
+        return self._protocol(listener).uses_tls
 
     def connection(self, listener: str) -> ClientConnection:
         """Create the protocol for a new connection on this listener."""
-        protocol = self.protocols.get(listener, SecurityProtocol.PLAINTEXT)
+        protocol = self._protocol(listener)
         gate = None
         if protocol.uses_sasl:
             assert self.logins is not None, "a SASL listener accepts nobody without its logins"

@@ -69,6 +69,8 @@ class SharedByLogins(msgspec.Struct, frozen=True):
     memory: RequestMemory
     report: LoginReport
     admitted: dict[Login, Identity] = {}
+    strangers: dict[Login, float] = {}
+    """The open connections that have never logged in, with the times of their opening, oldest first."""
 
 
 class _Phase(Enum):
@@ -110,6 +112,7 @@ class Login:
 
     def opened(self, connection: ClientConnection) -> None:
         self._connection = connection
+        self._shared.strangers[self] = self._shared.clock.monotonic()
         self._start_deadline()
 
     def lost(self) -> None:
@@ -117,6 +120,7 @@ class Login:
         if self._phase is not _Phase.SERVING:
             self._phase = _Phase.ENDED
         self._shared.admitted.pop(self, None)
+        self._shared.strangers.pop(self, None)
         self._cancel_waits()
 
     def bad_frame(self, reason: str) -> bool:
@@ -143,6 +147,12 @@ class Login:
         """Close the connection, because its credential is gone."""
         self._shared.report.revoked(self._connection.session)
         self._close()
+
+    def displace(self) -> None:
+        """Close the connection of a stranger at once, to make room for another."""
+        self._report(Refused("the login is too slow while other clients wait"))
+        self.lost()
+        self._connection.abort()
 
     def _serve(self, connection: ClientConnection, frame: memoryview) -> Sequence[ResponsePart] | None:
         """The dispatcher of a session that expires. Other sessions get ILLEGAL_SASL_STATE, as in Kafka."""
@@ -269,6 +279,7 @@ class Login:
         if lifetime_ms:
             self._set_timer(lifetime_ms / 1000, self._suspend)
         shared.admitted[self] = identity
+        shared.strangers.pop(self, None)
         session.principal = identity.principal
         session.has_delegation_token = identity.token_id is not None
         self._connection.route(self._serve if lifetime_ms else shared.dispatch)

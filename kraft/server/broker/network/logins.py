@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING, Final
 
 from kraft.process.clock import Clock
@@ -18,6 +19,11 @@ if TYPE_CHECKING:
 
 STRANGERS_MEMORY: Final = 32 * 1024 * 1024
 """Bytes for the long requests of all who have not logged in. They take none of the other clients' memory."""
+MAX_STRANGERS: Final = 1024
+"""Connections that have not logged in. Further clients wait in the kernel's backlog."""
+PATIENCE: Final = 2.0
+"""Seconds that a client has for its login while further clients wait for room."""
+_ROOM_CHECK_INTERVAL: Final = 0.02
 
 
 class Logins:
@@ -51,6 +57,16 @@ class Logins:
             self.report,
         )
         return Login(self._authenticator.config.listeners[listener], self._shared)
+
+    async def until_room(self) -> None:
+        """Wait until a login may begin. Slow clients give way, so they cannot keep others out."""
+        strangers = self._shared.strangers if self._shared else {}
+        while len(strangers) >= MAX_STRANGERS:
+            oldest, since = next(iter(strangers.items()))
+            if self._clock.monotonic() - since >= PATIENCE:
+                oldest.displace()
+            else:
+                await asyncio.sleep(_ROOM_CHECK_INTERVAL)
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
         """Close the connections of removed users and tokens."""

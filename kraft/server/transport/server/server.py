@@ -7,18 +7,17 @@ bodies are read. Silent connections are closed.
 from __future__ import annotations
 
 import asyncio
-import logging
 import ssl
-from collections.abc import Awaitable, Callable, MutableMapping
-from typing import Any
+from collections.abc import Awaitable, Callable
 
 from aiohttp import WSMsgType, web
-from aiohttp.http import HttpProcessingError
 from aiohttp.typedefs import Middleware
 
 from kafkawire.errors import KafkaError
 from kraft.process.clock import SystemClock
 from kraft.process.events import Events
+from kraft.process.http_port import HttpPort, trust
+from kraft.process.line_budget import LineBudget
 from kraft.server.system import open_files
 from kraft.server.transport import bulk, handshake
 from kraft.server.transport.binding import bind_host, start_listening
@@ -41,8 +40,6 @@ from kraft.version import __version__
 from logstore.disk.storage import StorageError
 
 _BACKLOG = 128
-_MAX_URL_BYTES = 64 * 1024
-"""Fits the console's cursor for a topic with thousands of partitions."""
 
 _OFFERS = {handshake.RELEASE_HEADER: __version__, handshake.FRAMES_HEADER: handshake.FRAMES_VERSION}
 
@@ -50,31 +47,20 @@ _HttpHandler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 class AuthenticationFailures:
-    """Counts failed authentications. Logs each reason once, and remembers up to `REASONS` reasons."""
+    """Counts failed authentications, and logs each reason once a minute. `now` gives monotonic seconds."""
 
-    REASONS = 1000
-
-    def __init__(self, events: Events) -> None:
+    def __init__(self, events: Events, now: Callable[[], float]) -> None:
         self._events = events
-        self._logged: set[str] = set()
+        self._now = now
+        self._budget = LineBudget()
         self.count = 0
 
     def add(self, error: Exception | str, remote: str | None) -> None:
-        """Count a failure, and log it if its reason is new."""
+        """Count a failure, and log it within the budget."""
         self.count += 1
         reason = str(error)
-        if reason not in self._logged and len(self._logged) < self.REASONS:
-            self._logged.add(reason)
-            self._events.warning("peer.refused", remote=remote, reason=reason)
-
-
-class _WithoutQuotes(logging.LoggerAdapter):  # type: ignore[type-arg]
-    """aiohttp's log without the errors of its parser, which quote the request and so its credentials."""
-
-    def process(self, msg: Any, kwargs: MutableMapping[str, Any]) -> tuple[Any, MutableMapping[str, Any]]:
-        if isinstance(error := kwargs.get("exc_info"), HttpProcessingError):
-            return f"{msg}: {type(error).__name__}", {}
-        return msg, kwargs
+        if (more := self._budget.take(self._now(), remote or "", (remote, reason))) is not None:
+            self._events.warning("peer.refused", remote=remote, reason=reason, **more)
 
 
 class NodeServer:
@@ -104,14 +90,12 @@ class NodeServer:
         if security.tls is not None:
             self._most_anonymous = min(self._most_anonymous, limits.tls_connections)
         self._links: dict[bytes, Link] = {}
-        self._silent: set[asyncio.BaseProtocol] = set()
-        self._authenticated: set[asyncio.BaseProtocol] = set()
-        self._runner: web.AppRunner | None = None
         self._events = Events("transport", node=node_id)
         self.handlers = Handlers(limits, on_bug or BugLog(self._events))
-        self.failures = AuthenticationFailures(self._events)
+        self.failures = AuthenticationFailures(self._events, self._clock.monotonic)
         self.app = web.Application(client_max_size=limits.max_frame, middlewares=[self._middleware()])
-        self.acceptor = Acceptor(self._accept, self.failures.add, security.tls, limits)
+        self._port = HttpPort(self.app, self._most_strangers, silent_seconds=limits.handshake_seconds)
+        self.acceptor = Acceptor(self._port.accept, self.failures.add, security.tls, limits)
         self.routes = Routes(self.app, security.tls, self.failures.add)
         self.routes.add("POST", handshake.HELLO_PATH, self._hello, NODES)
         self.routes.add("POST", handshake.PROOF_PATH, self._proof, NODES)
@@ -126,19 +110,7 @@ class NodeServer:
     async def start(self, host: str, port: int) -> int:
         """Listen and return the bound port; `port` 0 picks a free port. Raises OSError."""
         self.routes.check_declared()
-        runner = web.AppRunner(
-            self.app,
-            access_log=None,
-            logger=_WithoutQuotes(logging.getLogger("aiohttp.server")),
-            handle_signals=False,
-            shutdown_timeout=1.0,
-            keepalive_timeout=60.0,
-            lingering_time=min(1.0, self._limits.handshake_seconds),
-            tcp_keepalive=True,
-            max_line_size=_MAX_URL_BYTES,
-        )
-        await runner.setup()
-        self._runner = runner
+        await self._port.start()
         sockets = await bind_host(host, port)
         port = int(sockets[0].getsockname()[1])
         for bound in sockets:
@@ -151,43 +123,15 @@ class NodeServer:
         await self.acceptor.close()
         for link in self.links:
             link.close()
-        if self._runner is not None and self._runner.server is not None:
-            connections = [each.transport for each in self._runner.server.connections]
-            await self._runner.cleanup()
-            for transport in connections:
-                if transport is not None:
-                    transport.abort()  # a peer that does not read would keep its connection
+        await self._port.close()
 
-    def _accept(self) -> asyncio.BaseProtocol:
-        """Create the protocol for a new connection, with a deadline for its first request."""
-        assert self._runner is not None
-        assert self._runner.server is not None
-        self._make_room(self._runner.server.connections)
-        protocol = self._runner.server()
-        self._silent.add(protocol)
-        asyncio.get_running_loop().call_later(self._limits.handshake_seconds, self._close_if_silent, protocol)
-        return protocol
-
-    def _make_room(self, connections: list[web.RequestHandler]) -> None:
-        """Close the oldest unauthenticated connections, so that one more stays within the limit."""
-        self._authenticated.intersection_update(connections)
-        anonymous = [each for each in reversed(connections) if each not in self._authenticated]
-        most = min(self._most_anonymous, open_files.limit() // open_files.HTTP_SHARE)
-        for protocol in anonymous[most - 1 :]:
-            if protocol.transport is not None:
-                protocol.transport.abort()
-
-    def _close_if_silent(self, protocol: web.RequestHandler) -> None:
-        if protocol in self._silent:
-            self._silent.remove(protocol)
-            if protocol.transport is not None:
-                protocol.transport.abort()
+    def _most_strangers(self) -> int:
+        return min(self._most_anonymous, open_files.limit() // open_files.HTTP_SHARE)
 
     def _middleware(self) -> Middleware:
         @web.middleware
         async def reject_invalid(request: web.Request, handler: _HttpHandler) -> web.StreamResponse:
             """Answer an invalid request with an HTTP error status, and close its connection."""
-            self._silent.discard(request.protocol)
             try:
                 await self.routes.admit(request)
                 return await handler(request)
@@ -235,7 +179,7 @@ class NodeServer:
 
     async def _link(self, request: web.Request) -> web.StreamResponse:
         session = self._handshake.open(request.headers.get("Authorization", ""), self._clock.monotonic())
-        self._authenticated.add(request.protocol)
+        trust(request)
         max_frame, max_queued = (
             self._limits.frame_for(session.client.incarnation),
             self._limits.outgoing_bytes,
@@ -297,7 +241,7 @@ class NodeServer:
             raise AuthenticationError("a bulk call of a session that has no link")
         body = await self._body(request, self._limits.max_frame)
         link.session.verify(request.path, counter, proof, body)
-        self._authenticated.add(request.protocol)
+        trust(request)
         outcome = await self._outcome(link, request.match_info["method"], decode_value(body))
         if link.closed:
             return web.Response(status=401, text="the session has ended")

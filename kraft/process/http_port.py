@@ -1,0 +1,180 @@
+"""Serves an aiohttp application within one budget for all strangers. Every HTTP port is an `HttpPort`.
+
+A stranger is a connection that has not proved to be a node. No request's body is ever decompressed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable
+from typing import Any, Final, cast
+
+from aiohttp import web
+from aiohttp.http import HttpProcessingError
+from aiohttp.typedefs import Handler
+
+from kraft.process.line_budget import LineBudget
+
+MAX_HEADER_BYTES: Final = 128 * 1024
+"""Limit of a URL, and of one header. Fits the largest OAuth token, and the console's longest cursor."""
+STRANGERS_BYTES: Final = 32 * 1024 * 1024
+"""Limit of the unanswered requests of all strangers. The connection with the most bytes gives way."""
+MAX_LINES: Final = 2048
+"""Limit of the lines in one stranger's unanswered requests. Each header and chunk costs the parser a call."""
+SILENT_SECONDS: Final = 5.0
+_KEEPALIVE_SECONDS: Final = 60.0
+
+
+class HttpPort:
+    """Call `start`, then give each socket the protocol from `accept`.
+
+    `most_strangers` gives the limit of their connections, beyond which the oldest gives way. A connection
+    must send its first request within `silent_seconds`. With `cancels`, a caller's leaving ends its request.
+    """
+
+    def __init__(
+        self,
+        app: web.Application,
+        most_strangers: Callable[[], int],
+        *,
+        silent_seconds: float = SILENT_SECONDS,
+        shutdown_seconds: float = 1.0,
+        cancels: bool = False,
+    ) -> None:
+        app.middlewares.insert(0, _accounting)
+        self._runner = web.AppRunner(
+            app, handle_signals=False, shutdown_timeout=shutdown_seconds, handler_cancellation=cancels
+        )
+        self._strangers = _Strangers(most_strangers, silent_seconds)
+        self._log = _ServerLog()
+
+    async def start(self) -> None:
+        """Start the application."""
+        await self._runner.setup()
+
+    def accept(self) -> asyncio.Protocol:
+        """The protocol of a new connection."""
+        assert self._runner.server is not None, "the port has started"
+        return _Connection(self._runner.server, self._strangers, self._log)
+
+    async def close(self) -> None:
+        """End the application and all connections."""
+        if self._runner.server is not None:
+            transports = [each.transport for each in self._runner.server.connections]
+            await self._runner.cleanup()
+            for transport in filter(None, transports):
+                transport.abort()  # a caller that does not read would keep its connection
+
+
+def trust(request: web.Request) -> None:
+    """Take the request's connection out of the strangers' budget."""
+    cast("_Connection", request.protocol).leave_strangers()
+
+
+@web.middleware
+async def _accounting(request: web.Request, handler: Handler) -> web.StreamResponse:
+    connection = cast("_Connection", request.protocol)
+    connection.end_silence()
+    try:
+        return await handler(request)
+    finally:
+        connection.answered()
+
+
+class _Strangers:
+    """The strangers of one port."""
+
+    def __init__(self, most: Callable[[], int], silent_seconds: float) -> None:
+        self.silent_seconds = silent_seconds
+        self.unanswered: dict[_Connection, int] = {}
+        """The bytes of each stranger since its last response, oldest connection first."""
+        self._most = most
+        self._bytes = 0
+
+    def add(self, connection: _Connection) -> None:
+        while self.unanswered and len(self.unanswered) >= self._most():
+            next(iter(self.unanswered)).drop()
+        self.unanswered[connection] = 0
+
+    def set(self, connection: _Connection, size: int) -> None:
+        self._bytes += size - self.unanswered[connection]
+        self.unanswered[connection] = size
+        while self._bytes > STRANGERS_BYTES:
+            max(self.unanswered, key=self.unanswered.__getitem__).drop()
+
+    def remove(self, connection: _Connection) -> None:
+        self._bytes -= self.unanswered.pop(connection, 0)
+
+
+class _Connection(web.RequestHandler):
+    """aiohttp's protocol, which parses only what the budget allows."""
+
+    def __init__(self, server: web.Server, strangers: _Strangers, log: _ServerLog) -> None:
+        super().__init__(
+            server,
+            loop=asyncio.get_running_loop(),
+            logger=cast("logging.Logger", log),
+            access_log=cast("logging.Logger", None),
+            keepalive_timeout=_KEEPALIVE_SECONDS,
+            lingering_time=min(1.0, strangers.silent_seconds),
+            max_line_size=MAX_HEADER_BYTES,
+            max_field_size=MAX_HEADER_BYTES,
+            auto_decompress=False,
+        )
+        self._strangers = strangers
+        self._lines = 0
+        self._is_dropped = False
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._socket = cast("asyncio.Transport", transport)
+        self._silence = asyncio.get_running_loop().call_later(self._strangers.silent_seconds, self.drop)
+        self._strangers.add(self)
+        super().connection_made(transport)
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        self.leave_strangers()
+        super().connection_lost(exc)
+
+    def data_received(self, data: bytes) -> None:
+        if (size := self._strangers.unanswered.get(self)) is not None:
+            self._lines += data.count(b"\r\n")
+            if self._lines > MAX_LINES:
+                self.drop()
+            else:
+                self._strangers.set(self, size + len(data))
+        if not self._is_dropped:
+            super().data_received(data)
+
+    def end_silence(self) -> None:
+        self._silence.cancel()
+
+    def answered(self) -> None:
+        if self in self._strangers.unanswered:
+            self._lines = 0
+            self._strangers.set(self, 0)
+
+    def leave_strangers(self) -> None:
+        self.end_silence()
+        self._strangers.remove(self)
+
+    def drop(self) -> None:
+        self._is_dropped = True
+        self.leave_strangers()
+        self._socket.abort()
+
+
+class _ServerLog(logging.LoggerAdapter):  # type: ignore[type-arg]
+    """aiohttp's log. The parser's errors are limited, and lose their text, which may quote credentials."""
+
+    def __init__(self) -> None:
+        super().__init__(logging.getLogger("aiohttp.server"))
+        self._budget = LineBudget()
+
+    def log(self, level: int, msg: object, *args: object, **kwargs: Any) -> None:
+        error = kwargs.get("exc_info")
+        if not isinstance(error, HttpProcessingError):
+            super().log(level, msg, *args, **kwargs)
+        elif self._budget.take(time.monotonic(), "", (type(error), *map(str, args))) is not None:
+            super().log(level, f"{msg}: {type(error).__name__}", *args)
