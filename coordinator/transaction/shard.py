@@ -38,6 +38,7 @@ from coordinator.transaction.commands import (
 from coordinator.transaction.deadlines import Deadlines
 from coordinator.transaction.epochs import EpochBump, check_not_successor, may_bump, next_epoch
 from coordinator.transaction.formats import check_id, decode_key, decode_value, encode_key, encode_value
+from coordinator.transaction.invariants import check_change
 from coordinator.transaction.states import (
     TRANSACTION_V2,
     CompleteAbort,
@@ -110,6 +111,8 @@ class TransactionShard:
             self._prepared.pop(transaction.transactional_id, None)
 
     def _write(self, transaction: TransactionMetadata, reply: Any) -> ShardDecision[Any]:
+        if (before := self._transactions.get(transaction.transactional_id)) is not None:
+            check_change(before, transaction)
         value = encode_value(transaction)
         self._written = (value, transaction)
         return ShardDecision((LogRecord(encode_key(transaction.transactional_id), value),), reply)

@@ -38,6 +38,7 @@ from coordinator.group.happenings import (
 from coordinator.group.outcome import Effects
 from coordinator.group.timers import Timers
 from kafkawire.errors import ErrorCode
+from logstore.invariants import violated
 
 SHORTEST_WAIT: Final = 1.0
 """Minimum seconds between checks of a group that no member rejoins."""
@@ -245,6 +246,8 @@ class Rebalancing:
 
     def distribute_assignments(self, group: ClassicGroup, out: Effects, now: float, now_ms: int) -> None:
         """Write the leader's assignments, and reply to the waiting members."""
+        if not isinstance(group.state, CompletingRebalance):
+            violated("a generation is assigned once", group=group.group_id, generation=group.generation)
         group.transition_to(STABLE, now_ms)
         self.write(group, out)
         out.note(

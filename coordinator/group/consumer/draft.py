@@ -28,6 +28,7 @@ from coordinator.group.happenings import CONSUMER, GroupAssigned, JoinReason, Me
 from coordinator.group.outcome import Effects
 from coordinator.group.topics import KnownTopics, TopicFilter
 from coordinator.work import at_once
+from logstore.invariants import violated
 
 FIRST_EPOCH: Final = 1
 """The epoch of a new group. Members wait in this epoch for the first target, since epoch 0 means a join."""
@@ -94,8 +95,12 @@ class Draft:
 
     def put_progress(self, member_id: str, progress: Progress) -> None:
         """Write a member's current assignment, if changed."""
-        if self.group.progress_of(member_id) != progress:
-            self.write(ProgressChange(self.group_id, member_id, progress))
+        before = self.group.progress_of(member_id)
+        if before == progress:
+            return
+        if not all(map(self.group.is_free, progress.owned - before.owned)):
+            violated("a partition has one owner in a group", group=self.group_id, member=member_id)
+        self.write(ProgressChange(self.group_id, member_id, progress))
 
     def remove(self, member_id: str) -> None:
         """Write a member's tombstones."""
@@ -203,6 +208,14 @@ class Draft:
 
     def complete_target(self, epoch: int, default_assignor: str) -> None:
         """Write that the members' targets are those of `epoch`."""
+        if not self.group.target_epoch <= epoch <= self.group.epoch:
+            violated(
+                "a target's epoch never falls, and never exceeds the group's epoch",
+                group=self.group_id,
+                group_epoch=self.group.epoch,
+                target_epoch=self.group.target_epoch,
+                new_epoch=epoch,
+            )
         members, assignor = len(self.group.members), self.group.assignor(default_assignor)
         self.write(TargetEpochChange(self.group_id, epoch))
         self.out.note(GroupAssigned(self.group_id, CONSUMER, epoch, members, assignor))
