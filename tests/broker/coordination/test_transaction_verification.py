@@ -245,3 +245,28 @@ async def test_thousands_of_verifications_do_not_close_the_link() -> None:
     finally:
         await peer.close()
         await server.close()
+
+
+class CoordinatorWithOlderMetadata:
+    """The link to a coordinator that has not yet seen this broker's registration."""
+
+    def peer(self, _broker_id):
+        return self
+
+    async def call(self, *_, **__):
+        raise KafkaError(ErrorCode.STALE_BROKER_EPOCH)
+
+
+async def test_a_producer_may_retry_until_the_coordinator_knows_the_broker():
+    log = Log.open(MemoryStorage(random.Random(1)), "/data/orders-0", LogConfig(), now_ms=NOW_MS)
+    partition = LocalReplica("orders", (b"id", 0), log, 1, ReplicationSettings(), PendingWork(lambda: None))
+    verification = TransactionVerification(
+        1,
+        Coordinator(),
+        CoordinatorWithOlderMetadata(),
+        OnePartition(partition),
+        lambda _: 2,
+        MetadataCache(),
+    )
+    checks = verification.begin_all(produce(0), lambda _: True, begins_at_zero=False)
+    assert await verification.verify("copier", checks) == {("orders", 0): ErrorCode.NETWORK_EXCEPTION}

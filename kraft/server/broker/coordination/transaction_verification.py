@@ -47,6 +47,12 @@ ADD_ATTEMPTS: Final = 3
 MAX_CALLS: Final = 1024
 """Unanswered calls to one broker; further calls wait. Exceeding `Limits.calls_per_link` closes the link."""
 
+_FOR_PRODUCERS: Final = {
+    ErrorCode.PRODUCER_FENCED: ErrorCode.INVALID_PRODUCER_EPOCH,
+    # The coordinator does not know this broker's registration yet. The producer must retry, not abort.
+    ErrorCode.STALE_BROKER_EPOCH: ErrorCode.NETWORK_EXCEPTION,
+}
+
 
 class PartitionCheck(NamedTuple):
     """A pending verification. `sequence` is the lowest sequence allowed for a new producer."""
@@ -227,8 +233,7 @@ class TransactionVerification:
         try:
             return await self._call_coordinator(command, add)
         except KafkaError as error:
-            fenced = error.code is ErrorCode.PRODUCER_FENCED
-            return [ErrorCode.INVALID_PRODUCER_EPOCH if fenced else error.code] * len(checks)
+            return [_FOR_PRODUCERS.get(error.code, error.code)] * len(checks)
 
     async def _call_coordinator(self, command: VerifyPartitions, add: bool) -> Sequence[ErrorCode]:
         index = self._coordinator.partition_for(command.transactional_id)
