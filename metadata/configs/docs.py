@@ -40,12 +40,13 @@ Later rows win.
 | --- | --- | --- |
 | file | `node.id=1` | an error, or a warning if it looks like a plugin's key |
 | variables of the `apache/kafka` image | `KAFKA_NODE_ID=1`, `CLUSTER_ID=…` | a warning |
+| variables of Bitnami's image | `KAFKA_CFG_NODE_ID=1`, `KAFKA_KRAFT_CLUSTER_ID=…` | a warning |
 | our variables | `KRAFT_NODE_ID=1` | a warning |
 | flags | `--set node.id=1`, `--node-id 1` | an error |
 
 In a variable's name, `_` stands for a dot, `__` for an underscore and `___` for a dash.
-Clients use `KAFKA_…` variables too. A node reads them only if `KAFKA_NODE_ID`, `KAFKA_BROKER_ID` or
-`KAFKA_PROCESS_ROLES` is among them, and otherwise warns of each.
+Clients use `KAFKA_…` variables too. A node reads them only if `KAFKA_NODE_ID`, `KAFKA_BROKER_ID`,
+`KAFKA_PROCESS_ROLES` or a `KAFKA_CFG_…` is among them, and otherwise warns of each.
 
 As in the image, `KAFKA_SSL_KEYSTORE_FILENAME` and `KAFKA_SSL_TRUSTSTORE_FILENAME` name stores in
 `/etc/kafka/secrets`. `KAFKA_SSL_KEYSTORE_CREDENTIALS`, `KAFKA_SSL_KEY_CREDENTIALS` and

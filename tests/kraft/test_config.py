@@ -366,6 +366,28 @@ def test_the_environment_and_flags_spell_keys() -> None:
         from_assignments(["a"])
 
 
+def test_bitnamis_variables_configure_a_node() -> None:
+    environment = {
+        "KAFKA_CFG_NODE_ID": "0",
+        "KAFKA_CFG_PROCESS_ROLES": "controller,broker",
+        "KAFKA_CFG_LISTENERS": "PLAINTEXT://:9192,CONTROLLER://:9193",
+        "KAFKA_CFG_CONTROLLER_QUORUM_VOTERS": "0@localhost:9193",
+        "KAFKA_CFG_CONTROLLER_LISTENER_NAMES": "CONTROLLER",
+        "KAFKA_CFG_NUM_PARTITIONS": "3",
+        "KAFKA_NUM_PARTITIONS": "9",
+        "KAFKA_KRAFT_CLUSTER_ID": "abcdefghijklmnopqrstuv",
+        "KAFKA_ENABLE_KRAFT": "yes",
+    }
+    config = build_config(from_environment(environment))
+    assert not config.warnings
+    assert [config.static[each] for each in ("node.id", "num.partitions", "cluster.id", "listeners")] == [
+        "0",
+        "3",
+        "abcdefghijklmnopqrstuv",
+        "PLAINTEXT://:9192,CONTROLLER://:9193",
+    ]
+
+
 def test_properties_notation() -> None:
     text = "a=1\n  b : 2 \nc 3\n! comment\n\n# comment\nd=x\\\n   y\ne\nf\\=g=\\u00e9\\t\\\\\nh=a=b\ni=last\\"
     assert texts(parse_properties(text, "f")) == {

@@ -1,4 +1,4 @@
-"""Collects a node's settings as text. Later sources win: file, `KAFKA_…`, `KRAFT_…`, flags."""
+"""Collects a node's settings as text. Later sources win: file, `KAFKA_…`, `KAFKA_CFG_…`, `KRAFT_…`, flags."""
 
 from __future__ import annotations
 
@@ -15,9 +15,13 @@ VARIABLE_PREFIXES: Final = {SettingSource.KAFKA_VARIABLE: "KAFKA_", SettingSourc
 
 _DOCKER_IMAGE_VARIABLES: Final = frozenset({"KAFKA_NODE_ID", "KAFKA_BROKER_ID", "KAFKA_PROCESS_ROLES"})
 """`KAFKA_…` variables count only if one of these is set, because clients and scripts use the prefix too."""
+_BITNAMI_PREFIX: Final = "KAFKA_CFG_"
+"""Only brokers use this prefix, so these variables always count."""
+_BITNAMI_CLUSTER_ID: Final = "KAFKA_KRAFT_CLUSTER_ID"
 _NOT_CONFIGURATION: Final = re.compile(
     r"KRAFT_(BOOTSTRAP|CONTEXT|TIMEOUT)"  # read by our client commands
     r"|KRAFT_JOIN"  # the join token
+    r"|KAFKA_ENABLE_KRAFT"  # read by Bitnami's start script
     r"|KAFKA_(HOME|VERSION|(\w+_)?OPTS|JMX_\w+|(TOOLS_)?LOG4J_\w+)"  # read by Kafka's start scripts
     r"|\w+_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_(TCP|UDP)(_\w+)?)?)"  # set by Kubernetes for services
 )
@@ -44,7 +48,9 @@ def collect_settings(
 def from_environment(environment: Mapping[str, str]) -> dict[str, Setting]:
     """Read variables as the `apache/kafka` image does: `_` is a dot, `__` an underscore, `___` a dash."""
     settings = {}
-    of_image = not _DOCKER_IMAGE_VARIABLES.isdisjoint(environment)
+    of_image = any(
+        name in _DOCKER_IMAGE_VARIABLES or name.startswith(_BITNAMI_PREFIX) for name in environment
+    )
     # Other software uses the name CLUSTER_ID too, so it counts only beside the image's variables.
     if environment.get("CLUSTER_ID") and of_image:
         settings["cluster.id"] = Setting(
@@ -53,7 +59,7 @@ def from_environment(environment: Mapping[str, str]) -> dict[str, Setting]:
     if jaas_files := _JAAS_OPTION.findall(environment.get("KAFKA_OPTS", "")):
         settings[JAAS_FILE] = Setting(jaas_files[-1], "KAFKA_OPTS", SettingSource.KAFKA_VARIABLE)
     for source, prefix in VARIABLE_PREFIXES.items():
-        for name, value in environment.items():
+        for name, value in sorted(environment.items(), key=lambda each: each[0].startswith(_BITNAMI_PREFIX)):
             if not name.startswith(prefix) or _NOT_CONFIGURATION.fullmatch(name):
                 continue
             if source is SettingSource.KAFKA_VARIABLE and not of_image:
@@ -61,9 +67,15 @@ def from_environment(environment: Mapping[str, str]) -> dict[str, Setting]:
             elif name in _SECRET_FILES and "SSL://" in environment.get("KAFKA_ADVERTISED_LISTENERS", ""):
                 settings.setdefault(_SECRET_FILES[name], _from_secret_file(name, value))
             else:
-                dotted = name.removeprefix(prefix).lower().replace("_", ".")
-                settings[dotted.replace("...", "-").replace("..", "_")] = Setting(value, name, source)
+                settings[_key_of(name, prefix)] = Setting(value, name, source)
     return settings
+
+
+def _key_of(variable: str, prefix: str) -> str:
+    if variable == _BITNAMI_CLUSTER_ID:
+        return "cluster.id"
+    words = variable.removeprefix(_BITNAMI_PREFIX if variable.startswith(_BITNAMI_PREFIX) else prefix)
+    return words.lower().replace("_", ".").replace("...", "-").replace("..", "_")
 
 
 def _from_secret_file(name: str, file: str) -> Setting:
