@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
 import msgspec
 
+from kafkawire.durations import reset_duration_ms
 from metadata.configs.node_keys import broker_setting
 from metadata.configs.types import (
     INT_MAX,
@@ -31,30 +31,13 @@ _NATURAL: Final = Between(0, INT_MAX)
 _POSITIVE: Final = Between(1, INT_MAX)
 _HOUR_MS: Final = 3_600_000
 
-BY_DURATION: Final = "by_duration:"
-_DURATION: Final = (
-    r"(?ai)\+?P(?=.)(?:(\d{1,11})D)?"
-    r"(?:T(?=.)(?:(\d{1,12})H)?(?:(\d{1,14})M)?(?:(\d{1,15})(?:[.,](\d{0,9}))?S)?)?"
-)
-
-
-def duration_ms(text: str) -> int | None:
-    """The milliseconds of an ISO 8601 duration like `P1DT2H3M4.5S`; None if malformed or negative."""
-    found = re.fullmatch(_DURATION, text)
-    if found is None:
-        return None
-    days, hours, minutes, seconds = (int(each or 0) for each in found.groups()[:4])
-    return (((days * 24 + hours) * 60 + minutes) * 60 + seconds) * 1000 + int(f"{found[5] or ''}000"[:3])
-
 
 class OffsetReset(msgspec.Struct, frozen=True):
     """`earliest`, `latest`, or `by_duration:` and a duration (KIP-1106)."""
 
     def problem(self, value: ConfigValue) -> str | None:
         text = str(value)
-        if text in {"earliest", "latest"}:
-            return None
-        if text.startswith(BY_DURATION) and duration_ms(text.removeprefix(BY_DURATION)) is not None:
+        if text in {"earliest", "latest"} or reset_duration_ms(text) is not None:
             return None
         return "Value must be earliest, latest, or by_duration: and an ISO 8601 duration like PT30M"
 

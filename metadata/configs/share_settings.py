@@ -7,8 +7,9 @@ from typing import Any, Literal
 
 import msgspec
 
+from kafkawire.durations import reset_duration_ms
 from metadata.configs.keys import BROKER_KEYS, GROUP_KEYS, ConfigLayers, value_of
-from metadata.configs.share_keys import BY_DURATION, SHARE_LIMITS, duration_ms
+from metadata.configs.share_keys import SHARE_LIMITS
 from metadata.image import ConfigsImage, MetadataImage
 
 
@@ -52,7 +53,7 @@ def share_settings(layers: ConfigLayers) -> ShareSettings:
 
     session, heartbeat = bounded("share.session.timeout.ms"), bounded("share.heartbeat.interval.ms")
     reset, backoff = value("share.auto.offset.reset"), value("share.redelivery.backoff.ms")
-    age = duration_ms(reset.removeprefix(BY_DURATION))
+    age = reset_duration_ms(reset)
     return ShareSettings(
         record_lock_duration_ms=bounded("share.record.lock.duration.ms"),
         delivery_count_limit=bounded("share.delivery.count.limit"),

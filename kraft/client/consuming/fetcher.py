@@ -27,7 +27,14 @@ from kraft.client.connections import CONNECTION_FAILURES, Connection, StallTimer
 from kraft.client.consuming.decoding import Decoded, Packed, decode, split_batches
 from kraft.client.consuming.fetch_requests import FetchRequestOptions, LedPartitions, mark_failed, send_fetch
 from kraft.client.consuming.leader_check import LeaderCheck
-from kraft.client.consuming.offset_lookup import NO_EPOCH, UNRESOLVED, Found, OffsetLookup, TopicPartition
+from kraft.client.consuming.offset_lookup import (
+    NO_EPOCH,
+    UNRESOLVED,
+    Found,
+    OffsetLookup,
+    OffsetReset,
+    TopicPartition,
+)
 from kraft.client.consuming.partition_buffer import PartitionBuffer
 from kraft.client.errors import TruncatedError
 from kraft.client.events import listed
@@ -60,7 +67,7 @@ class FetchOptions(FetchRequestOptions, frozen=True):
     `Fetched.records` are `LazyRecords` instead of a tuple.
     """
 
-    reset: int | None = None
+    reset: OffsetReset | None = None
     buffer_bytes: int = 64 * 1024 * 1024
     lazy: bool = False
 
@@ -424,8 +431,7 @@ class Fetcher:
         if self._options.reset is None:
             where = f"{partition.topic}-{partition.partition}"
             raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE, f"{where} has no offset to start from")
-        found = await self.lookup.by_time([partition], self._options.reset)
-        return Found(found[partition].offset)
+        return (await self.lookup.after_reset([partition], self._options.reset))[partition]
 
     async def _check_epoch(self, partition: TopicPartition, tracked: PartitionBuffer, epoch: int) -> Found:
         """The position under a new leader: unchanged, or the offset at which the leader's log diverges."""

@@ -47,7 +47,7 @@ from kraft.client.consuming.groups.requests import (
 )
 from kraft.client.consuming.groups.sticky_assignor import COOPERATIVE_STICKY, assign_sticky
 from kraft.client.consuming.groups.subscriptions import subscriber_of, subscription_of
-from kraft.client.consuming.offset_lookup import LATEST, TopicPartition
+from kraft.client.consuming.offset_lookup import LATEST, OffsetReset, TopicPartition
 from kraft.client.coordinators import MOVED, Coordinator, CoordinatorType, top_error
 from kraft.client.errors import SecurityError
 from kraft.client.events import GROUPS
@@ -70,7 +70,7 @@ class GroupOptions(SessionOptions, frozen=True):
     - `heartbeat_thread` keeps the session alive while the event loop is blocked.
     """
 
-    reset: int | None = LATEST
+    reset: OffsetReset | None = LATEST
     protocols: tuple[str, ...] = (PROTOCOL,)
     heartbeat_thread: bool = False
 

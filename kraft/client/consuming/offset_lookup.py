@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeAlias
 
 from kafkawire.apis import ApiKey
 from kafkawire.codec.declarations import Message
@@ -50,6 +51,15 @@ class Found(NamedTuple):
     offset: int
     epoch: int = NO_EPOCH
 
+
+class ByDuration(NamedTuple):
+    """Starts at the first record of the last `ms` milliseconds, or at the end if there is none (KIP-1106)."""
+
+    ms: int
+
+
+OffsetReset: TypeAlias = int | ByDuration
+"""Where a partition without a valid offset starts: EARLIEST, LATEST or a duration."""
 
 UNRESOLVED = Found(-1, -2)
 """The position of a partition whose starting offset still has to be looked up."""
@@ -102,10 +112,23 @@ class OffsetLookup:
 
         return await self._ask(partitions, ApiKey.LIST_OFFSETS, request, results, is_search=timestamp >= 0)
 
-    async def starts(
-        self, partitions: Sequence[TopicPartition], reset: int | None
+    async def after_reset(
+        self, partitions: Sequence[TopicPartition], reset: OffsetReset
     ) -> dict[TopicPartition, Found]:
-        """The EARLIEST or LATEST positions, or UNRESOLVED without `reset` or if a leader is silent.
+        """The positions that `reset` chooses, without their epochs. Raises KafkaError."""
+        if isinstance(reset, ByDuration):
+            # The ends come first, so that no record is skipped that arrives between the two requests.
+            found = await self.by_time(partitions, LATEST)
+            recent = await self.by_time(partitions, max(0, time.time_ns() // 1_000_000 - reset.ms))
+            found |= {partition: each for partition, each in recent.items() if each.offset >= 0}
+        else:
+            found = await self.by_time(partitions, reset)
+        return {partition: Found(each.offset) for partition, each in found.items()}
+
+    async def starts(
+        self, partitions: Sequence[TopicPartition], reset: OffsetReset | None
+    ) -> dict[TopicPartition, Found]:
+        """The positions that `reset` chooses, or UNRESOLVED without `reset` or if a leader is silent.
 
         The fetcher resolves such positions one by one, so that healthy partitions are read.
         """
@@ -113,10 +136,9 @@ class OffsetLookup:
             return dict.fromkeys(partitions, UNRESOLVED)
         try:
             async with asyncio.timeout(self._timeout):
-                found = await self.by_time(partitions, reset)
+                return await self.after_reset(partitions, reset)
         except TimeoutError:
             return dict.fromkeys(partitions, UNRESOLVED)
-        return {partition: Found(each.offset) for partition, each in found.items()}
 
     async def epoch_ends(self, epochs: Mapping[TopicPartition, int]) -> dict[TopicPartition, Found]:
         """Each partition's largest epoch up to the given epoch, with its end offset (KIP-320).

@@ -7,12 +7,13 @@ from typing import TypeAlias
 
 from msgspec.structs import replace
 
+from kafkawire.durations import reset_duration_ms
 from kraft.client.consuming.assignor import PROTOCOL as RANGE
 from kraft.client.consuming.fetcher import FetchOptions
 from kraft.client.consuming.groups.consumer_membership import CONSUMER_PROTOCOL
 from kraft.client.consuming.groups.sticky_assignor import COOPERATIVE_STICKY
 from kraft.client.consuming.membership import GroupOptions
-from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, TopicPartition
+from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, ByDuration, OffsetReset, TopicPartition
 from kraft.sdk.errors import UsageError
 from kraft.sdk.flows.durations import Duration
 from kraft.sdk.settings import ClientSettings, ConsumerSettings, with_overrides
@@ -100,9 +101,14 @@ def reader_settings(of_client: ClientSettings, options: ReadOptions) -> ClientSe
     return settings
 
 
+def _offset_reset(settings: ClientSettings) -> OffsetReset | None:
+    duration_ms = reset_duration_ms(settings["auto_offset_reset"])
+    return _RESETS[settings["auto_offset_reset"]] if duration_ms is None else ByDuration(duration_ms)
+
+
 def reader_fetch_options(settings: ClientSettings) -> FetchOptions:
     """The options of a reader's fetcher."""
-    return replace(fetch_options(settings), reset=_RESETS[settings["auto_offset_reset"]], lazy=True)
+    return replace(fetch_options(settings), reset=_offset_reset(settings), lazy=True)
 
 
 def reader_group_options(settings: ClientSettings) -> GroupOptions:
@@ -111,7 +117,7 @@ def reader_group_options(settings: ClientSettings) -> GroupOptions:
     return replace(
         options,
         heartbeat_interval=min(options.heartbeat_interval, options.session_timeout / 3),
-        reset=_RESETS[settings["auto_offset_reset"]],
+        reset=_offset_reset(settings),
         protocols=_PROTOCOLS[settings.get("group_protocol")],
         heartbeat_thread=True,
     )

@@ -49,6 +49,7 @@ _VALUE_SYNONYMS: Final[Mapping[str, Mapping[str, object]]] = {
     },
     "ssl_endpoint_identification_algorithm": {"https": True, "none": False, "": False},
     "ssl_ca_location": {"probe": None},
+    "group_instance_id": {"": None},
     "message_timeout_ms": {"0": _INT32_MAX},
     "delivery_timeout_ms": {"0": _INT32_MAX},
     "batch_size": {"0": 1},  # each record gets a batch of its own
@@ -73,6 +74,7 @@ _WITHOUT_EFFECT = """
     fetch_min_bytes fetch_error_backoff_ms fetch_queue_backoff_ms check_crcs
     rebalance_timeout_ms
     topic_metadata_refresh_interval_ms metadata_max_idle_ms metadata_recovery_strategy enable_metrics_push
+    delivery_report_only_error
     statistics_interval_ms debug log_level log_connection_close logger loop ssl_truststore_type
     ssl_keystore_type sasl_oauthbearer_config sasl_kerberos_service_name sasl_kerberos_domain_name
     compression_gzip_level compression_lz4_level compression_zstd_level

@@ -17,6 +17,9 @@ Delay = Annotated[float, Meta(ge=0, le=_INT32_MAX)]
 Identifier = Annotated[str, Meta(min_length=1, max_length=8000)]
 FilePath = str | PathLike[str]
 
+OffsetResetName = Literal["earliest", "latest", "none"] | str
+"""A name, or a duration like `by_duration:PT1H`."""
+
 
 class ProducerSettings(TypedDict, total=False):
     """Settings for sending. Sizes are bytes."""
@@ -39,7 +42,7 @@ class ConsumerSettings(TypedDict, total=False):
     group_id: Identifier
     group_instance_id: Identifier
     group_protocol: Literal["classic", "consumer"]
-    auto_offset_reset: Literal["earliest", "latest", "none"]
+    auto_offset_reset: OffsetResetName
     enable_auto_commit: bool
     auto_commit_interval_ms: Delay
     isolation_level: Literal["read_committed", "read_uncommitted"]

@@ -11,12 +11,13 @@ from typing import Literal, cast, get_args, get_origin
 import msgspec
 
 from kafkawire.codec.properties import decode_text, escaped_properties, unescape
+from kafkawire.durations import reset_duration_ms
 from kraft.client.cluster import parse_bootstrap
 from kraft.client.errors import SettingsError
 from kraft.client.security.options import TokenFunction
 from kraft.client.setting_files import read_setting_file
 from kraft.sdk.settings import dialects
-from kraft.sdk.settings.keywords import ClientSettings, ConsumerSettings, FilePath
+from kraft.sdk.settings.keywords import ClientSettings, ConsumerSettings, FilePath, OffsetResetName
 from kraft.sdk.telemetry.providers import Telemetry
 
 SettingsSource = str | Sequence[str] | Mapping[str, object] | os.PathLike[str]
@@ -105,6 +106,11 @@ def _converted(written: str, value: object, kind: object) -> object:
             if str(value).lower() == choice.lower():
                 return choice
         valid, expected = False, f"one of {', '.join(get_args(kind))}"
+    elif kind == OffsetResetName:
+        if str(value).lower() in get_args(get_args(kind)[0]):
+            return str(value).lower()
+        valid = reset_duration_ms(str(value)) is not None
+        expected = "one of earliest, latest, none, or a duration like by_duration:PT1H"
     elif kind is SSLContext:
         valid, expected = isinstance(value, SSLContext), "an ssl.SSLContext"
     elif kind == bool | Telemetry:

@@ -113,6 +113,19 @@ async def test_unreadable_value_spoils_no_other_record(k: kraft.Client, numbers:
         assert await take(records, 1) == [1]
 
 
+@pytest.mark.parametrize("grouped", [False, True])
+async def test_a_reset_by_duration_skips_older_records(k: kraft.Client, name: str, grouped: bool) -> None:
+    numbers = k.topic(name, value=int)
+    await numbers.create(partitions=2)
+    for partition in (0, 1):
+        await numbers.send(-1, partition=partition, timestamp=datetime.now(UTC) - timedelta(hours=2))
+    await numbers.send(0, partition=0)
+    async with numbers.read(group=name if grouped else None, auto_offset_reset="by_duration:PT1H") as records:
+        assert await take(records, 1) == [0]
+        await numbers.send(1, partition=1)
+        assert await take(records, 1) == [1]
+
+
 @pytest.mark.parametrize("group", [None, "never-committed"])
 async def test_without_reset_a_seek_is_needed(numbers: Numbers, group: str | None) -> None:
     async with numbers.read(group=group, auto_offset_reset="none") as records:

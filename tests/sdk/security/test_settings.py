@@ -43,6 +43,8 @@ CONFLUENT = {
     "sasl.username": "alice",
     "sasl.password": "hush",
     "acks": "all",
+    "group.instance.id": "",
+    "delivery.report.only.error": True,
     "enable.auto.offset.store": True,
     "enable.partition.eof": False,
     "partition.assignment.strategy": "range,roundrobin",
