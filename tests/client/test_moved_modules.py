@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib
 import pickle
+from pathlib import Path
 
 import pytest
 
@@ -34,7 +35,6 @@ def test_every_released_path_resolves(old: str, new: str) -> None:
 
 def test_classes_are_the_same_under_both_names() -> None:
     from kraft.client.consumer import Consumer as Old
-
     from kraft.client.consuming.consumer import Consumer as New
 
     assert Old is New
@@ -60,3 +60,9 @@ def test_an_unknown_module_is_still_missing() -> None:
 def test_a_module_that_uses_a_renamed_class_keeps_the_old_name(module: str, old: str, new: str) -> None:
     names = vars(importlib.import_module(f"kafkawire.{module}"))
     assert names[old] is names[new]
+
+
+@pytest.mark.parametrize("name", ["producer", "transactions", "consumer", "group_consumer"])
+def test_type_checkers_find_the_documented_modules(name):
+    stub = Path(kraft.__file__).parent / "client" / f"{name}.pyi"
+    assert f"from {importlib.import_module(f'kraft.client.{name}').__name__} import *" in stub.read_text()
