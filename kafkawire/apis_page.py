@@ -43,7 +43,11 @@ _NOT_SERVED = (
     ("73", "AssignReplicasToDirs", "JBOD in KRaft (KIP-858)"),
     ("82", "UpdateRaftVoter", "a voter's new address (KIP-853); runs on node links"),
     ("83 to 87", "the five ShareGroupState requests", "share coordinator (KIP-932); runs on node links"),
-    ("88, 89, 93", "the three StreamsGroup requests", "Streams rebalance protocol (KIP-1071)"),
+    (
+        "88, 89, 93",
+        "the three StreamsGroup requests",
+        "streams groups (KIP-1071); 88 is advertised, and gets UNSUPPORTED_VERSION",
+    ),
 )
 _NOT_SERVED_HEAD = """
 ## Not served

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from kafkawire.private.autopilot import DESCRIBE_AUTOPILOT, DRAIN_BROKER, PAUSE_AUTOPILOT, RELEASE_TOPIC
 from kafkawire.private.call import PrivateCall
+from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS
 from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
 from kafkawire.private.joining import ROTATE_JOIN_TOKEN
 from kafkawire.private.queues import DESCRIBE_TASKS
@@ -17,6 +18,8 @@ _CALLS: Final[list[PrivateCall[Any, Any]]] = [
     PAUSE_AUTOPILOT,
     DRAIN_BROKER,
     RELEASE_TOPIC,
+    # clients
+    LIST_UNSUPPORTED_CLIENTS,
     # joining
     ROTATE_JOIN_TOKEN,
     # disks

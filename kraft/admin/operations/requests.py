@@ -15,12 +15,15 @@ import msgspec
 
 from kafkawire.apis import DECLARED_APIS, ApiKey, Effect
 from kafkawire.errors import ErrorCode
+from kafkawire.private.call import Nothing, PrivateCall
+from kafkawire.protocol.cluster.private_call import PrivateCallRequest, PrivateCallResponse
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid, translated
 from kraft.admin.operations.safe_text import shortened
 from kraft.admin.operations.target import Target
 from kraft.client.connections import CONNECTION_FAILURES, Connection, failure_reason
 from kraft.client.retries import Backoff, RetryPolicy
 
+Reply = TypeVar("Reply")
 R = TypeVar("R")
 Codes = Callable[[R], Iterable[int]]
 
@@ -326,3 +329,19 @@ def _no_response_error(
     if may_have_acted:
         advice = _UNKNOWN_OUTCOME
     return OperationError(FailureKind.UNAVAILABLE, reason, advice)
+
+
+async def ask_knowing_brokers(
+    target: Target, brokers: Iterable[int], call: PrivateCall[Nothing, Reply]
+) -> dict[int, Reply]:
+    """The replies to a private call. Omits brokers that are silent, refuse the call or do not know it."""
+    request = PrivateCallRequest(call.name, b"{}", timeout_ms(target))
+    asked = await ask_brokers(
+        target, ApiKey.PRIVATE_CALL, dict.fromkeys(brokers, request), PrivateCallResponse
+    )
+    with translated():
+        return {
+            broker: call.decode_reply(bytes(response.reply))
+            for broker, response in asked.responses.items()
+            if not response.error_code
+        }

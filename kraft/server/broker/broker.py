@@ -47,6 +47,7 @@ from kraft.server.broker.network.dispatch import Dispatcher
 from kraft.server.broker.network.dynamic_listeners import apply_tls_configs, serve_added_listeners
 from kraft.server.broker.network.listener import Listeners
 from kraft.server.broker.network.logins import Logins
+from kraft.server.broker.network.unsupported_clients import UnsupportedClients
 from kraft.server.broker.peers.contact_watch import ContactWatch
 from kraft.server.broker.peers.controller_channel import ControllerChannel
 from kraft.server.broker.peers.controller_links import ControllerLinks
@@ -332,6 +333,7 @@ def _service(base: _Base, coordination: _Coordination, moves: LogMoves) -> _Serv
         traffic=BrokerTraffic(lambda: base.replicas.topics),
         rights=ClientRights(access, base.metadata, lambda: base.replicas.topics),
         quotas=ClientQuotas(configuration, base.turns, base.clock.monotonic),
+        unsupported_clients=UnsupportedClients(base.clock.monotonic),
         on_storage_failure=base.on_failure,
         shares=ShareDoor(base.neighbours.peer),
     )
@@ -345,6 +347,7 @@ def _service(base: _Base, coordination: _Coordination, moves: LogMoves) -> _Serv
         PermissionGate(context, PERMISSIONS),
         base.turns,
         base.on_failure,
+        unsupported_clients=context.unsupported_clients,
     )
     quotas = ConfiguredQuotas(configuration, lambda: base.metadata.image)
     listeners = Listeners(

@@ -19,6 +19,7 @@ from kraft.server.broker.disks.log_moves import LogMoves
 from kraft.server.broker.disks.stalls import StallDetector
 from kraft.server.broker.monitoring.client_instances import ClientInstances
 from kraft.server.broker.monitoring.traffic import BrokerTraffic
+from kraft.server.broker.network.unsupported_clients import UnsupportedClients
 from kraft.server.broker.peers.controller_channel import ControllerChannel
 from kraft.server.broker.peers.metadata_cache import MetadataCache
 from kraft.server.broker.peers.suspected_leaders import SuspectedLeaders
@@ -58,6 +59,7 @@ class BrokerContext(AdminContext, frozen=True):
     transactions: Transactions
     traffic: BrokerTraffic
     quotas: ClientQuotas
+    unsupported_clients: UnsupportedClients
     on_storage_failure: Callable[[BaseException], None]
     telemetry: ClientInstances = msgspec.field(default_factory=ClientInstances)
     shares: ShareDoor = msgspec.field(default_factory=ShareDoor)

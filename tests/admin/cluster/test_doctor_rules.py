@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from kafkawire.frequent.client_versions import BrokerVersions
+from kafkawire.private.clients import UnsupportedClient
 from kraft.admin.operations.cluster.certificates import BrokerCertificate
 from kraft.admin.operations.cluster.diagnosis import CONSEQUENCES
 from kraft.admin.operations.cluster.features import feature_list
@@ -109,6 +110,10 @@ CASES = [
     ("warning group-missed-records", evidence(groups=[group_with(deleted=90)])),
     ("warning group-beyond-end", evidence(groups=[group_with(beyond_end=7)])),
     ("note group-stopped", evidence(groups=[replace(GROUP, state="Empty")])),
+    (
+        "warning client-unsupported",
+        evidence(unsupported_clients=[UnsupportedClient("a", "h", "Fetch 3", "")]),
+    ),
     ("warning group-flaps", evidence(rebalances={GROUP.group_id: 3})),
 ]
 

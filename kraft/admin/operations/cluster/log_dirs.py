@@ -6,12 +6,10 @@ from collections.abc import Collection, Sequence
 
 import msgspec
 
-from kafkawire.apis import ApiKey
 from kafkawire.private.disks import DESCRIBE_SPACE, DirectorySpace
-from kafkawire.protocol.cluster.private_call import PrivateCallRequest, PrivateCallResponse
 from kafkawire.protocol.topics.describe_log_dirs import DescribeLogDirsResponse
-from kraft.admin.operations.errors import FailureKind, OperationError, refusal, translated
-from kraft.admin.operations.requests import ask_brokers, timeout_ms
+from kraft.admin.operations.errors import FailureKind, OperationError, refusal
+from kraft.admin.operations.requests import ask_knowing_brokers
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import require_topics
 from kraft.admin.operations.topics.sizes import ask_log_dirs
@@ -82,17 +80,8 @@ async def list_log_dirs(
 
 async def _spaces(target: Target, brokers: Sequence[int]) -> dict[tuple[int, str], DirectorySpace]:
     """The reserves and stray logs by broker and path, from the brokers that know the call."""
-    request = PrivateCallRequest(DESCRIBE_SPACE.name, b"{}", timeout_ms(target))
-    asked = await ask_brokers(
-        target, ApiKey.PRIVATE_CALL, dict.fromkeys(brokers, request), PrivateCallResponse
-    )
-    with translated():
-        return {
-            (broker, each.path): each
-            for broker, response in asked.responses.items()
-            if not response.error_code
-            for each in DESCRIBE_SPACE.decode_reply(bytes(response.reply)).directories
-        }
+    replies = await ask_knowing_brokers(target, brokers, DESCRIBE_SPACE)
+    return {(broker, each.path): each for broker, reply in replies.items() for each in reply.directories}
 
 
 def _with_space(directory: BrokerDirectory, space: DirectorySpace | None) -> BrokerDirectory:

@@ -1,4 +1,4 @@
-"""Rules on transactions and groups."""
+"""Rules on clients, transactions and groups."""
 
 from __future__ import annotations
 
@@ -14,6 +14,19 @@ from kraft.admin.operations.units import format_age, format_duration
 
 FLAPPING: Final = 3
 """A group with this many changes of membership is flapping. One member's restart makes two changes."""
+
+
+def unsupported_clients(evidence: Evidence) -> Iterator[Finding]:
+    """Finds clients that a broker has refused within the last hour, for their age or for streams groups."""
+    by_remedy: dict[str, set[str]] = {}
+    for each in evidence.unsupported_clients:
+        subject = f"{each.client_id or 'no client id'} at {each.host} ({each.request})"
+        by_remedy.setdefault(each.remedy, set()).add(subject)
+    for remedy, subjects in sorted(by_remedy.items()):
+        summary = f"{counted(len(subjects), 'client')} sent an unsupported request within the last hour."
+        yield Finding(
+            "client-unsupported", "warning", summary, tuple(sorted(subjects)), remedy, "kraft groups list"
+        )
 
 
 def transactions(evidence: Evidence) -> Iterator[Finding]:

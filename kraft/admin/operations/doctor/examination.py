@@ -12,6 +12,7 @@ from typing import Final, TypeVar, get_args
 import msgspec
 from msgspec.structs import replace
 
+from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS
 from kraft.admin.operations.access.acls import has_authorizer
 from kraft.admin.operations.cluster.certificates import read_certificate
 from kraft.admin.operations.cluster.features import FeatureList, list_features
@@ -28,6 +29,7 @@ from kraft.admin.operations.groups.members import Roster, fetch_rosters
 from kraft.admin.operations.groups.observation import observe_groups
 from kraft.admin.operations.queues.listing import QueueReader
 from kraft.admin.operations.reassignment.status import ongoing_moves
+from kraft.admin.operations.requests import ask_knowing_brokers
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.offsets import list_offsets
 from kraft.admin.operations.transactions.hanging import hanging_in
@@ -56,6 +58,7 @@ RULES: Final = {
     "leaders": topic_rules.leaders,
     "racks": topic_rules.racks,
     "throttles": topic_rules.throttles,
+    "clients": client_rules.unsupported_clients,
     "transactions": client_rules.transactions,
     "stuck groups": client_rules.stuck_groups,
     "group offsets": client_rules.offsets_outside_logs,
@@ -131,6 +134,9 @@ async def _with_details(target: Target, evidence: Evidence, now_ms: int, gaps: l
     )
     moves = None if evidence.lacks_quorum else await attempt(lambda: ongoing_moves(target))
     queues = await attempt(lambda: QueueReader(target).listed(groups or GroupList(())))
+    unsupported = (
+        await attempt(lambda: ask_knowing_brokers(target, reachable, LIST_UNSUPPORTED_CLIENTS)) or {}
+    )
     parts = (configs, disks, features, hanging, future, groups, queues)
     gaps += (gap for each in parts if each for gap in each.gaps)
     return replace(
@@ -146,6 +152,7 @@ async def _with_details(target: Target, evidence: Evidence, now_ms: int, gaps: l
         groups=groups.groups if groups else (),
         rebalances=rebalances or {},
         queues=queues.queues if queues else (),
+        unsupported_clients=[each for clients in unsupported.values() for each in clients],
         future_topics=sorted({topic for (topic, _), at in future.offsets.items() if at >= 0})
         if future
         else (),

@@ -8,6 +8,7 @@ from typing import Final, Literal
 
 import msgspec
 
+from kafkawire.private.clients import UnsupportedClient
 from kraft.admin.operations.cluster.certificates import BrokerCertificate
 from kraft.admin.operations.cluster.features import FeatureList
 from kraft.admin.operations.cluster.log_dirs import BrokerDirectory
@@ -80,6 +81,7 @@ class Evidence(msgspec.Struct, frozen=True):
     authorizers: Mapping[int, bool] = {}
     """Whether each broker enforces ACLs."""
     queues: Sequence[QueueDetails] = ()
+    unsupported_clients: Sequence[UnsupportedClient] = ()
 
 
 def partly_covered(advice: str, covered: int, subjects: int, noun: str) -> str:

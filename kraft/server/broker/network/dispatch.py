@@ -22,11 +22,13 @@ from kafkawire.messages import (
     encode_response_in_pieces,
 )
 from kafkawire.protocol.cluster.api_versions import ApiVersionsResponse
+from kafkawire.streams_groups import STREAMS_GROUP_HEARTBEAT, refused_streams_heartbeat
 from kraft.process.events import Events
 from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.outgoing import ResponsePart
 from kraft.server.broker.network.request_memory import RebalanceMemory
 from kraft.server.broker.network.response_slot import ResponseSlot
+from kraft.server.broker.network.unsupported_clients import STREAMS_REMEDY, UnsupportedClients
 from kraft.server.stepping.budgets import ITEMS_PER_STEP
 from kraft.server.stepping.steps import Steps
 from kraft.server.stepping.turns import Turns
@@ -89,6 +91,7 @@ class Dispatcher:
         turns: Turns,
         on_storage_failure: Callable[[BaseException], None],
         advertised: Collection[int] = APIS,
+        unsupported_clients: UnsupportedClients | None = None,
     ) -> None:
         missing = set(advertised) - set(frame_handlers) - set(message_handlers)
         assert not missing, f"advertised without a handler: {missing}"
@@ -106,6 +109,7 @@ class Dispatcher:
             key: gate.guard(SERVED_APIS[key], each) for key, each in message_handlers.items()
         }
         self._turns = turns
+        self._unsupported_clients = unsupported_clients
         self._on_storage_failure = on_storage_failure
         self._tasks: set[asyncio.Task[None]] = set()
         self._rebalances = RebalanceMemory()
@@ -150,6 +154,10 @@ class Dispatcher:
     ) -> Sequence[ResponsePart] | None:
         if api is not None and api.key is ApiKey.API_VERSIONS:
             return [unsupported_api_versions(header.correlation_id)]
+        if self._unsupported_clients is not None:
+            self._unsupported_clients.note(connection.session.address[0], header)
+            if header[:2] == (STREAMS_GROUP_HEARTBEAT, 0):
+                return [refused_streams_heartbeat(header.correlation_id, STREAMS_REMEDY)]
         name = f"API key {header.api_key}" if api is None else api.name
         connection.refuse(
             KafkaError(ErrorCode.UNSUPPORTED_VERSION, f"{name} version {header.api_version} is not served")

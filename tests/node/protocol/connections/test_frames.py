@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import json
 import struct
+import sys
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
+from kio.schema.streams_group_heartbeat.v0.response import StreamsGroupHeartbeatResponse
+from kio.serial import entity_reader
 
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.errors import ErrorCode
+from kafkawire.streams_groups import STREAMS_GROUP_HEARTBEAT
 
 TLS_HELLO = bytes.fromhex("1603010200010001fc0303") + bytes(500)
 MAX_FRAME = 2_000_000
@@ -142,6 +149,7 @@ def test_api_versions_says_what_the_table_says(wire: Any) -> None:
         )
         ranges = {each.api_key: (each.min_version, each.max_version) for each in reported.api_keys}
         unsubscribed = [api for api in APIS.values() if api.subject != "telemetry"]
+        assert ranges.pop(STREAMS_GROUP_HEARTBEAT) == (0, 0)
         assert ranges == {api.key: (api.advertised_min, api.max_version) for api in unsubscribed}
 
 
@@ -190,3 +198,26 @@ def test_a_client_that_expects_another_broker_must_rebootstrap(wire: Any) -> Non
     assert error(ours, 1) == error(None, -1) == ErrorCode.NONE
     assert error(ours, 2) == error("another", 1) == ErrorCode.REBOOTSTRAP_REQUIRED
     assert error(ours, -1) == error(None, 1) == ErrorCode.INVALID_REQUEST
+
+
+async def test_the_doctor_names_old_clients_and_streams_applications(connect: Any, broker: Any) -> None:
+    old, streams = connect(), connect()
+    old.send(struct.pack(">ihhih6s", 16, ApiKey.OFFSET_COMMIT, 1, 1, 6, b"sarama"))
+    assert old.is_closed()
+    streams.send(struct.pack(">ihhih5sB", 16, STREAMS_GROUP_HEARTBEAT, 0, 1, 5, b"words", 0))
+    body = streams.frame()[5:]
+    refusal, size = entity_reader(StreamsGroupHeartbeatResponse)(body, 0)
+    assert (refusal.error_code, size) == (ErrorCode.UNSUPPORTED_VERSION, len(body))
+
+    host, port = broker.address
+    doctor = await asyncio.create_subprocess_exec(
+        Path(sys.executable).with_name("kraft"),
+        *f"doctor -b {host}:{port} --observe 0s --output json".split(),
+        stdout=asyncio.subprocess.PIPE,
+    )
+    findings = json.loads((await doctor.communicate())[0])["findings"]
+    advice = {subject: each["advice"] for each in findings for subject in each["subjects"]}
+    assert "too old" in advice["sarama at 127.0.0.1 (OffsetCommit 1)"]
+    assert "group.protocol=classic" in advice["words at 127.0.0.1 (StreamsGroupHeartbeat)"]
+    warnings = [line for line in broker.log_path.read_text().splitlines() if "client.unsupported" in line]
+    assert any("sarama" in line and "too old" in line for line in warnings)

@@ -22,6 +22,7 @@ from kafkawire.apis import APIS, OWN_SOFTWARE, SERVED_APIS, ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.messages import decode_request, encode_response
 from kafkawire.protocol.cluster.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from kafkawire.streams_groups import STREAMS_GROUP_HEARTBEAT
 from kafkawire.versions.features import FINALIZED_EPOCH, is_listed
 from kraft.server.broker.context import AdminContext, BrokerContext
 from kraft.server.broker.network.dispatch import Request
@@ -76,6 +77,8 @@ def _table(
         for api in (SERVED_APIS if with_private else APIS).values()
         if with_telemetry or api.subject != "telemetry"
     ]
+    keys.append(response.ApiVersion(api_key=STREAMS_GROUP_HEARTBEAT, min_version=0, max_version=0))
+    keys.sort(key=lambda each: each.api_key)
     table = with_features(response(error_code=0, api_keys=keys), version, levels, epoch)
     return encode_response(ApiKey.API_VERSIONS, version, 0, table)
 

@@ -13,7 +13,8 @@ import msgspec
 
 from kafkawire.access.acls import ResourceType
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.private.call import MAX_ARGUMENT_BYTES
+from kafkawire.private.call import MAX_ARGUMENT_BYTES, Nothing
+from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS, UnsupportedClient
 from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
 from kafkawire.private.queues import DESCRIBE_TASKS, GroupTasks
 from kafkawire.private.table import PRIVATE_CALLS
@@ -26,7 +27,13 @@ MAX_TIMEOUT = 60.0
 MAX_GROUPS: Final = 2000
 """Groups in one DESCRIBE_TASKS."""
 
+
+async def _list_unsupported_clients(context: BrokerContext, _: Nothing) -> list[UnsupportedClient]:
+    return context.unsupported_clients.recent()
+
+
 _OWN_CALLS: Final[Mapping[str, Callable[[BrokerContext, Any], Awaitable[object]]]] = {
+    LIST_UNSUPPORTED_CLIENTS.name: _list_unsupported_clients,
     DESCRIBE_SPACE.name: describe_space,
     LIST_STRAYS.name: list_strays,
     REMOVE_STRAYS.name: remove_strays,
