@@ -6,6 +6,7 @@ from enum import IntEnum
 from typing import Final
 
 from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode
 
 CLIENT_METRICS: Final = 16
 """The config resource type of client metrics, the only type that ListConfigResources 0 lists (KIP-714)."""
@@ -35,6 +36,15 @@ _KNOWS_MUTATION_QUOTAS: Final[dict[int, int]] = {
 def refuses_beyond_mutation_quota(key: int, version: int) -> bool:
     """Whether topics beyond the quota are refused. Older clients are served, then muted (KIP-599)."""
     return version >= _KNOWS_MUTATION_QUOTAS.get(key, 0)
+
+
+_KNOWS_DISABLED_DELETION: Final = 3
+
+
+def delete_topics_error(code: ErrorCode, version: int) -> ErrorCode:
+    """The error of a refused DeleteTopics, as a client of this version knows it."""
+    is_unknown = code is ErrorCode.TOPIC_DELETION_DISABLED and version < _KNOWS_DISABLED_DELETION
+    return ErrorCode.INVALID_REQUEST if is_unknown else code
 
 
 class UpgradeType(IntEnum):

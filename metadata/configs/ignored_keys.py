@@ -16,7 +16,6 @@ IGNORED_KEYS: Final[dict[str, tuple[KafkaKey, ...]]] = {
         KafkaKey("controlled.shutdown.max.retries", ConfigType.INT, None),
         KafkaKey("controlled.shutdown.retry.backoff.ms", ConfigType.INT, None),
         KafkaKey("group.coordinator.new.enable", ConfigType.BOOLEAN, None),
-        KafkaKey("inter.broker.protocol.version", ConfigType.STRING, None),
         KafkaKey("leader.imbalance.per.broker.percentage", ConfigType.INT, None),
         KafkaKey("log.message.downconversion.enable", ConfigType.BOOLEAN, None),
         KafkaKey("log.message.format.version", ConfigType.STRING, None),

@@ -234,10 +234,12 @@ def validate_group_configs(overrides: Mapping[str, str], static: Mapping[str, st
     for name, (low, high) in GROUP_LIMITS.items():
         if name not in overrides:
             continue
-        if values[name] < _number(BROKER_KEYS[low], ConfigLayers(static=static)):
-            raise KafkaError(ErrorCode.INVALID_CONFIG, f"{name} must be greater than or equal to {low}")
-        if values[name] > _number(BROKER_KEYS[high], ConfigLayers(static=static)):
-            raise KafkaError(ErrorCode.INVALID_CONFIG, f"{name} must be less than or equal to {high}")
+        least, most = (_number(BROKER_KEYS[each], ConfigLayers(static=static)) for each in (low, high))
+        if not least <= values[name] <= most:
+            bound = (
+                f"greater than or equal to {low}" if values[name] < least else f"less than or equal to {high}"
+            )
+            raise KafkaError(ErrorCode.INVALID_CONFIG, f"{name} must be {bound}: from {least} to {most}")
     for kind in ("consumer", "share"):
         session, heartbeat = f"{kind}.session.timeout.ms", f"{kind}.heartbeat.interval.ms"
         if overrides.keys() & {session, heartbeat} and values[session] <= values[heartbeat]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from metadata.configs.node_keys import node_setting
-from metadata.configs.types import ConfigType
+from metadata.configs.types import NO_EFFECT, ConfigType
 
 LINKS: Final = (
     node_setting(
@@ -13,6 +13,12 @@ LINKS: Final = (
         ConfigType.STRING,
         "PLAINTEXT",
         "Brokers replicate over `node.listener`. With SSL or SASL_SSL, that listener must have TLS.",
+    ),
+    node_setting(
+        "inter.broker.protocol.version",
+        ConfigType.STRING,
+        "4.2-IV1",
+        f"Consoles such as Kafbat UI read the broker's Kafka version from this key. {NO_EFFECT}",
     ),
     node_setting(
         "node.tls.optional",

@@ -201,7 +201,7 @@ class Controller:
             case DeleteTopics():
                 return (yield from self._topics.delete(view, command, now))
             case IncrementalAlterConfigs():
-                return (yield from alter_configs(view, command))
+                return (yield from alter_configs(view, command, self.controller_support()))
             case ElectLeaders():
                 return (yield from elect_leaders(view, command))
             case AlterPartitionReassignments():

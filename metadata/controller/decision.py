@@ -70,7 +70,9 @@ def check_items(command: msgspec.Struct | tuple[object, ...]) -> None:
     for value in command if isinstance(command, tuple) else astuple(command):
         if isinstance(value, tuple) and len(value) > MAX_ITEMS:
             raise KafkaError(
-                ErrorCode.POLICY_VIOLATION, "Unable to perform excessively large batch operation."
+                ErrorCode.POLICY_VIOLATION,
+                "Unable to perform excessively large batch operation: "
+                f"a list has {len(value)} items, and the limit is {MAX_ITEMS}.",
             )
 
 

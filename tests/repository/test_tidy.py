@@ -220,7 +220,7 @@ def test_sizes_are_counted_without_docstring_and_self() -> None:
 def test_a_key_of_a_node_that_nothing_asks_for_says_so() -> None:
     table = {
         f"metadata/configs/{kind}_keys.py"
-        for kind in ("broker", "foreign", "group", "network", "node", "topic")
+        for kind in ("broker", "foreign", "group", "link", "network", "node", "topic")
     }
     code = "".join(
         path.read_text(encoding="utf-8")

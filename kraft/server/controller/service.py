@@ -323,7 +323,8 @@ class ControllerService:
         if size > self._log.max_batch_bytes or max(map(len, encoded), default=0) > MAX_RECORD_BYTES:
             self._events.warning("controller.too_large", command=command.name, bytes=size)
             raise KafkaError(
-                ErrorCode.POLICY_VIOLATION, "Unable to perform excessively large batch operation."
+                ErrorCode.POLICY_VIOLATION,
+                "Unable to perform excessively large batch operation: too many partitions or configs.",
             )
         return EncodedStep(command, command.deciding.reply, encoded, size)
 

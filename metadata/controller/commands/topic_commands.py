@@ -98,8 +98,7 @@ class CreateTopicsReply(msgspec.Struct, frozen=True):
         """All configs of a topic that was created."""
         if topic.error_code or not topic.configs:
             return () if topic.error_code else self.configs
-        own = {config.name: config for config in topic.configs}
-        return tuple(own.get(config.name, config) for config in self.configs)
+        return tuple({config.name: config for config in (*self.configs, *topic.configs)}.values())
 
 
 class DeleteTopics(msgspec.Struct, frozen=True):

@@ -13,7 +13,14 @@ from metadata.controller.commands.all_commands import (
     ElectLeadersReply,
     RequestedPartition,
 )
-from metadata.controller.decision import Decision, DecisionSteps, TopicRules, View, step_is_full
+from metadata.controller.decision import (
+    LONGEST_MESSAGE,
+    Decision,
+    DecisionSteps,
+    TopicRules,
+    View,
+    step_is_full,
+)
 from metadata.controller.partitions.broken_links import is_reached_by_replicas
 from metadata.controller.partitions.bulk_changes import (
     AT_ONCE,
@@ -155,7 +162,7 @@ def elect_leaders(view: View, command: ElectLeaders) -> DecisionSteps[ElectLeade
     for number, wanted in enumerate(_candidates(view, command), 1):
         error = _elect(view, command.election_type, wanted, records)
         if command.partitions is not None or error is not ErrorCode.ELECTION_NOT_NEEDED:
-            message = _ELECTION_MESSAGES.get(error)
+            message = _election_message(view, wanted, error)
             results.append(ElectLeaderResult(wanted.topic, wanted.partition, error, message))
         if step_is_full(number):
             view = yield gathered(records)
@@ -165,11 +172,18 @@ def elect_leaders(view: View, command: ElectLeaders) -> DecisionSteps[ElectLeade
 
 
 _ELECTION_MESSAGES: Final = {
-    ErrorCode.UNKNOWN_TOPIC_OR_PARTITION: "No such partition.",
     ErrorCode.ELECTION_NOT_NEEDED: "Leader election not needed for this partition.",
     ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE: "The preferred leader was not available.",
     ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE: "Eligible topic partition leaders are not available.",
 }
+
+
+def _election_message(view: View, wanted: RequestedPartition, error: ErrorCode) -> str | None:
+    if error is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+        return _ELECTION_MESSAGES.get(error)
+    if wanted.topic not in view.image.topics:
+        return f"No such topic as {wanted.topic[:LONGEST_MESSAGE]}"
+    return f"No such partition as {wanted.topic}-{wanted.partition}"
 
 
 def _candidates(view: View, command: ElectLeaders) -> Iterator[RequestedPartition]:

@@ -107,7 +107,7 @@ def _check(known: Mapping[str, int | None], key: str, value: float) -> None:
     largest = known[key]
     if largest is None:
         return
-    if value > largest:
+    if value > float(largest):  # Java's Long.MAX_VALUE arrives rounded up
         raise _invalid(f"Proposed value for {key} is too large.")
     if value % 1.0 > 1e-6:
         raise _invalid(f"{key} cannot be a fractional value.")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError
@@ -48,7 +48,7 @@ from metadata.controller.decision import (
 from metadata.controller.partitions.bulk_changes import AT_ONCE
 from metadata.controller.partitions.partitions import elect_for_leaderless
 from metadata.controller.settings.min_isr import MIN_ISR, clear_elrs_ahead, outdated_elrs, with_cleared_elrs
-from metadata.image import ConfigResource, MetadataImage
+from metadata.image import ConfigResource
 from metadata.levels import Level, require
 from metadata.records import CLUSTER_DEFAULT, ConfigRecord, ConfigResourceType, MetadataRecord
 
@@ -86,9 +86,9 @@ def min_isr_records(view: View) -> list[MetadataRecord]:
 
 
 def alter_configs(
-    view: View, command: IncrementalAlterConfigs
+    view: View, command: IncrementalAlterConfigs, controllers: Collection[int] = ()
 ) -> DecisionSteps[IncrementalAlterConfigsReply]:
-    """Change each valid resource atomically."""
+    """Change each valid resource atomically. `controllers` has the ids of the other controllers."""
     counts = Counter((resource.type, resource.name) for resource in command.resources)
     configs: list[ConfigRecord] = []
     results = []
@@ -101,7 +101,7 @@ def alter_configs(
         items += 1 + config_items(alteration.value for alteration in resource.ops)
         try:
             _check_once(counts, resource)
-            target = _target(view.image, resource)
+            target = _target(view, resource, controllers)
             items += config_items(view.image.configs.of(target).values())  # these are validated again
             records = _alter(view, target, resource, replace=command.replace)
             if command.validate_only:
@@ -112,7 +112,8 @@ def alter_configs(
                 configs = []
                 view = yield from clear_elrs_ahead(view, records, outdated)
                 # Other commands may have changed or deleted the resource meanwhile.
-                records = _alter(view, _target(view.image, resource), resource, replace=command.replace)
+                target = _target(view, resource, controllers)
+                records = _alter(view, target, resource, replace=command.replace)
             configs += records
             items += len(outdated)
             may_elect |= any(record.name == _UNCLEAN_ELECTION for record in records)
@@ -225,8 +226,8 @@ def _check_reachable(view: View, target: ConfigResource, values: Mapping[str, st
             raise KafkaError(ErrorCode.INVALID_CONFIG, f"{name}=0 would lock out all clients. Use 1 or more.")
 
 
-def _target(image: MetadataImage, resource: AlterConfigsResource) -> ConfigResource:
-    """The resource. A broker must be registered."""
+def _target(view: View, resource: AlterConfigsResource, controllers: Collection[int]) -> ConfigResource:
+    """The resource. A broker resource names a registered broker or a controller."""
     if resource.type == ConfigResourceType.TOPIC:
         return ConfigResource(ConfigResourceType.TOPIC, resource.name)
     if resource.type == ConfigResourceType.GROUP:
@@ -244,8 +245,9 @@ def _target(image: MetadataImage, resource: AlterConfigsResource) -> ConfigResou
     if not (resource.name.isascii() and resource.name.isdigit()):
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"Invalid broker name {resource.name}.")
     broker_id = int(resource.name[:12])
-    if broker_id not in image.brokers:
-        raise KafkaError(ErrorCode.BROKER_ID_NOT_REGISTERED, f"No broker with id {broker_id} found.")
+    is_controller = broker_id in controllers or str(broker_id) == view.config.static.get("node.id")
+    if broker_id not in view.image.brokers and not is_controller:
+        raise KafkaError(ErrorCode.BROKER_ID_NOT_REGISTERED, f"No node with id {broker_id} found.")
     return ConfigResource(ConfigResourceType.BROKER, str(broker_id))
 
 

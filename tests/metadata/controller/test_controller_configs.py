@@ -213,7 +213,7 @@ def test_the_clusters_minimum_of_replicas_is_never_gone(scene, replace):
             on_group(ConfigAlteration("consumer.heartbeat.interval.ms", SET, "4999")),
             ErrorCode.INVALID_CONFIG,
             "consumer.heartbeat.interval.ms must be greater than or equal to "
-            "group.consumer.min.heartbeat.interval.ms",
+            "group.consumer.min.heartbeat.interval.ms: from 5000 to 15000",
         ),
         (
             on_group(ConfigAlteration("retention.ms", SET, "1")),
@@ -308,3 +308,13 @@ def test_address_limits_must_admit_a_client(scene, limit, overrides, is_refused)
     )
     (result,) = alter(scene, AlterConfigsResource(BROKER, "", changes))
     assert result.error_code is (ErrorCode.INVALID_CONFIG if is_refused else ErrorCode.NONE)
+
+
+def test_a_controller_is_a_broker_resource(make_cluster):
+    cluster = make_cluster(static={"node.id": "100"})
+    cluster.controller._controller.controller_support = lambda: {101: None}
+    throttle = (ConfigAlteration("leader.replication.throttled.rate", DELETE),)
+    results = alter(
+        cluster, *(AlterConfigsResource(BROKER, each, throttle) for each in ("100", "101", "102"))
+    )
+    assert [each.error_code for each in results] == [0, 0, ErrorCode.BROKER_ID_NOT_REGISTERED]

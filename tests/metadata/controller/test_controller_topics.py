@@ -9,6 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode
+from kafkawire.versions.admin import delete_topics_error
 from metadata.configs.keys import ConfigSource
 from metadata.controller.commands.all_commands import (
     ConfigEntry,
@@ -292,7 +293,9 @@ def test_deletion_can_be_switched_off(make_cluster):
     cluster = make_cluster(delete_topic_enable=False)
     cluster.start(1)
     cluster.create("t", (1,))
-    assert cluster.refused(DeleteTopics(("t",))).code is ErrorCode.TOPIC_DELETION_DISABLED
+    code = cluster.refused(DeleteTopics(("t",))).code
+    assert code is ErrorCode.TOPIC_DELETION_DISABLED
+    assert [delete_topics_error(code, version) for version in (2, 3)] == [ErrorCode.INVALID_REQUEST, code]
 
 
 def test_a_topic_grows(cluster):

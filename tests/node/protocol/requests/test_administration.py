@@ -219,3 +219,13 @@ def test_replicas_lie_where_they_are(wire: Any, topic: str, version: int) -> Non
     assert place(here, "n" * 250, 0) == [ErrorCode.INVALID_TOPIC_EXCEPTION]
     assert place("/no/such/directory", topic, 0) == [ErrorCode.LOG_DIR_NOT_FOUND]
     assert place("", topic, 0) == [ErrorCode.LOG_DIR_NOT_FOUND]
+
+
+@pytest.mark.parametrize(("rate", "code"), [(2**63 - 1, ErrorCode.NONE), (2**64, ErrorCode.INVALID_REQUEST)])
+def test_the_largest_byte_rate_is_javas_largest_long(wire: Any, rate: int, code: ErrorCode) -> None:
+    entry = {
+        "entity": [{"entity_type": "client-id", "entity_name": "loader"}],
+        "ops": [{"key": "producer_byte_rate", "value": float(rate), "remove": False}],
+    }
+    response = wire.call(ApiKey.ALTER_CLIENT_QUOTAS, 1, entries=[entry], validate_only=True)
+    assert response.entries[0].error_code == code

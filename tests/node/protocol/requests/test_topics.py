@@ -160,6 +160,31 @@ def test_internal_segment_bytes_replaces_segment_bytes(wire: Any, make_topic: An
     small = make_topic(**{"internal.segment.bytes": "1024"})
     assert wire.produce(small, batch(bytes(2000))).error_code == ErrorCode.RECORD_LIST_TOO_LARGE
     assert described(small) - described(make_topic()) == {"internal.segment.bytes"}
+    configs = [{"name": "internal.segment.bytes", "value": "1024"}]
+    created = create(wire, "only-validated", validate_only=True, configs=configs)
+    assert {each.name for each in created.configs} == described(small)
+
+
+def test_consoles_find_a_kafka_version(wire: Any) -> None:
+    keys = ["inter.broker.protocol.version"]
+    asked = {"resource_type": BROKER, "resource_name": "1", "configuration_keys": keys}
+    (result,) = wire.call(ApiKey.DESCRIBE_CONFIGS, 4, resources=[asked]).results
+    assert [(each.value, each.read_only) for each in result.configs] == [("4.2-IV1", True)]
+
+
+def test_a_described_quorum_has_empty_error_messages(wire: Any) -> None:
+    asked = {"topic_name": "__cluster_metadata", "partitions": [{"partition_index": 0}]}
+    response = wire.call(ApiKey.DESCRIBE_QUORUM, 2, topics=[asked])
+    assert (response.error_message, response.topics[0].partitions[0].error_message) == ("", "")
+
+
+def test_an_election_names_what_is_missing(wire: Any, topic: str) -> None:
+    asked = [{"topic": "never-made", "partitions": [0]}, {"topic": topic, "partitions": [99]}]
+    response = wire.call(ApiKey.ELECT_LEADERS, 2, election_type=0, topic_partitions=asked, timeout_ms=5000)
+    assert {each.partition_result[0].error_message for each in response.replica_election_results} == {
+        "No such topic as never-made",
+        f"No such partition as {topic}-99",
+    }
 
 
 def test_metadata_makes_topics_unless_that_is_forbidden(wire: Any, batch: Any) -> None:

@@ -58,13 +58,13 @@ class DescribeQuorumHandler:
             node(each.node_id, [node.Listener(quorum.listener_name, each.host, each.port)])
             for each in controllers.values()
         ]
-        return DescribeQuorumResponse(error_code=0, error_message=None, topics=topics, nodes=nodes)
+        return DescribeQuorumResponse(error_code=0, error_message="", topics=topics, nodes=nodes)
 
     def _partition(self, quorum: QuorumDescription) -> _Partition:
         return _Partition(
             partition_index=0,
             error_code=0,
-            error_message=None,
+            error_message="",
             leader_id=quorum.leader_id,
             leader_epoch=quorum.term,
             high_watermark=quorum.high_watermark,

@@ -8,6 +8,7 @@ from uuid import UUID
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
+from kafkawire.versions.admin import delete_topics_error
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.long_lists import count_in_steps
 from kraft.server.broker.handlers.request_timeouts import request_timeout
@@ -39,9 +40,10 @@ class DeleteTopicsHandler:
             assert isinstance(reply, DeleteTopicsReply)
             self._context.quotas.throttle_mutations(request, reply.throttle_ms)
         except KafkaError as error:
+            code = delete_topics_error(error.code, request.version)
             failed = chain(
-                (DeleteTopicResult(name, None, error.code, error.message) for name in command.names),
-                (DeleteTopicResult(None, each, error.code, error.message) for each in command.topic_ids),
+                (DeleteTopicResult(name, None, code, error.message) for name in command.names),
+                (DeleteTopicResult(None, each, code, error.message) for each in command.topic_ids),
             )
             refused += await turns.collect(failed)
             reply = DeleteTopicsReply(())
