@@ -21,6 +21,7 @@ from logstore.disk.storage import Storage, StorageError, StorageFullError, Synca
 from logstore.durability import LogSyncState
 from logstore.epochs import EpochCache
 from logstore.invariants import violated
+from logstore.manifest import MANIFEST, NEW_LOG, Listing, write_manifest
 from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import note_batch, restore_producers
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
@@ -39,6 +40,8 @@ class LogContent:
 
     __slots__ = (
         "_batches_since_snapshot",
+        "_has_manifest",
+        "_listing",
         "_storage",
         "cleaned_to",
         "config",
@@ -107,6 +110,9 @@ class LogContent:
         """The end offset and the checksum of the last batch in the log's summary."""
         self.last_written: BatchHeader | None = None
         """The header of the last batch if this process has appended that batch; its offsets may be stale."""
+        self._listing = loaded.listing
+        """The content of the manifest, if this process knows it."""
+        self._has_manifest = loaded.listing is not None
 
     def known_checksum(self, next_offset: int) -> int | None:
         """The checksum of the uncompacted batch before `next_offset`, if it is known without a read."""
@@ -145,7 +151,13 @@ class LogContent:
 
     def note_purge(self, end: int) -> None:
         """Raise `purged_to` to `end`, without a sync. Raises StorageError."""
-        self.purges.store(max(end, self.purged_to))
+        self.store_purge(max(end, self.purged_to))
+
+    def store_purge(self, end: int) -> None:
+        """Set `purged_to`, without a sync. Raises StorageError."""
+        if end != self.purges.end:
+            self.purges.store(end)
+            self.save_manifest()
 
     def fail(self, reason: str) -> None:
         """Reject all further changes. The first reason is kept."""
@@ -166,6 +178,39 @@ class LogContent:
         except (StorageError, KafkaError) as error:
             self.fail(str(error))
             raise
+
+    # The manifest.
+
+    @property
+    def lacks_manifest(self) -> bool:
+        """Whether the log should have a manifest, and has none. The next sync writes the manifest."""
+        if self._has_manifest or not self.config.keeps_manifest:
+            return False
+        return bool(self.start_offset or self.segments.active.base_offset)
+
+    def find_manifest(self) -> None:
+        """Note whether a log that was opened from its summary has a manifest."""
+        if self.start_offset or self.segments.active.base_offset or self.purges.end is not None:
+            self._has_manifest = self._storage.exists(f"{self.directory}/{MANIFEST}")
+
+    def save_manifest(self, *, durable: bool = False) -> None:
+        """Record the log's present parts. Raises StorageError."""
+        if self._has_manifest or self.config.keeps_manifest:
+            self._record(Listing.of(self.start_offset, self.segments.all, self.purges.end), durable=durable)
+
+    def _record(self, listing: Listing, *, durable: bool = False) -> None:
+        if not self._has_manifest and (listing == NEW_LOG or not self.config.keeps_manifest):
+            return
+        if listing != self._listing:
+            is_written = write_manifest(self._storage, self.directory, listing, durable=durable)
+            self._has_manifest = is_written and listing != NEW_LOG
+            self._listing = listing if self._has_manifest else None
+            self.durability.names_changed = True
+            if (
+                self._has_manifest
+                and (path := f"{self.directory}/{MANIFEST}") not in self.durability.unsynced
+            ):
+                self.durability.unsynced.append(path)
 
     # Growing.
 
@@ -238,6 +283,7 @@ class LogContent:
         start = self.start_offset
         self.reset(base_offset, keeps_purges=True)  # they belong to the batches that follow
         self.start_offset = start
+        self.save_manifest()
 
     def note_producer(self, header: BatchHeader, control: ControlRecord | None, first_offset: int) -> None:
         """Update the producer state for a batch written at `first_offset`."""
@@ -259,6 +305,8 @@ class LogContent:
         indexes = self.segments.roll(self.end_offset, self.config, self.now_ms)
         self.durability.unsynced.extend((snapshot, *indexes))
         self.durability.names_changed = True
+        with contextlib.suppress(StorageError):  # a manifest may lag behind a new segment
+            self.save_manifest()
 
     def assign_epoch(self, epoch: int, start_offset: int) -> None:
         """Start a leader epoch."""
@@ -282,6 +330,8 @@ class LogContent:
         """See `Log.files_to_sync`."""
         if self.epochs_unsaved:
             self._save_epochs_if_room()
+        if self.lacks_manifest:
+            self.save_manifest()
         return self.durability.files(self.segments, self.end_offset)
 
     def save_epochs(self, *, durable: bool) -> None:
@@ -325,11 +375,14 @@ class LogContent:
                 self.truncations += 1
                 self.last_written = None
                 self.durability.lower(offset)
+                kept = self.segments.all[: self.segments.holding(offset) + 1]
+                self._record(Listing.of(min(self.start_offset, offset), kept, self.purges.end))
                 self.segments.truncate(offset)
                 self.end_offset = self.segments.active.next_offset
                 self.durability.lower(self.end_offset)
                 self.cleaned_to = min(self.cleaned_to, self.end_offset)
                 self.start_offset = min(self.start_offset, self.end_offset)
+                self.save_manifest()
                 self.snapshots.remove_after(self.end_offset)
                 if self.producers.depends_on(self.end_offset):
                     self.producers = restore_producers(
@@ -347,21 +400,24 @@ class LogContent:
             self.truncations += 1
             self.last_written = None
             self.durability.lower(offset)
+            self._record(NEW_LOG)
             self.segments.reset(offset, self.config, self.now_ms)
             self.snapshots.remove_after(-1)
             self.producers = ProducerStates()
             self.start_offset = self.end_offset = self.cleaned_to = offset
             if self.purges.end and not keeps_purges:
                 self.purges.store(0)
+            self.save_manifest()
             self.durability.names_changed = True
             self.epochs.truncate_end(0)
             self._save_epochs_if_room(durable=True)
 
     def advance_start(self, offset: int) -> None:
-        """Advance the log start offset; raises StorageError."""
+        """Advance the log start offset, durably if the log promises syncs. Raises StorageError."""
         if offset > self.start_offset:
             with self.all_or_failed():
                 self.start_offset = offset
+                self.save_manifest(durable=self.config.flush_messages == 1)
                 if self.epochs.truncate_start(offset):
                     self._save_epochs_if_room()
 
@@ -375,9 +431,9 @@ class LogContent:
                 end=end,
                 high_watermark=high_watermark,
             )
+        self.advance_start(self.segments.all[count].base_offset)  # records the removal
         self.segments.remove_first(count)
         self.producers.forget_deleted_gap(self.segments.first_offset)
-        self.advance_start(self.segments.first_offset)
 
     # Replacing segments.
 
@@ -434,6 +490,7 @@ class LogContent:
             new.written_ms = old[-1].written_ms
             self.segments.replace(old, new)
             self.replacements += 1
+            self.save_manifest()
             self.durability.names_changed = True
 
     def sync_names(self) -> None:

@@ -93,19 +93,29 @@ class Log:
         recovery_point: int = 0,
         clean: bool = False,
         log_start: int = 0,
+        start_is_exact: bool = False,
         new: bool = False,
     ) -> Log:
         """Open the log in `directory`, or create it at `log_start`. `new` means that the directory is empty.
 
         After an unclean stop, segments from `recovery_point` on are verified and truncated at the first bad
-        batch (see `recovered`). Earlier corruption is left to `integrity`. Raises StorageError.
+        batch (see `recovered`). Earlier corruption is left to `integrity`. With `start_is_exact`, no records
+        past `log_start` were deleted, whether or not the log has a manifest. Raises StorageError.
         """
         loader = LogLoader(storage, directory, config, now_ms)
-        loaded = loader.begin() if new else loader.load(recovery_point, clean=clean, log_start=log_start)
+        if new:
+            loaded = loader.begin()
+        else:
+            loaded = loader.load(
+                recovery_point, clean=clean, log_start=log_start, start_is_exact=start_is_exact
+            )
+        if loaded.listing is not None:
+            log_start = max(log_start, loaded.listing.start)
         content = LogContent(storage, directory, config, loaded, recovery_point=recovery_point, now_ms=now_ms)
         if log_start > content.end_offset:
             content.reset(log_start)
         content.start_offset = max(log_start, content.start_offset)
+        content.save_manifest()
         return cls(directory, content, loaded)
 
     @classmethod
@@ -135,6 +145,7 @@ class Log:
             return None
         content.start_offset = max(start, content.start_offset)
         content.prepared = content.version
+        content.find_manifest()
         if summary.checksum is not None:
             content.restored_checksum = end, summary.checksum
         if end:  # an empty log was not synced
@@ -335,7 +346,7 @@ class Log:
         content = self._content
         content.check_usable()
         if content.purged_to > content.end_offset:  # an unfinished copy was elected
-            content.purges.store(content.end_offset)
+            content.store_purge(content.end_offset)
             content.durability.names_changed = True
         content.assign_epoch(epoch, content.end_offset)
 
@@ -409,6 +420,10 @@ class Log:
         """
         if gap := self._content.producers.gap:
             self.integrity.refuse_transactions(max(start, gap.start), min(end, gap.end))
+        for base_offset in self.integrity.damaged:
+            segment = self._content.segments.all[self._content.segments.holding(base_offset)]
+            if (hole := segment.hole) is not None:
+                self.integrity.refuse_transactions(max(start, hole.undecided_from), min(end, hole.offset))
         return self._content.segments.aborted_transactions(start, end)
 
     def last_timestamp_of(self, producer: ProducerState) -> int:
@@ -505,8 +520,9 @@ class Log:
 
     @property
     def has_unsynced_closed_segments(self) -> bool:
-        """Whether a closed segment has unsynced data."""
-        return self._content.durability.has_unsynced_closed_segments(self._content.segments)
+        """Whether a closed segment has unsynced data, or the manifest has yet to be written."""
+        content = self._content
+        return content.durability.has_unsynced_closed_segments(content.segments) or content.lacks_manifest
 
     @property
     def needs_sync(self) -> bool:

@@ -20,6 +20,7 @@ from logstore.checkpoints import LEADER_EPOCHS
 from logstore.content import LogContent
 from logstore.disk.files import LOG, path_of, read_whole, write_whole
 from logstore.disk.storage import File, Storage, StorageError
+from logstore.manifest import MANIFEST
 from logstore.segments.segment import Segment
 from logstore.segments.segment_files import Descriptor
 from logstore.steps import LogSteps, in_thread
@@ -107,12 +108,21 @@ class LogCopy:
 
         Raises StorageError, ShortSegmentError, and FileNotFoundError if the directory is gone.
         """
+        self._forget_lost_files()
         for segment in tuple(self._content.segments.all):
             yield from self._copy_batches(segment, chunk)
             yield None
         yield from self._copy_small_files()
         yield from self._remove_others()
         yield from in_thread(partial(self._storage.sync_directory, self.directory))
+
+    def _forget_lost_files(self) -> None:
+        """Have those files copied again that are missing or short since an earlier round."""
+        self._synced_files.intersection_update(self._storage.list(self.directory))
+        for base_offset, copied in tuple(self._segments.items()):
+            stamp = self._storage.stamp(path_of(self.directory, base_offset, LOG))
+            if stamp is None or stamp[1] < copied.size:
+                del self._segments[base_offset]
 
     def _copy_batches(self, segment: Segment, chunk: int) -> LogSteps[None]:
         copied = self._segments.get(segment.base_offset)
@@ -167,7 +177,7 @@ def _log_files(storage: Storage, directory: str) -> dict[str, int]:
     found = {name: int(parts[1]) for name in names if (parts := _OFFSET_FILE.fullmatch(name))}
     if not names:
         raise StorageError(directory, "the directory is gone")
-    return found | ({LEADER_EPOCHS: -1} if LEADER_EPOCHS in names else {})
+    return found | {name: -1 for name in (LEADER_EPOCHS, MANIFEST) if name in names}
 
 
 def _copy_range(source: Descriptor, target: File, position: int, size: int) -> int:

@@ -63,18 +63,22 @@ def _expired_segments(
     reasons = [lambda segment: _ends_before(segment, segments, log_start)]
     if config.deletes:
         reasons += [_by_age(config, now_ms), _by_size(segments, config)]
-    return max(_while_deletable(segments, high_watermark, at_most, expired) for expired in reasons)
+    return max(_while_deletable(segments, high_watermark, log_start, at_most, expired) for expired in reasons)
 
 
 def _while_deletable(
-    segments: Sequence[Segment], high_watermark: int, at_most: int, expired: _IsExpired
+    segments: Sequence[Segment], high_watermark: int, log_start: int, at_most: int, expired: _IsExpired
 ) -> int:
+    """The number of expired segments. A hole has no known age or size, and goes only with a later segment."""
     count = 0
-    for segment in segments:
+    for number, segment in enumerate(segments, 1):
         last_and_empty = segment is segments[-1] and not segment.size
-        if count == at_most or segment.next_offset > high_watermark or last_and_empty or not expired(segment):
+        if count >= at_most or segment.next_offset > high_watermark or last_and_empty:
             break
-        count += 1
+        if segment.hole is None or segment.next_offset <= log_start:
+            if not expired(segment):
+                break
+            count = number
     return count
 
 

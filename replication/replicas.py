@@ -239,7 +239,7 @@ class Replicas:
             self.postponed.pop(key, None)
             if key in self._by_key:
                 self._due.want(key, Urgency.GONE).gone = True
-        if changes.broker_configs:
+        if changes.broker_configs or allows(old, Level.BEST_COPY) != allows(image, Level.BEST_COPY):
             self._due.reconfigure_all(self._by_key)
         for partition in self._of_topics(changes.topic_configs):
             self._due.want(partition.key, self._urgency(partition)).configs = True

@@ -59,8 +59,8 @@ class KeepReason(Enum):
     """The reason to keep a batch without records."""
 
     NONE = auto()
-    SEGMENT_END = auto()
-    """The batch is the last of its segment, and marks the segment's end."""
+    END = auto()
+    """The batch is the last of its segment or of its leader epoch, and shows where that ends."""
     PRODUCER = auto()
     """The batch is the last of an active producer."""
 
@@ -189,7 +189,7 @@ def _remainder(header: BatchHeader, keep_reason: KeepReason) -> bytes | None:
     match keep_reason:
         case KeepReason.NONE:
             return None
-        case KeepReason.SEGMENT_END:
+        case KeepReason.END:
             return placeholder_batch(header)
         case KeepReason.PRODUCER:
             return empty_batch(header)

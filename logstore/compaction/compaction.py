@@ -5,6 +5,9 @@
    may take long.
 3. Swap the new segments in atomically.
 
+Each segment and each leader epoch keeps its last batch, if need be without records. So the batches show a
+missing segment, and every replica finds the same epoch starts in them.
+
 If retention deletes segments meanwhile, the cleaning continues with the rest. Source: Kafka's `LogCleaner`.
 """
 
@@ -12,7 +15,7 @@ from __future__ import annotations
 
 import contextlib
 
-from kafkawire.errors import KafkaError
+from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, RawRecord
 from logstore.compaction.batch_cleaning import BatchCleaner, KeepReason
 from logstore.compaction.cleanable import CleanableRange, find_cleanable, groups
@@ -266,7 +269,13 @@ class _Cleaning:
                 return False
             keys.end = max(keys.end, header.next_offset)
             yield None
+        self._check_whole(segment, keys.end)
         return True
+
+    def _check_whole(self, segment: Segment, end: int) -> None:
+        """Raise KafkaError if a segment's batches stop early, at `end`. A cleaning would hide the hole."""
+        if max(end, self._content.start_offset) < segment.next_offset:
+            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the batches from offset {end} on are missing")
 
     def _collect_batch(self, keys: KeyOffsets, header: BatchHeader, data: bytes) -> LogSteps[bool]:
         """Collect a batch's keys; return False when the key map is full."""
@@ -295,20 +304,22 @@ class _Cleaning:
         with content.cleaned_segment(group[0].base_offset, self._chunk) as cleaned:
             yield from self._close_emptied_transactions(group[0].base_offset, cleaner.transactions)
             for segment in group:
-                reader = BatchReader(segment, 0, self._chunk)
+                reader, end = BatchReader(segment, 0, self._chunk), segment.base_offset
                 while not reader.at_end:
                     header, data = yield from reader.next()
+                    end = header.next_offset
                     keep_reason = KeepReason.NONE
                     if self._last_batches.holds(header):
                         keep_reason = KeepReason.PRODUCER
-                    elif segment is group[-1] and reader.at_end:
-                        keep_reason = KeepReason.SEGMENT_END
+                    elif (segment is group[-1] and reader.at_end) or self._ends_epoch(header):
+                        keep_reason = KeepReason.END
                     left = yield from cleaner.clean(header, data, keep_reason)
                     if left.data is not None:
                         yield from cleaned.add(left.data)
                     if left.aborted is not None:
                         cleaned.note_aborted(left.aborted)
                     yield None
+                self._check_whole(segment, end)
             purged_to = cleaner.take_purged()
             content.note_purge(purged_to)
             yield from cleaned.finish()  # also syncs the name that `note_purge` has changed
@@ -316,6 +327,9 @@ class _Cleaning:
             content.purges.count += purged_to > 0
             self._replacements = content.replacements
         return True
+
+    def _ends_epoch(self, header: BatchHeader) -> bool:
+        return self._content.epochs.epoch_at(header.next_offset) > header.partition_leader_epoch
 
     def _close_emptied_transactions(
         self, base_offset: int, transactions: CleanedTransactions

@@ -124,6 +124,8 @@ def replay_segment(
             if resume_at < size:  # a corrupt length ended the scan
                 note_gap()
                 break
+        if segment.hole is not None and segment.hole.offset < end:
+            states.note_gap(max(start, segment.hole.offset), int(min(end, segment.next_offset)))
     except KafkaError:
         note_gap()
     return aborted

@@ -82,6 +82,9 @@ class Integrity:
         self._epochs_refuted = False
         """Whether batches have shown that the epoch checkpoint is wrong."""
         self._mark_unverified(inherited)
+        for segment in content.segments.all:
+            if segment.hole is not None:
+                self._mark_damaged(segment, segment.hole.offset)
 
     def _mark_unverified(self, segments: Iterable[Segment]) -> None:
         for segment in segments:
@@ -243,10 +246,9 @@ class Integrity:
         return here
 
     def _needs_whole_end(self, segment: Segment) -> bool:
-        """Whether a segment's batches must reach the next segment. Kafka's compaction may leave a gap."""
+        """Whether a segment's batches must reach the next segment. Compaction keeps the last batch."""
         content = self.content
-        is_readable = segment is not content.segments.active and segment.next_offset > content.start_offset
-        return is_readable and not content.is_compacted
+        return segment is not content.segments.active and segment.next_offset > content.start_offset
 
     def _confirm_before(self, segment: Segment, offset: int, end: int) -> None:
         """Check that no batch before position `end` contains `offset`."""

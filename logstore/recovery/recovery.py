@@ -5,7 +5,8 @@ that is torn, fails its checksum, or goes back in offset or leader epoch. Indexe
 aborted transactions are rebuilt.
 
 A bad batch below the recovery point is bit rot, and causes no truncation. `logstore.recovery.integrity` hides
-it from readers until it is repaired from another replica.
+it from readers until it is repaired from another replica. So it is with batches that are missing there (see
+`logstore.recovery.absence`).
 
 A log that promises syncs is rewritten from its recovery point. After a failed sync the page cache looks
 intact, but no later sync would write it (Rebello et al., ATC'20). Source: Kafka's `LogLoader` and
@@ -22,7 +23,7 @@ import msgspec
 from kafkawire.errors import KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, read_header
 from logstore.checkpoints import read_epochs, write_epochs
-from logstore.compaction.purges import stored_purge
+from logstore.compaction.purges import Purges, stored_purge
 from logstore.compaction.swap import finish_swap
 from logstore.config import LogConfig
 from logstore.disk.files import (
@@ -33,14 +34,16 @@ from logstore.disk.files import (
 )
 from logstore.disk.storage import Storage, StorageError, StorageFullError
 from logstore.epochs import EpochCache
+from logstore.manifest import Listing, read_manifest
 from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import note_stored_batch, restore_producers
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
+from logstore.recovery.absence import Expected
 from logstore.recovery.epoch_evidence import contradicts, correct_epoch, observe_all
 from logstore.recovery.salvage import find_valid_batch
 from logstore.segments.index import CorruptIndexError
 from logstore.segments.scan import MAX_SPAN, scan_valid
-from logstore.segments.segment import Segment
+from logstore.segments.segment import Hole, Segment
 from logstore.segments.segment_files import SegmentFiles
 
 _PIECE = 1 << 20
@@ -78,6 +81,8 @@ class LoadedLog(msgspec.Struct):
     purged_to: int | None = None
     epochs_unsaved: bool = False
     """The disk had no room for the epochs' checkpoint."""
+    listing: Listing | None = None
+    """The content of the manifest, if it was read."""
 
 
 class LogLoader:
@@ -100,18 +105,21 @@ class LogLoader:
         self._corrupt: list[Segment] = []
         self._noted = 0
         self._purged_to: int | None = None
+        self._listing: Listing | None = None
+        self._expected = Expected(None, 0, start_is_exact=False)
 
     def begin(self) -> LoadedLog:
         """Create a log in a new, empty directory. Raises StorageError."""
         return LoadedLog(self._files, [self._open(0)], EpochCache(), ProducerStates(), None, [], [])
 
-    def load(self, recovery_point: int, *, clean: bool, log_start: int) -> LoadedLog:
+    def load(self, recovery_point: int, *, clean: bool, log_start: int, start_is_exact: bool) -> LoadedLog:
         """See `Log.open`; raises StorageError."""
         self._storage.make_directory(self._directory)
-        bases = self._remove_leftovers()
-        self._segments = [self._open(base) for base in bases]
-        if not self._segments:
-            self._segments = [self._open(log_start)]
+        self._listing = read_manifest(self._storage, self._directory)
+        self._expected = Expected(self._listing, log_start, start_is_exact=start_is_exact)
+        lost_start_to = self._open_segments()
+        if not clean:  # no power cut takes a whole file, so the segments after a missing start stay
+            recovery_point = max(recovery_point, lost_start_to)
         known = read_epochs(self._storage, self._directory)
         self._known_epochs = EpochCache(known or ())
         self._recovery_point = recovery_point
@@ -127,6 +135,7 @@ class LogLoader:
             producers = restore_producers(self._snapshots, self._segments, end, self._now_ms)
         if known is None:
             epochs = observe_all(self._segments, EpochCache()).epochs()
+        self._note_missing_end(clean)
         changed = epochs.truncate_end(self._segments[-1].next_offset)
         is_stale = changed or (known or []) != epochs.entries or (self._promises_syncs and not clean)
         epochs_unsaved = is_stale and not self._save_epochs(epochs)
@@ -145,7 +154,28 @@ class LogLoader:
             inherited,
             self._purged_to,
             epochs_unsaved,
+            self._listing,
         )
+
+    def _open_segments(self) -> int:
+        """Open the segments, with an empty one for a missing start. Returns the end of that one, else 0."""
+        expected, bases = self._expected, self._remove_leftovers()
+        if self._purged_to is None and expected.purged_to is not None:
+            self._purged_to = expected.purged_to
+            Purges(self._storage, self._directory, None).store(expected.purged_to)
+        missing = expected.missing_first_segment(bases)
+        if missing is not None:
+            bases.insert(0, missing)
+        self._segments = [self._open(base) for base in bases or [expected.start]]
+        is_missing = missing is not None or (len(bases) > 1 and expected.was_short(bases[0]))
+        return bases[1] if is_missing else 0
+
+    def _note_missing_end(self, clean: bool) -> None:
+        """Note the loss of the last segments. After a clean stop, the recovery point is the log's end."""
+        last = self._segments[-1]
+        has_all = clean and 0 < self._recovery_point == last.next_offset
+        if self._recovered is None and not has_all and self._expected.lacks_last_segment(last):
+            self._note_loss(last.next_offset, 0, self._recovery_point)
 
     def _save_epochs(self, epochs: EpochCache) -> bool:
         """Write the checkpoint; False on a full disk. Another recovery would find the same epochs."""
@@ -196,6 +226,7 @@ class LogLoader:
             try:
                 if following is not None:
                     segment.load_closed(following)
+                    self._look_for_hole(number)
                 elif segment.file.size() and not segment.load_last():
                     return number
                 elif recovery_point not in (0, segment.next_offset):
@@ -203,6 +234,16 @@ class LogLoader:
             except (CorruptIndexError, KafkaError):
                 return number
         return len(self._segments)
+
+    def _look_for_hole(self, number: int) -> None:
+        """Raises CorruptIndexError, StorageError. Without a manifest, the verification finds the holes."""
+        segment = self._segments[number]
+        if self._listing is None and not self._config.keeps_manifest and segment.size:
+            return
+        if (offset := self._expected.missing_from(segment)) is not None:
+            producers = restore_producers(self._snapshots, self._segments[: number + 1], offset, self._now_ms)
+            producers.note_gap(offset, segment.next_offset)
+            segment.hole = Hole(offset, producers.gap.start if producers.gap else offset)
 
     def _recover_correcting_epochs(
         self, first: int, recovery_point: int
@@ -239,7 +280,7 @@ class LogLoader:
         for number in range(first, len(self._segments)):
             segment = self._segments[number]
             expected = self._segments[number - 1].next_offset if number > first else base
-            if segment.base_offset != expected and not self._may_leave_gap(segment, expected, recovery_point):
+            if segment.base_offset != expected:
                 self._drop_from(number, expected, recovery_point)
                 break
             if number > first:
@@ -256,11 +297,6 @@ class LogLoader:
         for segment in self._segments[first:-1]:
             self._unsynced += segment.seal()
         return producers
-
-    def _may_leave_gap(self, segment: Segment, expected: int, recovery_point: int) -> bool:
-        # Our compaction keeps a segment's last batch, but Kafka's may not. Above the recovery point, a gap
-        # means lost writes.
-        return self._config.compacts and expected < segment.base_offset <= recovery_point
 
     def _roll_corrupt_segment(self, producers: ProducerStates) -> None:
         """Roll a corrupt active segment, since only closed segments can be repaired."""
@@ -294,10 +330,12 @@ class LogLoader:
             producers.note_gap(after, gap_end)
             if found is not None:
                 self._note_batches(segment, limit, producers, epochs)
-        is_short = segment.next_offset < limit <= self._recovery_point and not self._config.compacts
+        is_short = segment.next_offset < limit <= self._recovery_point
         if is_short and segment not in self._corrupt:  # synced batches, or whole segments, are missing
             self._corrupt.append(segment)
             producers.note_gap(segment.next_offset, limit)
+        if is_short and limit > self._expected.start:
+            segment.hole = Hole(segment.next_offset, segment.next_offset)  # the gap covers the transactions
         if segment in self._corrupt and not is_last:
             self._keep_epochs_of_gap(epochs, segment.next_offset, limit - 1, self._known_epochs.latest)
             segment.next_offset = limit
@@ -333,7 +371,7 @@ class LogLoader:
             except KafkaError:
                 break
             if epoch > epochs.latest:
-                epochs.assign(epoch, segment.next_offset)
+                self._begin_epoch(epochs, header, segment.next_offset)
             segment.note(header.size, header.next_offset, header.largest_timestamp)
             if aborted is not None:
                 segment.aborted.append(aborted)
@@ -342,6 +380,14 @@ class LogLoader:
                 self._noted = 0
                 with contextlib.suppress(StorageError):  # as in `LogContent`
                     self._snapshots.save(header.next_offset, producers)
+
+    def _begin_epoch(self, epochs: EpochCache, header: BatchHeader, end: int) -> None:
+        """Start a batch's epoch. Only the checkpoint knows a start in the gap from `end` to the batch."""
+        epoch = header.partition_leader_epoch
+        if end < header.base_offset and self._known_epochs.epoch_at(header.base_offset) == epoch:
+            self._keep_epochs_of_gap(epochs, end, header.base_offset, epoch)
+        if epoch > epochs.latest:
+            epochs.assign(epoch, end)
 
     def _with_corrected_epoch(
         self, segment: Segment, position: int, header: BatchHeader, epochs: EpochCache

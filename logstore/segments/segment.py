@@ -10,7 +10,7 @@ from __future__ import annotations
 import contextlib
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, check_crc, read_header
@@ -30,6 +30,16 @@ _RESUME_POINTS = 32
 _NO_LIMIT = 2**63 - 1
 
 _Found = TypeVar("_Found")
+
+
+class Hole(NamedTuple):
+    """A closed segment lacks the batches from `offset` to its end.
+
+    The missing batches may have aborted the transactions from `undecided_from` on.
+    """
+
+    offset: int
+    undecided_from: int
 
 
 class Segment:
@@ -54,6 +64,7 @@ class Segment:
         "base_offset",
         "file",
         "first_timestamp",
+        "hole",
         "may_have_index",
         "next_offset",
         "opened_ms",
@@ -94,6 +105,7 @@ class Segment:
         self.size = 0
         self.next_offset = self.base_offset
         self.first_timestamp = NO_TIMESTAMP
+        self.hole: Hole | None = None
         self.aborted = AbortedTransactions()
         self._indexes: Indexes | None = Indexes(self.base_offset, self._interval)
         self._largest = (NO_TIMESTAMP, self.base_offset)
@@ -160,7 +172,7 @@ class Segment:
         self.file.truncate(position)
         # Sync before the next append, so that a power cut cannot mix old and new bytes.
         self.file.sync()
-        self.size = position
+        self.size, self.hole = position, None
         indexes.truncate(position, offset)
         self.aborted.truncate(offset)
         if not self._trusting_index(self.load_tail):

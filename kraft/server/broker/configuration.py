@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 import msgspec
-from msgspec.structs import fields
+from msgspec.structs import fields, replace
 
 from kraft.server.broker.move_throttles import throttle_moves
 from kraft.server.config.values import Secret
@@ -21,6 +21,7 @@ from metadata.configs.keys import (
     value_of,
 )
 from metadata.image import ConfigsImage, MetadataImage
+from metadata.levels import Level, allows
 from replication.fetches.throttles import THROTTLED_JOIN_WAIT, ThrottleRule, throttle_rule
 from replication.settings import ReplicationSettings
 
@@ -41,6 +42,7 @@ class _Resolved(msgspec.Struct, frozen=True):
 
     sources: tuple[Mapping[str, str], ...]
     log: LogConfig
+    log_with_manifest: LogConfig
     replication: ReplicationSettings
 
 
@@ -118,7 +120,8 @@ class BrokerConfiguration:
 
     def log_config(self, image: MetadataImage, topic: str) -> LogConfig:
         """See `replication.replicas.TopicSettings`."""
-        return self._resolve(image, topic).log
+        resolved = self._resolve(image, topic)
+        return resolved.log_with_manifest if allows(image, Level.BEST_COPY) else resolved.log
 
     def replication_settings(self, image: MetadataImage, topic: str) -> ReplicationSettings:
         """See `replication.replicas.TopicSettings`."""
@@ -166,7 +169,7 @@ class BrokerConfiguration:
             join_wait=min(lag, THROTTLED_JOIN_WAIT) if leaders or followers else None,
             hand_over_wait=HAND_OVER_WAIT,
         )
-        resolved = _Resolved(tuple(layers), log, replication)
+        resolved = _Resolved(tuple(layers), log, replace(log, keeps_manifest=True), replication)
         if len(self._topics) > 2 * len(image.topics) + _MAX_STALE_TOPICS:
             present = {None, *image.topics}
             self._topics = {name: each for name, each in self._topics.items() if name in present}
@@ -181,6 +184,8 @@ class BrokerConfiguration:
     def _log_config(values: Mapping[str, ConfigValue], layers: ConfigLayers) -> LogConfig:
         settings: dict[str, object] = {}
         for field in fields(LogConfig):
+            if field.name == "keeps_manifest":  # follows the cluster's level
+                continue
             if field.name in _BROKER_ONLY:
                 settings[field.name] = value_of(broker_key(_BROKER_ONLY[field.name]), layers)
                 continue

@@ -117,8 +117,8 @@ def test_a_cut_inside_a_gap_ends_before_it(open_log: OpenLog, do_all: DoAll) -> 
     for number in range(12):
         put(log, b"k%d" % (number % 3), epoch=1 + number // 5)
     clean(log, do_all)
-    assert [header.base_offset for header in batches(log)] == [2, 5, 6, 7, 8, 9, 10, 11]
-    log.truncate_to(5)
+    assert [header.base_offset for header in batches(log)] == [2, 4, 5, 6, 7, 8, 9, 10, 11]
+    log.truncate_to(4)
     assert (log.end_offset, log.latest_epoch) == (3, 1)
     put(log, b"new", epoch=7)
     assert [header.base_offset for header in batches(log)] == [2, 3]
@@ -187,3 +187,29 @@ def test_a_swap_that_was_decided_by_another_broker_is_finished(
     after = open_log(config=CONFIG, clean=True)
     assert [header.base_offset for header in batches(after)] == [5, 6, 7, 8, 9, 10, 11]
     assert after.read(0, 1, up_to=12).next_offset == 6
+
+
+@pytest.mark.parametrize("keys", [1, 2, 3, 5])
+def test_every_replica_finds_the_epoch_starts_in_the_compacted_batches(
+    open_log: OpenLog, elsewhere: Callable[..., Log], memory: MemoryStorage, do_all: DoAll, keys: int
+) -> None:
+    leader, follower = open_log(config=CONFIG), elsewhere()
+    epochs = [1, 1, 1, 1, 2, 4, 4, 4, 4, 4, 4, 5, 5, 6, 6, 6, 6, 6, 6, 6, 6]
+    for number, epoch in enumerate(epochs):
+        put(leader, b"k%d" % (number % keys), epoch)
+    clean(leader, do_all)
+    copy(leader, follower)
+    memory.remove("/data/t-0/leader-epoch-checkpoint")
+    for log in (follower, elsewhere(), open_log(config=CONFIG)):
+        assert [log.epoch_at(offset) for offset in range(len(epochs))] == epochs
+
+
+def test_recovery_keeps_an_epoch_start_that_an_older_release_has_left_in_a_gap(
+    open_log: OpenLog, memory: MemoryStorage
+) -> None:
+    memory.make_directory("/data/t-0")
+    data = [build_batch([(NOW_MS, b"k", b"v")], base_offset=at, leader_epoch=at) for at in (0, 9)]
+    memory.open(f"/data/t-0/{0:020}.log", create=True).write_at(0, b"".join(data))
+    memory.write_text_atomically("/data/t-0/leader-epoch-checkpoint", "0\n3\n0 0\n4 3\n9 6\n")
+    log = open_log(config=CONFIG)
+    assert [log.end_offset_for_epoch(epoch) for epoch in (0, 4, 9)] == [(0, 3), (4, 6), (9, 10)]

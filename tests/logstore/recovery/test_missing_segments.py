@@ -6,6 +6,7 @@ import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import headers
+from logstore.config import LogConfig
 from tests.rotten_logs import COMPACTED, NOW_MS, SMALL, DoAll, Replica, batches_of, filled, repair, verify_all
 
 
@@ -23,13 +24,14 @@ def harm(replica: Replica, how: str, *, clean: bool = True, synced_to: int | Non
     replica.log = replica.open(clean=clean, recovery_point=synced_to or replica.log.end_offset)
 
 
+@pytest.mark.parametrize("config", [SMALL, COMPACTED], ids=["delete", "compact"])
 @pytest.mark.parametrize("found_by", ["a reader", "the scrubber"])
 @pytest.mark.parametrize("clean", [True, False])
 @pytest.mark.parametrize("how", ["remove", "remove two", "empty", "cut between batches", "cut in a batch"])
 def test_missing_batches_are_refused_and_repaired(
-    do_all: DoAll, how: str, clean: bool, found_by: str
+    do_all: DoAll, how: str, clean: bool, found_by: str, config: LogConfig
 ) -> None:
-    harmed, healthy = filled(SMALL, SMALL)
+    harmed, healthy = filled(config, config)
     end = healthy.log.end_offset
     harm(harmed, how, clean=clean)
     log = harmed.log
@@ -82,10 +84,11 @@ def test_a_hole_below_the_log_start_is_no_damage(do_all: DoAll) -> None:
     assert batches_of(replica.log)
 
 
-def test_a_compacted_log_may_have_a_gap_between_segments_as_in_kafka(do_all: DoAll) -> None:
+@pytest.mark.parametrize("how", ["remove", "cut between batches"])
+def test_a_cleaning_does_not_close_a_hole(do_all: DoAll, how: str) -> None:
     (replica,) = filled(COMPACTED)
-    whole = batches_of(replica.log)
-    harm(replica, "cut between batches")
+    harm(replica, how)
+    with pytest.raises(KafkaError, match="missing"):
+        do_all(replica.log.compaction.clean(replica.log.end_offset, NOW_MS, memory=1 << 20))
     verify_all(replica.log, do_all)
-    assert not replica.log.integrity.damaged
-    assert batches_of(replica.log)[-1] == whole[-1]
+    assert replica.log.integrity.damaged

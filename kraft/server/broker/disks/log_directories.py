@@ -270,6 +270,8 @@ class LogDirectories:
         if known[RECOVERY_POINTS] not in (0, summary.end_offset):
             return None
         directory, now_ms = f"{parent}/{name}", self._clock.wall_ms()
+        if summary.end_offset and not self._has_checkpointed_start(directory):
+            return None  # only the manifest knows the log start
         work = partial(
             Log.from_summary,
             self._storage,
@@ -294,9 +296,16 @@ class LogDirectories:
             recovery_point=known[RECOVERY_POINTS],
             clean=clean,
             log_start=known[LOG_STARTS],
+            start_is_exact=clean and not new and self._has_checkpointed_start(directory),
         )
         begin = self._create if new else partial(self._resume, synced=known[RECOVERY_POINTS])
         return _opened(directory, Aside(partial(begin, directory, topic_id, open_log), is_short=new))
+
+    def _has_checkpointed_start(self, directory: str) -> bool:
+        parent, _, name = directory.rpartition("/")
+        topic, _, index = name.rpartition("-")
+        key = topic, int(index)
+        return LOG_STARTS in self._checkpoints.left_for(parent, key, are_current=self._closed_together)
 
     def _outdate_leftovers(self, key: tuple[str, int]) -> None:
         """Set aside what a failed swap has left: a new log of that name would begin with those records."""

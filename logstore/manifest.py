@@ -1,0 +1,100 @@
+"""The manifest records what a log consists of. Whatever is absent without a record is damage.
+
+The file `log-manifest` has the CRC-32C of its second line in hexadecimal, and then a `Listing` in JSON.
+
+- A removal at either end is recorded before it happens. A new segment is recorded after its creation.
+- A swap needs no record: the batches of each closed segment reach the next segment, before and after.
+- The file is replaced by a rename, and synced with the log. A power cut is assumed to keep a prefix of a
+  directory's changes, so the manifest is then true or unreadable. An unreadable manifest counts as missing.
+- A log of one segment that starts at offset 0 has no manifest.
+
+A release before 0.6.0 would leave the file stale. So a log begins its manifest only with
+`LogConfig.keeps_manifest`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+import msgspec
+from crc32c import crc32c
+
+from logstore.disk.storage import Storage, StorageFullError
+from logstore.segments.segment import Segment
+
+MANIFEST: Final = "log-manifest"
+_SHORT: Final = -1
+
+
+class ListedSegment(NamedTuple):
+    """A closed segment. `size` is -1 if the segment is known to lack its last batches."""
+
+    base_offset: int
+    next_offset: int
+    size: int
+    has_aborted: bool
+
+    @property
+    def is_short(self) -> bool:
+        return self.size == _SHORT
+
+
+class Listing(msgspec.Struct, frozen=True):
+    """The log start offset, the closed segments, the active segment's base offset, and the purge offset.
+
+    Segments below the log start offset may be gone.
+    """
+
+    start: int
+    closed: tuple[ListedSegment, ...]
+    active: int
+    purged_to: int | None
+
+    @classmethod
+    def of(cls, start: int, segments: Sequence[Segment], purged_to: int | None) -> Listing:
+        """The listing of a log with these segments."""
+        closed = tuple(
+            ListedSegment(
+                each.base_offset, each.next_offset, _SHORT if each.hole else each.size, bool(each.aborted)
+            )
+            for each in segments[:-1]
+        )
+        return cls(start, closed, segments[-1].base_offset, purged_to)
+
+
+NEW_LOG: Final = Listing(0, (), 0, None)
+"""The listing that needs no file."""
+
+
+def read_manifest(storage: Storage, directory: str) -> Listing | None:
+    """The stored listing; None if the file is missing or damaged. Raises StorageError."""
+    checksum, _, body = (storage.read_text(f"{directory}/{MANIFEST}") or "").partition("\n")
+    if checksum != _checksum(body):
+        return None
+    try:
+        return msgspec.json.decode(body, type=Listing)
+    except msgspec.DecodeError:
+        return None
+
+
+def write_manifest(storage: Storage, directory: str, listing: Listing, *, durable: bool) -> bool:
+    """Replace the manifest. Raises StorageError.
+
+    On a full disk the file is removed, and the result is False. A missing manifest vouches for nothing.
+    """
+    path = f"{directory}/{MANIFEST}"
+    if listing == NEW_LOG:
+        storage.remove(path)
+        return True
+    body = msgspec.json.encode(listing).decode()
+    try:
+        storage.write_text_atomically(path, f"{_checksum(body)}\n{body}", durable=durable)
+    except StorageFullError:
+        storage.remove(path)
+        return False
+    return True
+
+
+def _checksum(body: str) -> str:
+    return f"{crc32c(body.encode()):08x}"

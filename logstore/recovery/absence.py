@@ -1,0 +1,69 @@
+"""Compares a log's files with its manifest, and finds the records that are absent without a removal.
+
+| absent | becomes |
+| --- | --- |
+| the first segments | an empty segment with a hole, so the log keeps its start |
+| a later closed segment, or the end of one | a hole in the segment before the next one |
+| the last segments | a loss that the broker reports |
+| a transaction index | a recovery of its segment |
+| the purge offset's mark | the mark again |
+
+A hole is damage, which `logstore.recovery.repair` fills from another replica. The batches decide whether
+there is a hole, so an outdated manifest only causes a look at them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+
+from kafkawire.errors import KafkaError
+from logstore.manifest import NEW_LOG, Listing
+from logstore.segments.index import CorruptIndexError
+from logstore.segments.segment import Segment
+
+
+class Expected:
+    """What a log must have, by its manifest `listing` and by the checkpointed log start offset.
+
+    `start_is_exact` is whether that checkpoint was written after the log's last change.
+    """
+
+    def __init__(self, listing: Listing | None, log_start: int, *, start_is_exact: bool) -> None:
+        self._listing = listing or NEW_LOG
+        self._closed = {each.base_offset: each for each in self._listing.closed}
+        self._knows_start = start_is_exact or listing is not None
+        self.start = max(log_start, self._listing.start)
+        self.purged_to = self._listing.purged_to
+
+    def missing_first_segment(self, bases: Sequence[int]) -> int | None:
+        """The base offset of the segment with the log start, if all of `bases` lie past the log start."""
+        if not self._knows_start or not bases or bases[0] <= self.start:
+            return None
+        holding = (base for base, each in self._closed.items() if base <= self.start < each.next_offset)
+        return next(holding, self.start)
+
+    def was_short(self, base_offset: int) -> bool:
+        """Whether an earlier start has found a hole in the segment."""
+        return base_offset in self._closed and self._closed[base_offset].is_short
+
+    def lacks_last_segment(self, last: Segment) -> bool:
+        """Whether the log had a segment after `last`."""
+        return last.base_offset < self._listing.active >= last.next_offset
+
+    def missing_from(self, segment: Segment) -> int | None:
+        """The offset from which a loaded, closed segment lacks its batches, or None.
+
+        Raises CorruptIndexError if its transaction index is missing, StorageError.
+        """
+        listed = self._closed.get(segment.base_offset)
+        if listed is not None and (listed.next_offset, listed.size) == (segment.next_offset, segment.size):
+            if listed.has_aborted and not segment.aborted:
+                raise CorruptIndexError("the transaction index is missing")
+            return None
+        end = segment.next_offset
+        with contextlib.suppress(KafkaError):  # the verification locates a corrupt header
+            headers = segment.last_headers(1, 0)
+            end = max(segment.base_offset, headers[-1].next_offset) if headers else segment.base_offset
+        segment.release()
+        return end if end < segment.next_offset > self.start else None

@@ -1,0 +1,294 @@
+"""A file that is absent without a record is damage. A stop during any change raises no alarm."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import random
+from collections.abc import Callable
+
+import pytest
+from msgspec.structs import replace
+
+from chaos.simulation.disk import CuttableStorage, PowerCutError
+from kafkawire.errors import KafkaError
+from kafkawire.records import headers
+from logstore.config import LogConfig
+from logstore.disk.files import read_whole, write_whole
+from logstore.log import Log
+from logstore.manifest import MANIFEST
+from logstore.steps import run
+from tests.rotten_logs import (
+    COMPACTED,
+    DIRECTORY,
+    NOW_MS,
+    SMALL,
+    DoAll,
+    Replica,
+    append,
+    batches_of,
+    clean_all,
+    filled,
+    repair,
+    verify_all,
+)
+
+LISTED = replace(SMALL, keeps_manifest=True)
+LISTED_COMPACTED = replace(COMPACTED, keeps_manifest=True)
+MANIFEST_PATH = f"{DIRECTORY}/{MANIFEST}"
+LATER_MS = NOW_MS + 2 * SMALL.retention_ms
+either_policy = pytest.mark.parametrize("config", [LISTED, LISTED_COMPACTED], ids=["delete", "compact"])
+
+
+def bases(log: Log) -> list[int]:
+    return [each.base_offset for each in log.integrity.content.segments.all]
+
+
+def sync(log: Log) -> None:
+    for file in log.files_to_sync():
+        file.sync()
+    log.synced_to(log.end_offset)
+
+
+def stop(replica: Replica, how: str) -> Callable[[], Log]:
+    """Stop a replica; returns its start."""
+    if how == "clean":
+        replica.close_cleanly()
+    elif how == "killed after a sync":
+        sync(replica.log)
+    recovery_point = replica.log.recovery_point
+    replica.storage.kill()
+    return lambda: replica.open(clean=how == "clean", recovery_point=recovery_point)
+
+
+def losses(replica: Replica) -> list[tuple[list[str], int | None]]:
+    """Files with the size to which they are cut, or with None if they are removed."""
+    storage = replica.storage
+    paths = [f"{DIRECTORY}/{name}" for name in storage.list(DIRECTORY)]
+    found: list[tuple[list[str], int | None]] = [([path], size) for path in paths for size in (None, 0)]
+    for path in replica.segments():
+        found += [([path], at) for at, _ in list(headers(read_whole(storage, path) or b""))[-1:]]
+        found.append(([each for each in paths if each.startswith(path.removesuffix("log"))], None))
+    for kind in (".log", ".txn", ".snapshot", "index"):
+        found.append(([each for each in paths if kind in each.rpartition("/")[2]], None))
+    return [*found, (replica.segments()[:2], None), (replica.segments()[-2:], None)]
+
+
+def assert_says_nothing_wrong(log: Log, healthy: Log) -> None:
+    assert log.start_offset == healthy.start_offset
+    for offset in range(log.start_offset, log.last_stable_offset(log.end_offset)):
+        with contextlib.suppress(KafkaError):
+            got, expected = (each.read(offset, 1, up_to=log.end_offset) for each in (log, healthy))
+            assert got.bytes() == expected.bytes()
+            header = next(headers(got.bytes()))[1]
+            if header.is_transactional and not header.is_control:
+                assert log.aborted_transactions(offset, got.next_offset)  # all transactions were aborted
+
+
+@either_policy
+@pytest.mark.parametrize("how", ["clean", "killed after a sync"])
+def test_no_lost_file_goes_unnoticed(do_all: DoAll, config: LogConfig, how: str) -> None:
+    for number in itertools.count():
+        harmed, healthy = filled(config, config)
+        start, end = stop(harmed, how), healthy.log.end_offset
+        if number == len(losses(harmed)):
+            break
+        paths, size = losses(harmed)[number]
+        for path in paths:
+            harmed.storage.remove(path) if size is None else harmed.storage.open(path).truncate(size)
+        log = start()
+        assert_says_nothing_wrong(log, healthy.log)
+        if log.end_offset < end:  # the broker compares the end with its recovery point
+            assert healthy.segments()[-1] in paths
+            continue
+        while log.integrity.damaged:
+            repair(log, healthy.log, do_all)
+        verify_all(log, do_all)
+        assert not log.integrity.damaged, (paths, size)
+        assert batches_of(log) == batches_of(healthy.log)
+        assert log.aborted_transactions(0, end) == healthy.log.aborted_transactions(0, end), (paths, size)
+
+
+@either_policy
+@pytest.mark.parametrize("how", ["clean", "killed after a sync", "killed"])
+@pytest.mark.parametrize("log_start", [0, 2, 6])
+def test_a_lost_start_is_a_hole_until_its_repair(
+    do_all: DoAll, config: LogConfig, how: str, log_start: int
+) -> None:
+    harmed, healthy = filled(config, config)
+    for each in (harmed, healthy):
+        each.log.advance_start(log_start)
+    start = stop(harmed, how)
+    for path in harmed.segments()[:2]:
+        harmed.storage.remove(path)
+    for _ in range(2):
+        harmed.storage.kill()
+        log = start()
+        assert (log.start_offset, log.end_offset) == (log_start, healthy.log.end_offset)
+        assert log.integrity.damaged
+    repair(log, healthy.log, do_all)
+    assert batches_of(log) == batches_of(healthy.log)
+
+
+def test_an_exact_checkpoint_shows_a_lost_start_without_a_manifest() -> None:
+    (replica,) = filled(SMALL)
+    replica.close_cleanly()
+    replica.storage.remove(replica.segments()[0])
+    log = replica.open(clean=True, recovery_point=replica.log.end_offset, start_is_exact=True)
+    assert (log.start_offset, log.integrity.damaged) == (0, {0: 0})
+
+
+@pytest.mark.parametrize("lost", [1, 9])
+def test_lost_last_segments_are_reported_without_a_recovery_point(lost: int) -> None:
+    (replica,) = filled(LISTED)
+    start = stop(replica, "killed")
+    for path in replica.segments()[-lost:]:
+        replica.storage.remove(path)
+    log = start()
+    assert log.recovered == (log.end_offset, 0, False)
+    assert start().recovered is None
+
+
+@pytest.mark.parametrize("lost", [0, 1])
+def test_a_hole_expires_only_with_a_later_segment(lost: int) -> None:
+    (replica,) = filled(LISTED)
+    start, third = stop(replica, "clean"), bases(replica.log)[2]
+    replica.storage.remove(replica.segments()[lost])
+    log = start()
+    log.config = replace(LISTED, retention_ms=0)
+    assert log.apply_retention(NOW_MS + lost + 5, log.end_offset) == 0
+    assert log.apply_retention(LATER_MS, log.end_offset, at_most=1) == 2
+    assert log.start_offset >= third
+    assert not log.integrity.damaged
+
+
+def test_deleted_records_do_not_return_after_a_kill() -> None:
+    (replica,) = filled(LISTED)
+    replica.log.advance_start(7)
+    assert stop(replica, "killed")().start_offset == 7
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_deleted_records_do_not_return_after_a_power_cut_of_a_log_that_syncs(seed: int) -> None:
+    (replica,) = filled(replace(LISTED, flush_messages=1), storage=CuttableStorage(random.Random(seed)))
+    sync(replica.log)
+    replica.log.advance_start(7)
+    replica.storage.crash()
+    assert replica.open().start_offset == 7
+
+
+def test_a_lost_purge_mark_returns(do_all: DoAll) -> None:
+    (replica,) = filled(LISTED_COMPACTED)
+    clean_all(replica, do_all)
+    purged_to, start = replica.log.compaction.purged_to, stop(replica, "clean")
+    replica.storage.remove(f"{DIRECTORY}/{purged_to:020}.purged")
+    assert start().compaction.purged_to == purged_to > 0
+
+
+def test_a_flipped_manifest_is_written_anew() -> None:
+    (replica,) = filled(LISTED)
+    start, manifest = stop(replica, "clean"), read_whole(replica.storage, MANIFEST_PATH) or b""
+    for bit in range(0, 8 * len(manifest), 7):
+        replica.storage.flip_bit(MANIFEST_PATH, bit)
+        log = start()
+        assert (log.start_offset, log.recovered, log.integrity.damaged) == (0, None, {})
+        assert read_whole(replica.storage, MANIFEST_PATH) == manifest
+
+
+def grow(log: Log) -> None:
+    for number in range(10):
+        append(log, 4 * number, 3)
+
+
+def clean(log: Log) -> None:
+    with contextlib.closing(log.compaction.clean(log.end_offset, NOW_MS, memory=1 << 20)) as steps:
+        run(steps)
+
+
+CHANGES: dict[str, Callable[[Log], object]] = {
+    "roll": grow,
+    "retention": lambda log: log.apply_retention(LATER_MS, 15),
+    "retention of all": lambda log: log.apply_retention(LATER_MS, log.end_offset),
+    "deletion": lambda log: (log.advance_start(12), log.apply_retention(NOW_MS, log.end_offset)),
+    "truncation": lambda log: (log.truncate_to(7), grow(log)),
+    "truncation below the start": lambda log: (log.advance_start(12), log.truncate_to(7)),
+    "copy anew": lambda log: (log.apply_retention(LATER_MS, 15), log.reset_to(0), grow(log)),
+    "copy from later": lambda log: (log.reset_to(100), grow(log)),
+    "cleaning": clean,
+}
+either_change = pytest.mark.parametrize("change", CHANGES)
+BOTH = replace(LISTED, cleanup_policy="compact,delete")
+
+
+@either_change
+@pytest.mark.parametrize("loses_power", [False, True])
+def test_a_stop_at_any_operation_raises_no_alarm(do_all: DoAll, change: str, loses_power: bool) -> None:
+    for operations in itertools.count():
+        storage, is_done = CuttableStorage(random.Random(operations)), False
+        (replica,) = filled(BOTH, storage=storage)
+        sync(replica.log)
+        storage.cut_power_after(operations)
+        with contextlib.suppress(PowerCutError):
+            CHANGES[change](replica.log)
+            is_done = True
+        storage.crash() if loses_power else storage.kill()
+        log = replica.open(recovery_point=replica.log.recovery_point)
+        verify_all(log, do_all)
+        assert not log.integrity.damaged, operations
+        assert loses_power or log.recovered is None, operations
+        if is_done:
+            break
+    assert operations > 5
+
+
+@either_change
+def test_an_older_manifest_raises_no_alarm_after_a_clean_stop(do_all: DoAll, change: str) -> None:
+    (replica,) = filled(BOTH)
+    older = read_whole(replica.storage, MANIFEST_PATH) or b""
+    CHANGES[change](replica.log)
+    batches, log_start, end = batches_of(replica.log), replica.log.start_offset, replica.log.end_offset
+    replica.close_cleanly()
+    write_whole(replica.storage, MANIFEST_PATH, older)
+    log = replica.open(clean=True, recovery_point=end, log_start=log_start)
+    verify_all(log, do_all)
+    assert (log.integrity.damaged, log.recovered, batches_of(log)) == ({}, None, batches)
+
+
+def test_a_log_gets_its_manifest_with_the_level_and_then_keeps_it_true() -> None:
+    (replica,) = filled(SMALL)
+    log = replica.log
+    sync(log)
+    assert not replica.storage.exists(MANIFEST_PATH)
+    log.config = LISTED
+    assert log.has_unsynced_closed_segments
+    sync(log)
+    assert replica.storage.exists(MANIFEST_PATH)
+    assert not log.has_unsynced_closed_segments
+    log = stop(replica, "clean")()  # without the level, as under controllers that were restored
+    log.apply_retention(LATER_MS, 15)
+    assert replica.open().integrity.damaged == {}
+
+
+def test_retention_on_a_full_disk_leaves_no_outdated_manifest() -> None:
+    (replica,) = filled(LISTED)
+    replica.storage.capacity = 0
+    assert replica.log.apply_retention(LATER_MS, 15)
+    replica.storage.capacity = None
+    log = stop(replica, "killed")()
+    assert (log.start_offset, log.integrity.damaged) == (replica.log.start_offset, {})
+
+
+def test_a_move_copies_the_manifest_and_whatever_the_future_log_loses() -> None:
+    (replica,) = filled(LISTED)
+    storage, future = replica.storage, "/other/t-0"
+    storage.make_directory(future)
+    copy = replica.log.copy_to(future)
+    run(copy.steps())
+    storage.open(f"{future}/{0:020}.log").truncate(10)
+    for name in storage.list(future):
+        if not name.startswith(f"{0:020}"):
+            storage.remove(f"{future}/{name}")
+    run(copy.steps())
+    assert MANIFEST in storage.list(future)
+    for name in storage.list(DIRECTORY):
+        assert read_whole(storage, f"{future}/{name}") == read_whole(storage, f"{DIRECTORY}/{name}")
