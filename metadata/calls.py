@@ -29,6 +29,9 @@ METADATA_FEED = "metadata.feed"
 - `leader` (None without a leader), `term`, and in a dynamic quorum `voters`, as for QUORUM_VOTERS
 """
 
+WHEREABOUTS = "quorum.whereabouts"
+"""Call without an argument; every controller replies with its `quorum_entry.Whereabouts`."""
+
 QUORUM_VOTERS = "quorum.voters"
 """Call without an argument; every controller replies with a list of [node id, host, port].
 
@@ -107,3 +110,12 @@ def other_metadata(broker_id: int) -> KafkaError:
 def leader_named_by(error: KafkaError) -> int | None:
     """The controller that a NOT_CONTROLLER error names."""
     return int(error.message) if error.message.isdigit() else None
+
+
+COPIED = "another machine has this node's id"
+"""Begins the message of a DUPLICATE_BROKER_REGISTRATION that no retry mends."""
+
+
+def copied_from(node_id: int, host: str, port: int) -> str:
+    """The reason why a clone must stop."""
+    return f"{COPIED}: node {node_id} runs at {host}:{port}"

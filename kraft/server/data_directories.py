@@ -18,7 +18,7 @@ import os
 import uuid
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import lru_cache
 
 import msgspec
@@ -38,6 +38,8 @@ from metadata.levels import NEWEST_LEVEL, Level, too_new
 from metadata.records import ScramMechanism, UserScramCredentialRecord
 
 LOCK_FILE = ".lock"
+BARRED_FILE = "barred"
+"""In the metadata directory of a reverted or cloned node, with the reason why the node must not start."""
 
 
 class FormatError(Exception):
@@ -91,6 +93,7 @@ def claim_directories(
 
     Raises FormatError for a directory of another node or cluster, and leaves it unchanged.
     """
+    _check_not_barred(storage, config)
     spare, failures = spare_directories(config), dict(unlocked or {})
     found: dict[str, MetaProperties | None] = {}
     for directory in directories_of(config):
@@ -108,6 +111,29 @@ def claim_directories(
         raise next(iter(failures.values()))
     unusable = {directory: str(error) for directory, error in failures.items()}
     return DirectoryIds(cluster_id, ids, unusable, may_go_offline)
+
+
+def bar_directories(storage: Storage, config: NodeConfig, reason: str) -> FormatError:
+    """Keep the node from starting again, since a supervisor would start it. Returns the error to raise."""
+    with suppress(StorageError):  # the next start then finds the reason anew
+        storage.write_text_atomically(f"{config.metadata_dir}/{BARRED_FILE}", reason + "\n")
+    return _barred(config, reason)
+
+
+def _check_not_barred(storage: Storage, config: NodeConfig) -> None:
+    path = f"{config.metadata_dir}/{BARRED_FILE}"
+    with suppress(StorageError):  # the directory's other files report a failed disk
+        if storage.exists(path):
+            raise _barred(config, (storage.read_text(path) or "").strip())
+
+
+def _barred(config: NodeConfig, reason: str) -> FormatError:
+    start = "with --join and a current token" if config.is_member else "as a new node, or as a lost disk"
+    return FormatError(
+        f"{reason}. Move {' and '.join(directories_of(config))} away, and start the node {start}. "
+        f"If the cluster is to go on from these files instead, stop the other node, and remove "
+        f"{config.metadata_dir}/{BARRED_FILE}."
+    )
 
 
 def _cluster_id(config: NodeConfig, found: Mapping[str, MetaProperties | None]) -> str:

@@ -9,6 +9,7 @@ from typing import Final
 
 from kafkawire.errors import KafkaError
 from kraft.process.events import Events
+from kraft.server.broker.peers.lifecycle import CopiedNodeError
 from kraft.server.config import Address, NodeConfig
 from kraft.server.controller.quorum_entry import ASK_INTERVAL, Whereabouts, whereabouts_of
 from kraft.server.ports import advertised_problem
@@ -17,7 +18,7 @@ from kraft.server.transport.client.client import MakePeer, Peer
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.handshake import ANY_NODE
 from logstore.disk.storage import Storage
-from metadata.calls import QUORUM_VOTERS
+from metadata.calls import QUORUM_VOTERS, copied_from
 
 _CALL_TIMEOUT: Final = 2.0
 _RETRY_INTERVAL: Final = 5.0
@@ -45,6 +46,24 @@ async def first_voters(config: NodeConfig, storage: Storage, make_peer: MakePeer
         return {} if await _has_dynamic_quorum(listed, make_peer) else voters
     may_found = config.settings["controller.quorum.standalone"]
     return {} if may_found and others and await _has_quorum(others, make_peer) else voters
+
+
+async def check_no_original(
+    config: NodeConfig, former: Sequence[tuple[str, int]], make_peer: MakePeer
+) -> None:
+    """Raise CopiedNodeError if this node still runs at one of the `former` addresses that its files name.
+
+    Call it before this process listens. A node that has kept its address dials nothing.
+    """
+    left = sorted(set(former) - {config.network.advertised_node_listener})
+    peers = [make_peer(config.node_id, address, lambda: None, lambda: None) for address in left]
+    undialled = {peer: peer.last_error for peer in peers}
+    async with _dialling(peers, _FOUNDING_PATIENCE):
+        while any(peer.last_error is error for peer, error in undialled.items()):
+            await asyncio.sleep(_DIAL_POLL)
+            for peer in peers:
+                if peer.connected:
+                    raise CopiedNodeError(copied_from(config.node_id, *peer.address))
 
 
 def _other_servers(config: NodeConfig) -> list[Address]:

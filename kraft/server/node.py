@@ -25,7 +25,7 @@ from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.reserve import RESERVE_KEY, DiskReserve
 from kraft.server.broker.peers.controller_channel import ControllerChannel
 from kraft.server.broker.peers.controller_links import Addresses, VoterFile
-from kraft.server.broker.peers.lifecycle import BrokerSupersededError
+from kraft.server.broker.peers.lifecycle import BrokerSupersededError, CopiedNodeError
 from kraft.server.broker.peers.registration import BrokerAddresses, BrokerIdentity
 from kraft.server.config import Address, NodeConfig
 from kraft.server.controller.controller_levels import with_level
@@ -35,19 +35,20 @@ from kraft.server.controller.quorum_member import QuorumMember, VoterSetup
 from kraft.server.data_directories import (
     DirectoryIds,
     FormatError,
+    bar_directories,
     claim_directories,
     directories_of,
     initial_records,
     spare_directories,
 )
-from kraft.server.discovery import discover_voters, first_voters, report_other_quorums
+from kraft.server.discovery import check_no_original, discover_voters, first_voters, report_other_quorums
 from kraft.server.format_marker import FormatMarker
 from kraft.server.gateway.node_routes import add_console_routes
 from kraft.server.gateway.node_view import LocalClusterView
 from kraft.server.joining.errors import JoinError
 from kraft.server.ports import ListenError, NodePorts, local_address
 from kraft.server.quorum.config import QuorumConfig
-from kraft.server.quorum.identity import VotersChangedError
+from kraft.server.quorum.identity import RevertedError, VotersChangedError
 from kraft.server.quorum.storage.disk import ThreadDiskWorker
 from kraft.server.readiness import Readiness
 from kraft.server.security.access_control import AccessControl
@@ -72,6 +73,9 @@ if TYPE_CHECKING:
 LEAVE_TIMEOUT = 10.0
 """Seconds for a controlled shutdown, after which the node stops anyway."""
 
+REDIAL_WITHIN = 0.2
+"""The most seconds between two attempts of a member to reach another node."""
+CALLS_AWAITED = REDIAL_WITHIN + 0.1
 
 MAX_METADATA_BATCH = 3 * 1024 * 1024
 """Byte limit of a proposal. Fits the 10,000 partitions that one request may create."""
@@ -140,8 +144,20 @@ class Node:
         try:
             if controllers := await self._find_controllers():
                 await self._run(controllers)
-        except (StorageError, KafkaError, VotersChangedError) as failure:  # during startup or shutdown
-            raise _explained(failure) from failure
+        except (StorageError, KafkaError, VotersChangedError, CopiedNodeError) as failure:
+            raise self._explained(failure) from failure  # during startup or shutdown
+
+    def _explained(self, failure: BaseException) -> BaseException:
+        """Reduce an external failure to one line. A bug keeps its traceback."""
+        while isinstance(failure, BaseExceptionGroup):
+            failure = failure.exceptions[0]
+        if isinstance(failure, RevertedError | CopiedNodeError):
+            return bar_directories(self._storage, self._config, str(failure))
+        if isinstance(failure, StorageError | BrokerSupersededError | VotersChangedError):
+            return NodeFailureError(str(failure))
+        if isinstance(failure, KafkaError):
+            return NodeFailureError(failure.message or failure.code.name)
+        return failure
 
     async def _run(self, controllers: Addresses) -> None:
         config = self._config
@@ -154,6 +170,8 @@ class Node:
         )
         async with contextlib.AsyncExitStack() as stack:
             member = await self._quorum_member() if config.is_controller else None
+            if member is not None:
+                await self._check_no_original(member)
             broker = self._broker(stack, controllers) if config.is_broker else None
             for role in (member, broker):
                 if role is not None:
@@ -176,7 +194,7 @@ class Node:
                 self._spawn(stack, report_other_quorums(config, member.whereabouts, self._peer))
             if broker is not None:
                 stack.push_async_callback(self._close_broker, broker)
-                self._spawn(stack, broker.run(reached, lambda: started(addresses)))
+                self._spawn(stack, self._run_broker(member, broker, reached, partial(started, addresses)))
                 if self._further is not None:
                     self._spawn(
                         stack, self._further.run(self._identity.cluster_id, broker.metadata, self.stop)
@@ -188,7 +206,20 @@ class Node:
             if self._failure is None:
                 await self._leave(member, broker)
         if self._failure is not None:
-            raise _explained(self._failure) from self._failure
+            raise self._explained(self._failure) from self._failure
+
+    async def _run_broker(
+        self,
+        member: QuorumMember | None,
+        broker: BrokerServer,
+        reached: BrokerAddresses,
+        started: Callable[[], None],
+    ) -> None:
+        """Run the broker. A first node that restarts as the only voter may be reverted, and awaits calls."""
+        has_served = self._config.former_address is not None
+        if has_served and member is not None and member.driver.voters.ids == (self._config.node_id,):
+            await asyncio.sleep(CALLS_AWAITED)
+        await broker.run(reached, started)
 
     def _spawn(self, stack: contextlib.AsyncExitStack, work: Coroutine[Any, Any, None]) -> None:
         task = asyncio.get_running_loop().create_task(work)
@@ -238,6 +269,11 @@ class Node:
             await _cancel(stopping)
             await _cancel(discovery)
 
+    async def _check_no_original(self, member: QuorumMember) -> None:
+        seat = member.driver.voters.get(self._config.node_id)
+        former = (seat.address if seat is not None and seat.port else None, self._config.former_address)
+        await check_no_original(self._config, [each for each in former if each is not None], self._peer)
+
     async def _listen(
         self, ports: NodePorts, server: NodeServer, broker: BrokerServer | None
     ) -> BrokerAddresses:
@@ -272,9 +308,8 @@ class Node:
             on_down=on_down,
         )
         role = with_level(",".join(sorted(each.value for each in config.roles)))
-        return peer.configure(
-            PeerOptions(role, self._incarnation.hex, rng=self._rng, security=self._security)
-        )
+        options = PeerOptions(role, self._incarnation.hex, rng=self._rng, security=self._security)
+        return peer.configure(replace(options, backoff_max=REDIAL_WITHIN) if config.is_member else options)
 
     def _mark_directories(self, member: QuorumMember | None, broker: BrokerServer | None) -> None:
         marker = FormatMarker(self._storage, tuple(self._identity.directory_ids))
@@ -402,6 +437,7 @@ class Node:
             _configured_servers(config),
             auto_join=bool(config.settings["controller.quorum.auto.join.enable"]),
             is_standalone=bool(config.settings["controller.quorum.standalone"]),
+            are_brokers_controllers=config.is_member,
         )
         addresses = {node_id: (address.host, address.port) for node_id, address in voters.items()}
         setup = VoterSetup(
@@ -480,14 +516,3 @@ async def _cancel(task: asyncio.Task[object]) -> None:
     task.cancel()
     with contextlib.suppress(asyncio.CancelledError):
         await asyncio.wait([task])
-
-
-def _explained(failure: BaseException) -> BaseException:
-    """Reduce an external failure to one line. A bug keeps its traceback."""
-    while isinstance(failure, BaseExceptionGroup):
-        failure = failure.exceptions[0]
-    if isinstance(failure, StorageError | BrokerSupersededError | VotersChangedError):
-        return NodeFailureError(str(failure))
-    if isinstance(failure, KafkaError):
-        return NodeFailureError(failure.message or failure.code.name)
-    return failure

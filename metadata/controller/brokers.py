@@ -8,7 +8,7 @@ from typing import Final, assert_never
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
-from metadata.calls import other_metadata
+from metadata.calls import copied_from, other_metadata
 from metadata.controller.commands.all_commands import (
     BrokerHeartbeat,
     BrokerHeartbeatReply,
@@ -39,6 +39,8 @@ from metadata.records import (
 
 _MAX_EPOCH_FLOOR: Final = 1 << 30
 """Leader epochs have 32 bits, and must have room to grow."""
+RIVAL_WAIT: Final = 30.0
+"""Seconds in which a restarting broker keeps its id from a process that may be its clone."""
 
 
 def check_epoch(view: View, broker_id: int, epoch: int) -> BrokerImage:
@@ -260,6 +262,8 @@ def check_registration(
             ErrorCode.INVALID_REGISTRATION,
             "A broker needs a non-negative id, and listeners with distinct names.",
         )
+    if existing is not None:
+        _check_not_cloned(sessions, command, existing, now)
     if command.broker_id in view.leaving:
         raise KafkaError(
             ErrorCode.DUPLICATE_BROKER_REGISTRATION,
@@ -275,6 +279,27 @@ def check_registration(
             ErrorCode.DUPLICATE_BROKER_REGISTRATION,
             f"Another broker is registered with the id {command.broker_id}. If it was restarted, this "
             "resolves itself once its session expires.",
+        )
+
+
+def _check_not_cloned(sessions: Sessions, command: RegisterBroker, existing: BrokerImage, now: float) -> None:
+    """Refuse a process that has met a live broker with the same directories at another address.
+
+    Such a process would take the id at the broker's next restart, with the logs of an earlier moment.
+    """
+    is_elsewhere = existing.node_endpoint != command.node_endpoint
+    has_same_disk = not set(existing.log_dirs).isdisjoint(command.log_dirs)
+    if existing.incarnation == command.incarnation_id or not (is_elsewhere and has_same_disk):
+        return
+    rival = sessions.rival(command.broker_id, command.incarnation_id, now)
+    host, port = existing.node_endpoint.host, existing.node_endpoint.port
+    if rival is not None and rival.is_clone:
+        raise KafkaError(ErrorCode.DUPLICATE_BROKER_REGISTRATION, copied_from(command.broker_id, host, port))
+    if rival is not None and now - rival.since < RIVAL_WAIT:
+        raise KafkaError(
+            ErrorCode.DUPLICATE_BROKER_REGISTRATION,
+            f"Broker {command.broker_id} has just run at {host}:{port} with the same directories. "
+            f"This process takes its place if it stays silent for {RIVAL_WAIT:.0f} s.",
         )
 
 

@@ -70,6 +70,10 @@ class Unwatched(QuorumInvariants):
     def after_event(self, node_id: int, driver: QuorumDriver) -> None:
         pass
 
+    def forget_starts(self) -> None:
+        """Let a node return with fewer entries."""
+        self.voters = Unwatched().voters
+
 
 class Cluster:
     """Nodes 1 to n, started; `run` lets virtual time pass."""

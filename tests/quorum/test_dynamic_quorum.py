@@ -12,7 +12,7 @@ from chaos.quorum.node import DIRECTORY
 from chaos.simulation.disk import PowerCutError
 from kafkawire.errors import ErrorCode
 from kraft.server.quorum import change_rules
-from kraft.server.quorum.identity import SENDER, STAMP
+from kraft.server.quorum.identity import SENDER, STAMP, RevertedError
 from kraft.server.quorum.recovery import RecoveryError, plan_recovery, recover
 from kraft.server.quorum.storage.repair import ASIDE, KEPT_ASIDE
 from kraft.server.quorum.storage.stored import LOG_DIRECTORY, MEMBER_FILE, STATE_FILE
@@ -404,3 +404,118 @@ def test_a_recovery_needs_a_log_and_a_lost_voter(dynamic):
     node.replace_disk()
     with pytest.raises(RecoveryError, match="no intact metadata"):
         plan_recovery(node.storage, DIRECTORY, own, {})
+
+
+# Machines that go back to an earlier image.
+
+
+def revert(node, image):
+    stop(node)
+    node.storage.put_back(image)
+    node.world.invariants.forget_starts()
+
+
+def run_alone(cluster, node, *records):
+    """Start a reverted only voter without a network, and let it commit records."""
+    cluster.isolate(node.node_id)
+    node.start()
+    cluster.until(lambda: node.log.leadership.leader_id == node.node_id)
+    for record in records:
+        cluster.until(partial(bool, cluster.propose(node, [record])))
+
+
+def reconnect(cluster, node):
+    for other in cluster.others(node):
+        cluster.network.heal(node.node_id, other.node_id)
+        cluster.network.heal(other.node_id, node.node_id)
+
+
+@pytest.mark.parametrize("own_records", [0, 1, 30])
+@pytest.mark.parametrize("starts", [1, 5])
+@pytest.mark.parametrize("others_restart", [False, True])
+def test_a_founder_from_before_the_others_joined_stops(dynamic, own_records, starts, others_restart):
+    cluster = dynamic(1)
+    founder = cluster.node(1)
+    image = founder.storage.contents()
+    for node_id in (2, 3):
+        assert change(cluster, "add_voter", learner(cluster, node_id).log.own) is None
+    cluster.commit([b"real"])
+    for _ in range(starts):
+        revert(founder, image)
+        run_alone(cluster, founder, *[b"ghost"] * own_records)
+        image = founder.storage.contents()
+    for node in cluster.others(founder) if others_restart else ():
+        stop(node)
+        node.start()
+    reconnect(cluster, founder)
+    with pytest.raises(RevertedError, match="earlier image"):
+        cluster.run(3.0)
+    stop(founder)
+    cluster.commit([b"later"])
+    cluster.until(lambda: all(node.records == [*RECORDS, b"real", b"later"] for node in cluster.nodes[1:]))
+
+
+def fork(cluster):
+    """Give the only voter and its learner different entries of one index and term. Returns the learner."""
+    voter, follower = cluster.node(1), learner(cluster, 2)
+    image = voter.storage.contents()
+    stop(voter)
+    voter.start()
+    for record in (b"real", b"same"):
+        cluster.commit([record])
+    cluster.until(lambda: follower.records == voter.records)
+    end = voter.log.log[-1]
+    revert(voter, image)
+    run_alone(cluster, voter, b"fake", b"same")
+    assert voter.log.log[-1] == end
+    return follower
+
+
+def test_the_only_voter_stops_if_its_learner_has_committed_other_entries(dynamic):
+    cluster = dynamic(1)
+    reconnect(cluster, fork(cluster))
+    with pytest.raises(RevertedError, match="controller 2 has the committed entry"):
+        cluster.run(3.0)
+
+
+@pytest.mark.parametrize("later", [[], [b"later"]])
+def test_a_restored_learner_drops_its_other_entries_of_the_same_index_and_term(dynamic, later):
+    cluster = dynamic(1)
+    follower = fork(cluster)
+    stop(follower)
+    for record in later:
+        cluster.commit([record])
+    reconnect(cluster, follower)
+    follower.start()
+    cluster.until(lambda: follower.records == [*RECORDS, b"fake", b"same", *later])
+
+
+def test_of_two_only_voters_the_reverted_voter_stops(dynamic):
+    cluster = dynamic(1)
+    founder, heir = cluster.node(1), learner(cluster, 2)
+    image = founder.storage.contents()
+    assert change(cluster, "add_voter", heir.log.own) is None
+    assert change(cluster, "remove_voter", founder.log.own) is None
+    revert(founder, image)
+    run_alone(cluster, founder, *[b"ghost"] * 30)
+    reconnect(cluster, founder)
+    show_the_way(cluster, founder)
+    with pytest.raises(RevertedError, match="controller 2 has"):
+        cluster.run(3.0)
+    stop(founder)
+    cluster.commit([b"later"])
+    assert heir.records == [*RECORDS, b"later"]
+
+
+def test_a_reverted_voter_is_not_credited_with_the_entries_that_it_has_forgotten(dynamic):
+    cluster = dynamic(3)
+    leader = cluster.leader()
+    node = cluster.others(leader)[0]
+    image, end = node.storage.contents(), node.log.log.last_index
+    cluster.commit([b"x"])
+    cluster.run(0.5)
+    revert(node, image)
+    node.start()
+    cluster.until(lambda: dict(leader.log.counted_entries())[node.node_id] <= end)
+    cluster.until(lambda: node.records == [*RECORDS, b"x"])
+    assert node.log.is_voter

@@ -90,6 +90,8 @@ class NodeConfig(msgspec.Struct, frozen=True):
     """Whether the node has an authorizer, or any listener with SASL or client certificates."""
     is_member: bool = False
     """Whether the node has founded or joined its cluster by `--init` or `--join`."""
+    former_address: Address | None = None
+    """The node listener that a member advertised before this start."""
     process_of: int | None = None
     """The id of the node that runs this broker as a further process."""
 

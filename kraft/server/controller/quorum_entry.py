@@ -23,12 +23,11 @@ from kraft.server.quorum.driver import QuorumDriver
 from kraft.server.transport.client.client import MakePeer, Peer
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.handshake import ANY_NODE
+from metadata.calls import WHEREABOUTS
 from metadata.controller.voter_rules import was_removed
 from metadata.levels import KRAFT_VERSION
 from metadata.serde import from_wire
 
-WHEREABOUTS: Final = "quorum.whereabouts"
-"""Call without an argument; every controller replies with its Whereabouts."""
 CHECK_INTERVAL: Final = 1.0
 ASK_INTERVAL: Final = 0.25
 CALL_TIMEOUT: Final = 2.0
@@ -53,6 +52,8 @@ class EntrySettings(msgspec.Struct, frozen=True):
     servers: Sequence[tuple[str, int]] = ()
     auto_join: bool = False
     is_standalone: bool = False
+    are_brokers_controllers: bool = False
+    """Whether each node has both roles, as after `--init` and `--join`."""
 
 
 async def whereabouts_of(peer: Peer) -> Whereabouts | None:
@@ -100,10 +101,19 @@ class QuorumEntry:
             if leader_id is None and lacked_leader:  # an ordinary election needs no search
                 await self._search()
             elif leader_id is not None:
-                self._driver.suggest({})
+                self._driver.suggest(self._strays() if leader_id == self._driver.node_id else {})
                 self._seek_seat(leader_id)
             lacked_leader = leader_id is None
             await asyncio.sleep(CHECK_INTERVAL)
+
+    def _strays(self) -> dict[int, tuple[str, int]]:
+        """The fenced nodes that are no voters. A reverted first node leads alone, and looks for nobody."""
+        brokers = self._service.image.brokers.values() if self._settings.are_brokers_controllers else ()
+        return {
+            each.broker_id: (each.node_endpoint.host, each.node_endpoint.port)
+            for each in brokers
+            if each.fenced and each.process_of is None and not self._driver.knows(each.broker_id)
+        }
 
     def _leader_id(self) -> int | None:
         """The leader, if it is linked."""

@@ -110,12 +110,18 @@ class TransportLinks:
         if link is not None:
             link.close()
 
+    def _is_dialled(self, link: Link) -> bool:
+        """Whether `link` comes from the process at the peer's address. Its clone may have called first."""
+        peer = self.peers.get(link.peer_id)
+        return peer is not None and peer.reached_incarnation == link.peer_incarnation
+
     def _received(self, link: Link, value: Any) -> None:
         if link in self._superseded:
             return
         known = self._incoming.get(link.peer_id)
         if known is not link:
-            if known is not None and not known.closed and is_another_process(known, link):
+            is_rival = known is not None and not known.closed and is_another_process(known, link)
+            if is_rival and not self._is_dialled(link):
                 # Two processes that share a vote would break the quorum. The likely cause is a restored copy.
                 self._superseded.add(link)
                 link.on_close(partial(self._superseded.discard, link))

@@ -16,7 +16,7 @@ from kraft.server.controller.autopilot import Autopilot
 from kraft.server.controller.controller_levels import ControllerLevels
 from kraft.server.controller.endpoints import ControllerEndpoints
 from kraft.server.controller.quorum_description import QuorumDescriber
-from kraft.server.controller.quorum_entry import WHEREABOUTS, EntrySettings, QuorumEntry, Whereabouts
+from kraft.server.controller.quorum_entry import EntrySettings, QuorumEntry, Whereabouts
 from kraft.server.controller.quorum_journal import open_journal
 from kraft.server.controller.quorum_links import TransportLinks
 from kraft.server.controller.quorum_seats import QuorumSeats
@@ -34,7 +34,7 @@ from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
 from logstore.disk.storage import Storage
-from metadata.calls import QUORUM_VOTERS, QuorumDescription
+from metadata.calls import QUORUM_VOTERS, WHEREABOUTS, QuorumDescription
 from metadata.controller.decision import ControllerConfig
 from metadata.serde import to_wire
 
@@ -248,5 +248,8 @@ def _as_rows(addresses: Mapping[int, tuple[str, int]]) -> list[list[object]]:
 
 
 def _log_refusal(peer: int, reason: str) -> None:
-    advice = "Stop the controllers that have wrong voters, or that began with empty directories."
+    advice = (
+        "Stop the controllers that have wrong voters, or that began with empty directories or from an "
+        "earlier image. Empty their directories."
+    )
     Events("quorum").error("quorum.peer_refused", peer=peer, reason=reason, advice=advice)

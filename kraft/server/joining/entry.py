@@ -107,7 +107,8 @@ def _config_of(start: Start, stored: Membership) -> NodeConfig:
         raise start.mistake("node.id", f"{start.directory} belongs to node {stored.node_id}. Remove the key")
     if config.cluster.cluster_id != stored.cluster_id:
         raise start.mistake("cluster.id", f"this node belongs to cluster {stored.cluster_id}. Remove the key")
-    return config
+    former = config.network.advertised_node_listener._replace(host=stored.host)
+    return replace(config, former_address=former if stored.has_served else None)
 
 
 def _token_of(start: Start) -> JoinToken | None:

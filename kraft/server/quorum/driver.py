@@ -10,6 +10,7 @@ import math
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from typing import Any
 from uuid import UUID
 
 from msgspec.structs import replace
@@ -18,10 +19,12 @@ from kraft.server.quorum import change_rules
 from kraft.server.quorum.commands import decode_batch, encode_batch
 from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.identity import (
+    COMMITMENT,
     SENDER,
     STAMP,
     IdentityKeeper,
     QuorumListener,
+    RevertedError,
     SupersededError,
     stamped_sender,
 )
@@ -33,8 +36,9 @@ from kraft.server.quorum.raft.changes import ChangeDone, Rule, VoterChanges
 from kraft.server.quorum.raft.elections import PASSED, Elections
 from kraft.server.quorum.raft.guarded import GuardedTransport
 from kraft.server.quorum.raft.heartbeats import QuorumHeartbeats
+from kraft.server.quorum.raft.histories import Histories, own_commitment
 from kraft.server.quorum.raft.membership import PLAIN, Envelope, Membership
-from kraft.server.quorum.raft.messages import MalformedMessageError, parse
+from kraft.server.quorum.raft.messages import MalformedMessageError, parse, parse_commitment
 from kraft.server.quorum.raft.raft import Raft
 from kraft.server.quorum.raft.reception import Incoming, Reception
 from kraft.server.quorum.status import Counters, QuorumStatus, VoterStatus, reachable_leader
@@ -110,9 +114,12 @@ class QuorumDriver:
         own = Voter(config.node_id, identity.directory_id, config.host, config.port)
         members = self._members = Members(config, own, identity.voters)
         snapshots = self._compaction.outgoing
+        send = stamped_sender(
+            links, identity, members, lambda: own_commitment(journal, self._raft.commit_index, members)
+        )
         ambient.enter(self._clock(), self._rng)
         try:
-            transport = GuardedTransport(stamped_sender(links, identity, members), journal, snapshots)
+            transport = GuardedTransport(send, journal, snapshots)
             raft = Raft(config, journal, transport, snapshots, self)
         finally:
             ambient.leave()
@@ -123,6 +130,7 @@ class QuorumDriver:
             config, raft, journal, transport, elections, reception, self._clock()
         )
         self._membership = Membership(config, raft, members, identity, elections, reception, links)
+        self._histories = Histories(raft, journal, members, identity)
         self._changes = VoterChanges(config, raft, journal, members, self._membership, self._notices.append)
 
     # The MetadataLog interface.
@@ -189,6 +197,10 @@ class QuorumDriver:
     def addresses(self) -> Mapping[int, Address]:
         """The nodes that this node needs links to."""
         return self._members.addresses
+
+    def knows(self, node_id: int) -> bool:
+        """Whether the node is a voter, or has sent a message lately."""
+        return node_id in self._members.contacts or self.voters.get(node_id) is not None
 
     def suggest(self, addresses: Mapping[int, Address]) -> None:
         """Replace the addresses from the configuration or a bootstrap server. May precede `start`."""
@@ -310,7 +322,7 @@ class QuorumDriver:
         if isinstance(message, dict) and STAMP in message:  # earlier releases send no stamp
             message = dict(message)
             stamp, introduction = message.pop(STAMP), message.pop(SENDER, None)
-            if not self.identity.admits(peer, stamp, message.get("type")):
+            if not self._admits(peer, stamp, introduction, message):
                 self.counters.refused_messages += 1
                 return
             if introduction is not None:
@@ -325,6 +337,21 @@ class QuorumDriver:
         self._compaction.outgoing.allow_round(now)
         if not self._raft.is_leader:
             self.on_reschedule()
+
+    def _admits(self, peer: int, stamp: Any, introduction: object, message: RaftMessage) -> bool:
+        """Whether the sender's log fits the local log. Takes the commitment out of the message."""
+        identity, theirs = self.identity, parse_commitment(message.pop(COMMITMENT, None))
+        if not identity.admits(peer, stamp, message.get("type")):
+            return False
+        if theirs is not None and identity.is_of_own_history(stamp, introduction) and not self._stopped:
+            try:
+                if not self._histories.admits(peer, theirs):
+                    return False
+            except RevertedError as error:
+                self._fail(error)
+                return False
+        identity.refused.pop(peer, None)
+        return True
 
     def link_opened(self, peer: int) -> None:
         """Messages can be exchanged with `peer`."""
@@ -411,7 +438,7 @@ class QuorumDriver:
     def _link_opened(self, peer: int) -> None:
         self._transport._onNodeConnected(self._raft.node(peer))
         self._elections.link_opened(self._now)
-        if self.generation:  # the peer may be from before the recovery
+        if self._members.voters.is_dynamic or self.generation:  # the peer may be reverted, or superseded
             self._elections.greet(peer)
         if self._raft.is_leader:
             self._raft.send_entries()

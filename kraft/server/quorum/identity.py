@@ -7,8 +7,9 @@ A voter therefore stores the ids of the fixed voters, and the origin of its log,
 Every message carries both as its stamp: `[voters, origin, whether the origin is committed]`.
 
 In a dynamic quorum the log has the voters, and the stamp has None in their place. Each message then also
-introduces its sender: `[generation, directory id, host, port]`. A fixed voter introduces itself only to peers
-that have done so, which keeps the messages of a fixed quorum as earlier releases know them.
+introduces its sender: `[generation, directory id, host, port]`, and has a `Commitment`. A fixed voter
+introduces itself only to peers that have done so, which keeps the messages of a fixed quorum as earlier
+releases know them.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.links import QuorumLinks, RaftMessage
 from kraft.server.quorum.members import Members
 from kraft.server.quorum.raft import guard
-from kraft.server.quorum.raft.messages import introduction_of
+from kraft.server.quorum.raft.messages import Commitment, introduction_of
 from kraft.server.quorum.storage.journal import Journal, QuorumIdentity, Seat
 from kraft.server.quorum.storage.stored import QuorumStore
 from kraft.server.quorum.voter_set import VoterSet
@@ -31,6 +32,7 @@ from metadata.log import MetadataLogListener
 
 STAMP = "quorum"
 SENDER = "sender"
+COMMITMENT = "committed"
 MAX_REFUSED_PEERS = 64
 
 
@@ -47,6 +49,16 @@ class SupersededError(VotersChangedError):
             "Start this node again: it then sets its metadata log aside, and returns as a learner."
         )
         self.generation = generation
+
+
+class RevertedError(VotersChangedError):
+    """This node has led with a log from an earlier image of its machine. Its files must not be used again."""
+
+    def __init__(self, peer: int, index: int) -> None:
+        super().__init__(
+            f"this node has run from an earlier image or a backup: controller {peer} has the committed entry "
+            f"{index} of the metadata log, which this node lacks"
+        )
 
 
 class QuorumListener(MetadataLogListener, Protocol):
@@ -195,23 +207,28 @@ class IdentityKeeper:
         """Whether a message of type `kind` with this stamp may be handled."""
         own, fixed = self._committed_origin(), self.fixed_voters
         if own is not None and stamp in ([fixed, own, True], [None, own, True]):
-            self.refused.pop(peer, None)
             return True
         match stamp:
             case [list() as voters, _, _] if fixed and not guard.are_same_voters(voters, fixed):
                 theirs = ",".join(map(str, voters))
-                self._refuse(peer, f"its voters are {theirs:.200}, not {listed(fixed)}")
+                self.refuse(peer, f"its voters are {theirs:.200}, not {listed(fixed)}")
             case [list() | None, str() | None as origin, bool() as committed]:
                 if guard.admits_origin(own, origin, committed, kind):
-                    self.refused.pop(peer, None)
                     return True
                 if committed:  # otherwise the peer may just lag behind
-                    self._refuse(peer, f"its metadata log has the id {origin!s:.40}, not {own}")
+                    self.refuse(peer, f"its metadata log has the id {origin!s:.40}, not {own}")
             case _:
-                self._refuse(peer, "its messages do not name its voters and its metadata log")
+                self.refuse(peer, "its messages do not name its voters and its metadata log")
         return False
 
-    def _refuse(self, peer: int, reason: str) -> None:
+    def is_of_own_history(self, stamp: list[Any], introduction: object) -> bool:
+        """Whether an admitted sender's log has the origin and the generation of the local log."""
+        own = self._committed_origin()
+        has_generation = isinstance(introduction, list) and introduction[:1] == [self.generation]
+        return own is not None and stamp[1] == own and has_generation
+
+    def refuse(self, peer: int, reason: str) -> None:
+        """Note that `peer` belongs to another quorum."""
         has_room = peer in self.refused or len(self.refused) < MAX_REFUSED_PEERS
         if has_room and self.refused.get(peer) != reason:
             self.refused[peer] = reason
@@ -219,7 +236,7 @@ class IdentityKeeper:
 
 
 def stamped_sender(
-    links: QuorumLinks, keeper: IdentityKeeper, members: Members
+    links: QuorumLinks, keeper: IdentityKeeper, members: Members, commitment: Callable[[], Commitment]
 ) -> Callable[[int, RaftMessage], bool]:
     """`links.send`, with the keeper's stamp on each message, and with an introduction where one is due."""
 
@@ -227,6 +244,8 @@ def stamped_sender(
         stamped = message | {STAMP: keeper.stamp(is_fixed=members.is_fixed)}
         if not members.is_fixed or members.asks_for_directories or peer in members.contacts:
             stamped[SENDER] = introduction_of(members.own, keeper.stated_generation)
+        if members.voters.is_dynamic:
+            stamped[COMMITMENT] = list(commitment())
         return links.send(peer, stamped)
 
     return send

@@ -9,6 +9,8 @@ import pytest
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
+from metadata.calls import COPIED
+from metadata.controller.brokers import RIVAL_WAIT
 from metadata.controller.commands.all_commands import (
     AllocateProducerIds,
     AllocateProducerIdsReply,
@@ -21,8 +23,9 @@ from metadata.controller.commands.all_commands import (
     Tick,
     UnregisterBroker,
 )
+from metadata.controller.sessions import MAX_RIVALS
 from metadata.image import BrokerState
-from metadata.records import NO_LEADER, Endpoint, ProducerIdsRecord
+from metadata.records import NO_LEADER, Endpoint, PeerEndpoint, ProducerIdsRecord
 from metadata.replay import replay
 from metadata.snapshot import decode_snapshot, encode_snapshot
 
@@ -86,6 +89,52 @@ def test_a_second_process_is_refused_while_the_first_lives(cluster):
     assert cluster.refused(cluster.registration(1)).code is ErrorCode.DUPLICATE_BROKER_REGISTRATION
     cluster.now += 0.1
     assert cluster.register(1) == cluster.image.offset
+
+
+def elsewhere(cluster, broker_id):
+    """The registration of a process with the broker's directories at another address."""
+    return replace(cluster.registration(broker_id), node_endpoint=PeerEndpoint("clone", 9093))
+
+
+def test_a_clone_is_told_to_stop_and_never_takes_the_id(cluster):
+    clone = elsewhere(cluster, 1)
+    for _ in range(3):
+        assert not cluster.refused(clone).message.startswith(COPIED)
+        cluster.now += 1
+        cluster.heartbeat(1)
+    assert cluster.refused(clone).message == f"{COPIED}: node 1 runs at host1:9093"
+    cluster.pass_time(2 * RIVAL_WAIT)
+    assert cluster.refused(clone).message.startswith(COPIED)
+
+
+def test_a_broker_that_restarts_keeps_its_id_from_a_waiting_clone(cluster):
+    clone = elsewhere(cluster, 1)
+    cluster.refused(clone)
+    cluster.ask(BrokerDisconnected(1, cluster.epochs[1]))
+    cluster.pass_time(RIVAL_WAIT - 1)
+    assert cluster.refused(clone).code is ErrorCode.DUPLICATE_BROKER_REGISTRATION
+    cluster.register(1)
+    cluster.heartbeat(1)
+    assert cluster.refused(clone).message.startswith(COPIED)
+
+
+@pytest.mark.parametrize("has_met", [True, False])
+def test_a_disk_that_has_moved_keeps_its_id(cluster, has_met):
+    moved = elsewhere(cluster, 1)
+    if has_met:
+        cluster.refused(moved)
+    cluster.pass_time(RIVAL_WAIT if has_met else 3)
+    cluster.ask(moved)
+    assert cluster.broker(1).node_endpoint.host == "clone"
+
+
+def test_the_controller_remembers_few_clones(cluster):
+    first, *_ = clones = [elsewhere(cluster, 1) for _ in range(MAX_RIVALS + 1)]
+    for clone in clones:
+        cluster.refused(clone)
+    cluster.pass_time(3)
+    cluster.refused(clones[1])
+    assert isinstance(cluster.ask(first), RegisterBrokerReply)
 
 
 def test_a_new_process_takes_over_at_once_when_the_stream_of_the_old_one_broke(cluster):

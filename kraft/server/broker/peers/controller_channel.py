@@ -16,6 +16,7 @@ from metadata.calls import (
     DESCRIBE_QUORUM,
     LONG_COMMAND_PREFIX,
     PRIVATE_PREFIX,
+    WHEREABOUTS,
     QuorumDescription,
     leader_named_by,
 )
@@ -37,6 +38,7 @@ RETRY_BACKOFF = 0.02
 """Seconds between two rounds through the controllers while none of them is active."""
 MAX_FORWARDED = DEFAULT_LIMITS.calls_per_link // 4
 """Calls in flight for clients. The controller closes a link with too many calls, and may fence its broker."""
+_WITNESS_TIMEOUT = 0.5
 
 
 class ControllerChannel:
@@ -137,6 +139,9 @@ class ControllerChannel:
                 except PeerError:
                     continue
                 except KafkaError as error:
+                    if _ends_broker(method, error) and await self._is_disowned(peer):
+                        self._silent = peer.peer_id
+                        continue
                     self._replied(peer)
                     if error.code is not ErrorCode.NOT_CONTROLLER:
                         raise
@@ -150,6 +155,17 @@ class ControllerChannel:
                 states = "; ".join(map(self._describe, self.peers.values()))
                 raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, f"no active controller responded: {states}")
             await asyncio.sleep(RETRY_BACKOFF)
+
+    async def _is_disowned(self, refuser: Peer) -> bool:
+        """Whether other controllers reply, and none of them follows `refuser`.
+
+        A controller from an earlier image of its machine may have elected itself.
+        """
+        others = [each for each in self.peers.values() if each is not refuser and each.connected]
+        asked = (each.call(WHEREABOUTS, None, timeout=_WITNESS_TIMEOUT) for each in others)
+        replies = await asyncio.gather(*asked, return_exceptions=True)
+        leaders = [each.value.get("leader_id") for each in replies if not isinstance(each, BaseException)]
+        return bool(leaders) and refuser.peer_id not in leaders
 
     def _describe(self, peer: Peer) -> str:
         """The reason why a controller did not serve a call."""
@@ -185,6 +201,12 @@ class ControllerChannel:
         return sorted(
             connected, key=lambda peer: (peer.peer_id == self._silent, peer.peer_id != self.leader_id)
         )
+
+
+def _ends_broker(method: str, error: KafkaError) -> bool:
+    """Whether the broker exits on this refusal."""
+    is_heartbeat = method == COMMAND_PREFIX + BrokerHeartbeat.__name__
+    return is_heartbeat and error.code in (ErrorCode.STALE_BROKER_EPOCH, ErrorCode.BROKER_ID_NOT_REGISTERED)
 
 
 def _needs_pieces(command: Command) -> bool:

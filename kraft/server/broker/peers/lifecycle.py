@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.events import Events
 from kraft.server.broker.peers.controller_channel import ControllerChannel
+from metadata.calls import COPIED
 from metadata.controller.commands.all_commands import (
     BrokerHeartbeat,
     BrokerHeartbeatReply,
@@ -50,6 +51,10 @@ def heartbeat_settings(interval: float, session_timeout: float) -> HeartbeatSett
 
 class BrokerSupersededError(Exception):
     """The broker must stop: another process has its id, it was unregistered, or the quorum was recovered."""
+
+
+class CopiedNodeError(BrokerSupersededError):
+    """The node is a clone, and its original runs. Its files must not be used again."""
 
 
 _CONTROLLER_ERRORS = frozenset({ErrorCode.REQUEST_TIMED_OUT, ErrorCode.UNKNOWN_SERVER_ERROR})
@@ -99,13 +104,15 @@ class BrokerLifecycle:
     async def register(self, registration: RegisterBroker) -> int:
         """Register with the active controller, retrying forever; returns the broker epoch.
 
-        Raises KafkaError for a permanent error, such as a wrong cluster id.
+        Raises CopiedNodeError, and KafkaError for a permanent error, such as a wrong cluster id.
         """
         waits_for: ErrorCode | None = None
         while True:
             try:
                 reply = await self._controller.call(registration, self._settings.timeout)
             except KafkaError as error:
+                if (error.message or "").startswith(COPIED):
+                    raise CopiedNodeError(error.message) from None
                 if unregistered := error.code is ErrorCode.BROKER_ID_NOT_REGISTERED:
                     self.on_unregistered()
                 if waits_for is not error.code:

@@ -13,7 +13,7 @@ from typing import Protocol
 import msgspec
 
 from kraft.server.quorum.links import RaftMessage
-from kraft.server.quorum.raft.messages import Entry
+from kraft.server.quorum.raft.messages import PREVIOUS_DIGEST, Commitment, Entry
 from kraft.server.quorum.voter_set import Voter, VoterSet
 
 
@@ -27,6 +27,10 @@ class LogView(Protocol):
     def last_index(self) -> int: ...
 
     def term_at(self, index: int) -> int: ...
+
+    def digest_at(self, index: int) -> int | None: ...
+
+    def entry(self, index: int) -> Entry: ...
 
 
 class Admitted(msgspec.Struct, frozen=True):
@@ -54,18 +58,21 @@ def admit_append(log: LogView, committed: int, message: RaftMessage) -> Admitted
     previous: int = message["prevLogIdx"]
     if previous > log.last_index:
         return Admitted(message)
-    if previous >= log.first_index and log.term_at(previous) != message["prevLogTerm"]:
+    if _differs(log, previous, message["prevLogTerm"], message.get(PREVIOUS_DIGEST)):
         if previous <= committed:
-            return Refused(f"entry {previous} is committed here in another term")
-        return Admitted(message, reply_next=max(committed + 1, _start_of_term(log, previous)))
+            return Refused(f"another entry {previous} is committed here")
+        mismatch = message | {"prevLogTerm": -1}  # pysyncobj compares only the terms
+        return Admitted(mismatch, reply_next=max(committed + 1, _start_of_term(log, previous)))
     entries: list[Entry] = message["entries"]
     known = 0
-    for _, index, term in entries:
+    for command, index, term in entries:
         if index > log.last_index:
             break
         if index >= log.first_index and log.term_at(index) != term:
             if index <= committed:
                 return Refused(f"entry {index} is committed here in another term")
+            break
+        if index > committed and log.entry(index)[0] != command:
             break
         known += 1
     vouched = previous + known
@@ -80,6 +87,14 @@ def admit_append(log: LogView, committed: int, message: RaftMessage) -> Admitted
         "commit_index": min(message["commit_index"], max(vouched, committed)),
     }
     return Admitted(message | nothing_new, reply_next=vouched + 1)
+
+
+def _differs(log: LogView, index: int, term: int, digest: int | None) -> bool:
+    """Whether the log is known to have another entry at `index`, which must not lie beyond its end."""
+    if index < log.first_index:
+        return False
+    own = log.digest_at(index)
+    return log.term_at(index) != term or (None not in (own, digest) and own != digest)
 
 
 def _start_of_term(log: LogView, index: int) -> int:
@@ -217,3 +232,27 @@ def admits_fixed_voter(own_fixed_voters: Sequence[int], kind: str) -> bool:
 def is_superseded(generation: int, other: int) -> bool:
     """Whether a log of `generation` must give way to a log of the generation `other`."""
     return generation < other
+
+
+# 11. No node forgets an entry, unless its machine is reverted to an earlier image (see `histories`).
+
+
+def lacks(log: LogView, theirs: Commitment) -> bool:
+    """Whether the log is known to be without an entry that a peer has committed."""
+    return theirs.index > log.last_index or _differs(log, theirs.index, theirs.term, theirs.digest)
+
+
+def has_forgotten(own: Commitment, theirs: Commitment, leading: int | None) -> bool:
+    """Whether a node that lacks the entry `theirs` must have had it. `leading` is the term that it leads.
+
+    A leader has all entries of its term, and an only voter has all committed entries. Of two only voters,
+    the voter with the later set has seen more of the quorum's life.
+    """
+    if own.alone_since is None:
+        return leading == theirs.term and theirs.alone_since is None
+    return theirs.alone_since is None or theirs.alone_since > own.alone_since
+
+
+def may_lag(own: Commitment, theirs: Commitment) -> bool:
+    """Whether a node that lacks the entry `theirs` can still get it from a leader."""
+    return own.alone_since is None and theirs.index > own.index

@@ -10,6 +10,7 @@ from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.links import RaftMessage
 from kraft.server.quorum.raft.elections import Elections
 from kraft.server.quorum.raft.guarded import GuardedTransport
+from kraft.server.quorum.raft.messages import PREVIOUS_DIGEST
 from kraft.server.quorum.raft.raft import Raft
 from kraft.server.quorum.raft.reception import Reception
 from kraft.server.quorum.storage.journal import Journal
@@ -61,7 +62,7 @@ class QuorumHeartbeats:
                 return False
             self._reception.note_caught_up(peer, now)
         else:
-            heartbeat = {
+            heartbeat: RaftMessage = {
                 "type": "append_entries",
                 "term": term,
                 "commit_index": last,
@@ -69,6 +70,9 @@ class QuorumHeartbeats:
                 "prevLogTerm": journal.last_term,
                 "entries": [],
             }
+            if PREVIOUS_DIGEST in message:
+                own, theirs = journal.digest_at(last), message[PREVIOUS_DIGEST]
+                heartbeat[PREVIOUS_DIGEST] = theirs if None in (own, theirs) else own
             if message != heartbeat or not self._elections.renew_leader(peer, now):
                 return False
             self._transport.send_when_durable(peer, reply)

@@ -20,6 +20,8 @@ MAX_TERM = 2**31 - 1
 """A term is stored as a leader epoch, which Kafka's batch header gives 32 bits."""
 MAX_INDEX = 2**62
 _MAX_HOST = 255
+PREVIOUS_DIGEST = "prevLogDigest"
+"""In an `append_entries` of a dynamic quorum: the digest of the entry `prevLogIdx`, if the leader has it."""
 
 Entry = tuple[bytes, int, int]
 """Command, index and term, in pysyncobj's format."""
@@ -34,6 +36,16 @@ class SnapshotPiece(NamedTuple):
     last_index: int
     last_term: int
     position: int
+
+
+class Commitment(NamedTuple):
+    """An entry that a sender knows to be committed. See `Journal.digest_at` for `digest`."""
+
+    index: int  # type: ignore[assignment]  # hides the tuple's method
+    term: int
+    digest: int | None
+    alone_since: int | None
+    """If the sender is the only voter of its log: the index of that set of voters."""
 
 
 _KINDS = frozenset(bytes([kind]) for kind in CommandKind)
@@ -82,6 +94,15 @@ def parse_introduction(peer: int, introduction: object) -> tuple[int | None, Vot
             raise MalformedMessageError("the sender is not described")
 
 
+def parse_commitment(value: object) -> Commitment | None:
+    """The commitment in a message; None for anything else, as from an earlier release."""
+    match value:
+        case [int() as index, int() as term, int() | None as digest, int() | None as alone_since]:
+            return Commitment(index, term, digest, alone_since)
+        case _:
+            return None
+
+
 def _integer(message: RaftMessage, name: str, limit: int = MAX_INDEX) -> int:
     value = message.get(name)
     if type(value) is not int or not 0 <= value <= limit:
@@ -122,6 +143,8 @@ def _parse_append(message: RaftMessage, parsed: RaftMessage) -> None:
         return
     parsed["prevLogIdx"] = _integer(message, "prevLogIdx")
     parsed["prevLogTerm"] = _term(message, "prevLogTerm")
+    if message.get(PREVIOUS_DIGEST) is not None:
+        parsed[PREVIOUS_DIGEST] = _integer(message, PREVIOUS_DIGEST)
     parsed["entries"] = _entries(message.get("entries"), parsed)
 
 

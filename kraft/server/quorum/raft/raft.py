@@ -15,6 +15,7 @@ from pysyncobj.node import Node
 from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.links import RaftMessage
 from kraft.server.quorum.raft import ambient
+from kraft.server.quorum.raft.messages import PREVIOUS_DIGEST
 from kraft.server.quorum.storage.journal import Journal
 from kraft.server.quorum.storage.snapshots import OutgoingSnapshots
 from logstore.invariants import violated
@@ -178,7 +179,9 @@ class Raft(SyncObj):  # type: ignore[misc]
             previous = next_indexes[node] - 1
             count = max(0, last - previous)
             entries = self._SyncObj__getEntries(previous + 1, count, self._config.max_append_bytes)
-            at = {"prevLogIdx": previous, "prevLogTerm": journal.term_at(previous)}
+            at: RaftMessage = {"prevLogIdx": previous, "prevLogTerm": journal.term_at(previous)}
+            if journal.voters is not None:  # the messages of a fixed quorum stay as they are
+                at[PREVIOUS_DIGEST] = journal.digest_at(previous)
             if not self._send(node, at | {"entries": entries}) or not entries:
                 return
             next_indexes[node] = entries[-1][1] + 1

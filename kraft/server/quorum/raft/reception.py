@@ -124,6 +124,9 @@ class Reception:
         if message["success"]:
             self._acknowledge(peer, message, next_index, now)
             return True
+        if message["reset"] and next_index <= self._acknowledged.get(peer, 0):
+            raft.forget_progress(peer)  # the peer may have gone back to an earlier image
+            self.forget(peer)
         before = raft.next_index(peer)
         raft.receive(self._transport, peer, message | {"next_node_idx": next_index})
         if (

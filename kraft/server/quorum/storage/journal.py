@@ -14,9 +14,10 @@ from typing import overload
 from uuid import UUID
 
 import msgspec
+from crc32c import crc32c
 from pysyncobj.journal import Journal as PysyncobjJournal
 
-from kraft.server.quorum.commands import decode_voters_entry
+from kraft.server.quorum.commands import NO_OP, decode_voters_entry
 from kraft.server.quorum.raft.messages import Entry
 from kraft.server.quorum.storage.snapshots import Snapshot
 from kraft.server.quorum.voter_set import VoterSet
@@ -88,6 +89,9 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
         self._voter_sets: list[tuple[int, VoterSet]] = []
         """The sets of a dynamic quorum with their indexes, oldest first."""
         self._find_voters(snapshot)
+        self._digests: list[int | None] = []
+        """The digest of each entry."""
+        self._add_digests()
         self._vote = vote
         self._vote_at = 0
         self._changes: list[JournalChange] = []
@@ -107,6 +111,7 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
             violated("entries have consecutive indexes", index=idx, last_index=self.last_index)
         entry = (command, idx, term)
         self._entries.append(entry)
+        self._add_digests()
         if (voters := decode_voters_entry(command)) is not None:
             self._voter_sets.append((idx, voters))
         last = self._changes[-1] if self._changes else None
@@ -119,7 +124,7 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
     def deleteEntriesFrom(self, entryFrom: int) -> None:  # noqa: N802, N803
         if entryFrom < len(self._entries):
             index = self._entries[entryFrom][1]
-            del self._entries[entryFrom:]
+            del self._entries[entryFrom:], self._digests[entryFrom:]
             self._voter_sets = [each for each in self._voter_sets if each[0] < index]
             self.synced_index = min(self.synced_index, index - 1)
             if self._writing_index is not None:
@@ -188,6 +193,30 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
         """The term of the entry at `index`, which must be in the journal."""
         return self.entry(index)[2]
 
+    def digest_at(self, index: int) -> int | None:
+        """A checksum of the entries of one term, up to the entry at `index`, which must be in the journal.
+
+        None if the term began before the snapshot from which this journal was opened or installed.
+        """
+        return self._digests[index - self.first_index]
+
+    def _add_digests(self) -> None:
+        entries, digests = self._entries, self._digests
+        for position in range(len(digests), len(entries)):
+            command, _, term = entries[position]
+            before = digests[-1] if position else None
+            if position and term != entries[position - 1][2]:
+                before = 0 if command == NO_OP else None  # a leader's first entry
+            digests.append(None if before is None else crc32c(command, before))
+
+    def surely_committed(self, committed: int) -> int:
+        """The last entry that is committed, given Raft's commit index, which a restart resets.
+
+        A leader appends a set of voters only when the previous set is committed.
+        """
+        sets = self._voter_sets
+        return max(committed, self.first_index, sets[-2][0] if len(sets) > 1 else 0)
+
     @property
     def voters(self) -> VoterSet | None:
         """The newest set of voters, committed or not; None if the log has no set."""
@@ -211,7 +240,8 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
 
     def install(self, snapshot: Snapshot) -> None:
         """Replace everything by the last two entries of a snapshot that is durable already."""
-        self._entries = list(snapshot.entries)
+        self._entries, self._digests = list(snapshot.entries), []
+        self._add_digests()
         self._find_voters(snapshot)
         self.synced_index = snapshot.id.last_index
         self._writing_index = None
@@ -221,7 +251,7 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
         """Drop the entries before `index`, which a durable snapshot covers."""
         count = index - self.first_index
         if count > 0:
-            self._entries = self._entries[count:]
+            self._entries, self._digests = self._entries[count:], self._digests[count:]
             while len(self._voter_sets) > 1 and self._voter_sets[1][0] <= index:
                 del self._voter_sets[0]
             self._note(Discard(index))

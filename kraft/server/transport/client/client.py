@@ -169,6 +169,11 @@ class Peer:
         if not (isinstance(self._state, Up) and self._state.connection.peer.may_be(incarnation)):
             self._reconnect_now()
 
+    @property
+    def reached_incarnation(self) -> str | None:
+        """The incarnation at the other end of the link; None without a link."""
+        return self._state.connection.peer.incarnation if isinstance(self._state, Up) else None
+
     def _reconnect_now(self) -> None:
         """Drop the current link or connection attempt, and reconnect at once."""
         self._skip_backoff.set()
