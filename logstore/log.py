@@ -357,7 +357,7 @@ class Log:
 
         Stops before `up_to` and within `max_bytes`; `at_least_one` allows a larger first batch. Raises
         StorageError, or KafkaError: OFFSET_OUT_OF_RANGE outside the log, CORRUPT_MESSAGE for a corrupt batch
-        written by an earlier process (see `integrity`).
+        (see `integrity`).
         """
         content = self._content
         if not content.start_offset <= offset <= content.end_offset:
@@ -371,13 +371,13 @@ class Log:
         try:
             if offset >= active.base_offset:
                 found = active.read(offset, max_bytes, up_to, at_least_one)
+                if offset >= self.integrity.fresh_from:  # as `is_fresh`, whose call would cost every fetch
+                    return found
             else:
                 found = content.segments.read_closed(offset, max_bytes, up_to, at_least_one)
         except KafkaError as error:
             raise self.integrity.unreadable(offset) from error
-        if self.integrity.unverified and (found.size or at_least_one):
-            return self.integrity.confirm(found, offset)
-        return found
+        return self.integrity.confirm(found, offset) if found.size or at_least_one else found
 
     def known_checksum(self, offset: int) -> int | None:
         """The checksum of the uncompacted batch that ends with `offset`, if it is known without a read."""
@@ -455,16 +455,19 @@ class Log:
         `end_offset` is then at most the start of that offset's batch. Raises StorageError, KafkaError.
         """
         if offset < self._content.segments.first_offset:
-            self._content.reset(offset)
+            self.reset_to(offset)
         elif offset <= self._content.end_offset:
             gap = self.producers.gap
-            self._content.truncate(offset)
+            with self._content.segments.files.insisting_on_reads():
+                self._content.truncate(offset)
+            self.integrity.forget_truncated()
             if self.producers.gap not in (None, gap):
                 self.integrity.mark_all_unverified()  # the next verification locates the damage
 
     def reset_to(self, offset: int) -> None:
         """Drop everything and start empty at `offset`; raises StorageError."""
         self._content.reset(offset)
+        self.integrity.forget_truncated()
 
     def advance_start(self, offset: int) -> None:
         """Raise the log start offset to `offset`; a lower offset is ignored. Retention frees the space.

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import contextlib
 import re
+from collections.abc import Callable
 from functools import partial
 from typing import Final
 
@@ -22,7 +23,6 @@ from logstore.disk.files import LOG, path_of, read_whole, write_whole
 from logstore.disk.storage import File, Storage, StorageError
 from logstore.manifest import MANIFEST
 from logstore.segments.segment import Segment
-from logstore.segments.segment_files import Descriptor
 from logstore.steps import LogSteps, in_thread
 
 CHUNK: Final = 1 << 20
@@ -34,7 +34,7 @@ _OFFSET_FILE: Final = re.compile(r"([0-9]{20})\.[a-z]+")
 
 
 class ShortSegmentError(Exception):
-    """A segment's file is shorter than the log knows, so something else has changed the file."""
+    """A segment's file is unreadable, or shorter than the log knows."""
 
 
 class _Copied(msgspec.Struct):
@@ -136,10 +136,11 @@ class LogCopy:
             yield from in_thread(partial(target.truncate, copied.size))
             while copied.size < end and self._is_current(copied):
                 size = min(chunk, end - copied.size)
-                work = partial(_copy_range, segment.file.descriptor(), target, copied.size, size)
+                work = partial(_copy_range, segment.file.reader(), target, copied.size, size)
                 if (yield from in_thread(work, size)) == size:
                     copied.size += size
                 elif self._is_current(copied):
+                    segment.file.report_damage()
                     raise ShortSegmentError(f"{segment.file.path} is shorter than {end} bytes")
             yield from in_thread(target.sync)
         copied.is_synced = True
@@ -180,8 +181,8 @@ def _log_files(storage: Storage, directory: str) -> dict[str, int]:
     return found | {name: -1 for name in (LEADER_EPOCHS, MANIFEST) if name in names}
 
 
-def _copy_range(source: Descriptor, target: File, position: int, size: int) -> int:
-    data = source.file.read_at(position, size)
+def _copy_range(read_at: Callable[[int, int], bytes], target: File, position: int, size: int) -> int:
+    data = read_at(position, size)
     target.write_at(position, data)
     return len(data)
 

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from kafkawire.errors import KafkaError
-from kafkawire.records import BatchHeader, RawRecord, check_crc
+from kafkawire.records import BatchHeader, RawRecord
 from logstore.content import LogContent
 from logstore.segments.indexes import NO_TIMESTAMP
 from logstore.segments.segment import Segment
@@ -92,7 +92,7 @@ def _first_at_or_after(segments: Segments, timestamp: int, *, start: int, up_to:
 def _first_in(segment: Segment, timestamp: int, start: int) -> TimeSearch:
     for position, header in segment.scan(_position_before(segment, timestamp, start)):
         if header.largest_timestamp >= timestamp:
-            batch = segment.file.read_at(position, header.size)
+            batch = segment.read_batch(position, header)
             if found := (yield from _first_in_batch(header, batch, timestamp, start)):
                 return found
         yield None
@@ -115,12 +115,10 @@ def _first_in_batch(header: BatchHeader, batch: bytes, timestamp: int, start: in
 
 
 def _visit(header: BatchHeader, batch: bytes, visit: Callable[[RawRecord], bool | None]) -> LogSteps[bool]:
-    """Visit the records; return False if they cannot be decoded. Raises KafkaError for a damaged batch."""
+    """Visit the records; return False if they cannot be decoded."""
     try:
         yield from visit_records(header, batch, visit)
     except KafkaError:
-        if len(batch) < header.size or not check_crc(batch, 0, header):
-            raise
         return False
     return True
 
@@ -185,7 +183,7 @@ def _largest_from(segment: Segment, position: int, start: int, up_to: int) -> Lo
         if header.next_offset > up_to:
             break
         if header.base_offset < start:
-            batch = segment.file.read_at(at, header.size)
+            batch = segment.read_batch(at, header)
             largest = max(largest, (yield from _largest_in_batch(header, batch, start)))
         else:
             largest = max(largest, header.largest_timestamp)

@@ -84,4 +84,4 @@ class IsrChange(msgspec.Struct, frozen=True):
     partition_epoch: int
     members: tuple[tuple[int, int], ...]
     hands_over: bool = False
-    """The leader itself leaves the ISR; see `full_replicas`."""
+    """The leader itself leaves the ISR; see `full_replicas` and `damaged_replicas`."""

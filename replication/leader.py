@@ -74,6 +74,7 @@ class LeaderRole:
     __slots__ = (
         "_isr",
         "broker_epochs",
+        "damaged",
         "eligible",
         "epoch",
         "followers",
@@ -105,6 +106,8 @@ class LeaderRole:
         self.retry_isr_at = 0.0
         self.full: set[int] = set()
         """The replicas whose disks are full, the leader included; see `full_replicas`."""
+        self.damaged: dict[int, int] = {}
+        """The `Health` of the damaged replicas, the leader included; see `damaged_replicas`."""
 
     def __repr__(self) -> str:
         return f"Leader(epoch={self.epoch}, start_offset={self.start_offset}, isr={self.isr!r})"
@@ -139,6 +142,7 @@ class LeaderRole:
         """Set the replicas. Remaining replicas keep their progress."""
         self.replicas = replicas
         self.full.intersection_update(replicas)
+        self.damaged = {broker: health for broker, health in self.damaged.items() if broker in replicas}
         in_sync = self.isr.committed.members
         self.followers = {
             # A new replica may have the whole log to copy, so the high watermark does not wait for it.

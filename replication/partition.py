@@ -15,6 +15,8 @@ from logstore.preparation import LongPreparation
 from metadata.image import PartitionImage
 from replication.activity import PartitionActivity
 from replication.client_read import ClientRead
+from replication.damaged_replicas import awaits_new_copy, damaged_to_drop, may_be_emptied
+from replication.fetches.fetch_messages import Health
 from replication.follower import FollowerRole, OfflineRole, agreed_end
 from replication.full_replicas import replicas_to_drop, why_no_room, withholds_records
 from replication.isr import CommittedIsr, IsrChange, PendingExpand, PendingShrink
@@ -43,6 +45,7 @@ class LocalReplica:
         self.topic = topic
         self.key = key
         self.log = log
+        log.integrity.expect_repairs()
         self.needs_comparison = log.end_offset > 0
         """Whether the log of an earlier process has yet to match a leader's (see `reused_epochs`)."""
         self.is_in_isr = False
@@ -53,6 +56,8 @@ class LocalReplica:
         """Whether the log's disk is full."""
         self.reports_full = False
         """Whether the log's disk is full, and the cluster's feature level lets other nodes learn of that."""
+        self.health: int = Health.INTACT
+        """The log's health, as far as the cluster's feature level lets other nodes learn of it."""
         self.local_id = local_id
         self.settings = settings
         self.outbox = outbox
@@ -351,6 +356,23 @@ class LocalReplica:
         """Whether a full follower gets no records; see `withholds_records`."""
         return withholds_records(leader, self.settings.min_insync_replicas, self.log, follower_id, offset)
 
+    # -- damaged logs ------------------------------------------------------------------------------
+
+    def note_health(self, broker_id: int, health: int, now: float) -> None:
+        """Record the `Health` of a replica at the leader, and change the ISR if that is due."""
+        leader = self.role
+        if not isinstance(leader, LeaderRole) or not (health or leader.damaged):
+            return
+        before = leader.damaged.pop(broker_id, Health.INTACT)
+        if health and broker_id in leader.replicas:
+            leader.damaged[broker_id] = health
+            if health == Health.BEYOND_REPAIR != before and broker_id != self.local_id:
+                self.log.integrity.mark_all_unverified()
+        leaving = damaged_to_drop(leader, self.log, self.settings.min_insync_replicas)
+        if leaving and now >= leader.retry_isr_at:
+            leader.isr = PendingShrink(leader.isr.committed, leaving)
+            self.outbox.want_isr_change(self)
+
     # -- the leader's end of replication ------------------------------------------------------------
 
     def read_for_follower(self, offset: int, max_bytes: int, *, at_least_one: bool = True) -> LogSlice:
@@ -388,6 +410,10 @@ class LocalReplica:
             broker_epoch != progress.broker_epoch and leader.is_replaced(follower_id, broker_epoch)
         ):
             raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+
+        if leader.damaged and may_be_emptied(leader, self.log, follower_id):
+            progress.end_offset = -1  # the old log's end must not bring the empty log into the ISR
+            return COPY_ANEW
 
         # Does the follower's log agree with this log?
         log = self.log
@@ -499,6 +525,12 @@ class LocalReplica:
 
     def _proposes_to_add(self, leader: LeaderRole, broker: int, now: float) -> bool:
         """As `LeaderRole.proposes_to_add`. A follower with a full disk must have the whole log."""
+        if (
+            leader.damaged
+            and awaits_new_copy(leader, self.log, broker)
+            and not self._is_under_min_isr(leader)
+        ):
+            return False
         joins_at = self.log.end_offset if broker in leader.full else self.high_watermark
         return leader.proposes_to_add(broker, joins_at, now)
 
@@ -591,6 +623,8 @@ class LocalReplica:
         # Truncation removes whole batches, so the log may end below the requested offset.
         self._set_high_watermark(min(self.high_watermark, self.log.end_offset))
         self.confirmed_start = None
+        if not self.log.integrity.damaged:
+            self.health = Health.INTACT
         self.outbox.on_truncated(self)
         self.notify_watchers()
 

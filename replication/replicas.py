@@ -210,6 +210,16 @@ class Replicas:
                 self.fetchers[role.leader_id].follow(partition)
                 self._fetchers_changed[role.leader_id] = None
 
+    def report_health(self, partition: LocalReplica, health: int, now: float) -> None:
+        """Tell the partition's leader of a log's `Health`. Each report lets the leader decide again."""
+        if not allows(self._image, Level.BEST_COPY):
+            return
+        partition.health = health
+        partition.note_health(self.local_id, health, now)
+        if isinstance(role := partition.role, FollowerRole):
+            self.fetchers[role.leader_id].follow(partition)
+            self._on_fetcher(self.fetchers[role.leader_id])
+
     def _is_in_sync(self, partition: LocalReplica) -> bool:
         image = self._image.topics.partition(partition.topic, partition.index)
         return image is not None and self.local_id in image.isr

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, read_header
 from logstore.disk.files import ABORTED_INDEX, CLEANED, LOG, path_of, sync_file, write_whole
@@ -33,6 +35,13 @@ class BatchReader:
 
     def next(self) -> LogSteps[tuple[BatchHeader, bytes]]:
         """The next batch. Raises KafkaError(CORRUPT_MESSAGE) if it is corrupt, or StorageError."""
+        try:
+            return (yield from self._next())
+        except KafkaError:
+            self._segment.file.report_damage()
+            raise
+
+    def _next(self) -> LogSteps[tuple[BatchHeader, bytes]]:
         if self.position + BATCH_OVERHEAD > self._start + len(self._data):
             yield from self._fill(self._chunk)
         header = read_header(self._data, self.position - self._start)
@@ -52,8 +61,7 @@ class BatchReader:
     def _fill(self, size: int) -> LogSteps[None]:
         start = self.position
         size = min(size, self._segment.size - start)
-        descriptor = self._segment.file.descriptor()
-        aside = Aside(lambda: descriptor.file.read_at(start, size), size)
+        aside = Aside(partial(self._segment.file.reader(), start, size), size)
         yield aside
         self._start, self._data = start, aside.result
 
@@ -93,10 +101,14 @@ class CleanedSegment:
         self._file = storage.open(path_of(directory, base_offset, LOG) + CLEANED, create=True)
         self._file.truncate(0)
 
+    def has_room(self, size: int) -> bool:
+        """Whether the file can take `size` more bytes."""
+        return self.size + size <= _LARGEST_FILE
+
     def add(self, data: bytes) -> LogSteps[None]:
         """Append a batch; raises StorageError, or KafkaError if the file would be too large."""
         header = read_header(data)
-        if self.size + header.size > _LARGEST_FILE:
+        if not self.has_room(header.size):
             raise KafkaError(ErrorCode.RECORD_LIST_TOO_LARGE, "cleaning makes the segment too large")
         self._indexes.add(self.size, header.size, header.next_offset, header.largest_timestamp)
         self.size += header.size

@@ -1,8 +1,9 @@
-"""Tracks which parts of a log have been verified since it was opened, and which are corrupt.
+"""Verifies a log's batches, and tracks which segments are corrupt.
 
-Startup trusts synced batches, but the disk may have changed them. Batches of an earlier process are therefore
-verified by their first reader, or by a background scan. Batches that this process appends are already
-verified.
+The disk may change a batch at any time, so every read verifies what it returns. Only *fresh* batches are
+trusted: those that were just verified and appended to the active segment. A reader that fails on a fresh
+batch, such as a follower, reads again, and that read finds the damage. A background scan verifies the rest:
+batches of an earlier process, and each file whose reader has called `SegmentFile.report_damage`.
 
 The checksum does not cover a batch's base offset and leader epoch. These must fit the neighbouring batches,
 the segment and the epoch checkpoint. A closed segment must end where the next one begins: otherwise its end,
@@ -82,9 +83,41 @@ class Integrity:
         self._epochs_refuted = False
         """Whether batches have shown that the epoch checkpoint is wrong."""
         self._mark_unverified(inherited)
+        self.fresh_from = max((span.end_offset for span in self.unverified.values()), default=0)
+        """The offset from which the batches of the active segment are fresh."""
+        self._end_when_aged = content.end_offset
+        self._suspects = content.segments.files.suspects
         for segment in content.segments.all:
             if segment.hole is not None:
                 self._mark_damaged(segment, segment.hole.offset)
+
+    def expect_repairs(self) -> None:
+        """Treat missing segment files and failed reads as damage from now on."""
+        self.content.segments.files.is_repairable = True
+
+    def age(self) -> None:
+        """End the freshness of the batches that were in the log at the previous call."""
+        self.fresh_from = max(self.fresh_from, self._end_when_aged)
+        self._end_when_aged = self.content.end_offset
+
+    def is_fresh(self, offset: int) -> bool:
+        """Whether a read at `offset` is served without verification."""
+        return offset >= self.fresh_from and offset >= self.content.segments.active.base_offset
+
+    def _distrust(self, segment: Segment) -> None:
+        self.fresh_from = max(self.fresh_from, segment.next_offset)
+
+    def _take_suspects(self) -> None:
+        """Have the reported files verified before all others."""
+        for segment in self.content.segments.all if self._suspects else ():
+            if segment.file in self._suspects:
+                self._distrust(segment)
+                if segment.base_offset not in self.damaged:
+                    self.unverified.pop(segment.file, None)
+                    waiting, self.unverified = self.unverified, {}
+                    self._mark_unverified((segment,))
+                    self.unverified |= waiting
+        self._suspects.clear()
 
     def _mark_unverified(self, segments: Iterable[Segment]) -> None:
         for segment in segments:
@@ -97,10 +130,13 @@ class Integrity:
     def mark_all_unverified(self) -> None:
         """Mark the whole log as unverified."""
         self._mark_unverified(self.content.segments.all)
+        self._distrust(self.content.segments.active)
 
     @property
     def needs_scrub(self) -> bool:
         """Whether `scrub` has unverified segments or leader epochs to check."""
+        if self._suspects:
+            self._take_suspects()
         if not self.unverified:  # the scrubber asks every log once a second
             return self._epochs_refuted
         return self._epochs_refuted or any(
@@ -111,6 +147,11 @@ class Integrity:
     def has_findings(self) -> bool:
         """Whether a batch or the leader epochs are known to be corrupt."""
         return bool(self.damaged) or self._epochs_refuted
+
+    @property
+    def is_suspect(self) -> bool:
+        """Whether the log has damage, or may have damage that the next verification finds."""
+        return self.needs_scrub or bool(self.damaged)
 
     def forget(self, segments: Iterable[Segment]) -> None:
         """Drop the state of deleted segments."""
@@ -123,6 +164,20 @@ class Integrity:
         first = self.content.segments.first_offset
         self.forget([span.segment for span in self.unverified.values() if span.segment.base_offset < first])
         self.damaged = {base: offset for base, offset in self.damaged.items() if base >= first}
+
+    def forget_truncated(self) -> None:
+        """Drop the state of the batches that a truncation or a reset has removed."""
+        content = self.content
+        present = {segment.file for segment in content.segments.all}
+        self.unverified = {file: span for file, span in self.unverified.items() if file in present}
+        bases = {segment.base_offset for segment in content.segments.all}
+        self.damaged = {
+            base: offset
+            for base, offset in self.damaged.items()
+            if base in bases and offset < content.end_offset
+        }
+        self.fresh_from = min(self.fresh_from, content.end_offset)
+        self._end_when_aged = min(self._end_when_aged, content.end_offset)
 
     def fits(self, header: BatchHeader, segment: Segment, position: int) -> bool:
         """Whether the unchecksummed fields of a batch fit its `position`.
@@ -163,23 +218,18 @@ class Integrity:
 
         Raises KafkaError(CORRUPT_MESSAGE) if the first batch is corrupt; StorageError.
         """
-        segments = self.content.segments
-        span = self.unverified.get(found.file)
-        if found.size and span is not None and _touches(span, found):
-            size, next_offset, base_offset = self._valid_prefix(found, span.segment)
+        if found.size:
+            segments = self.content.segments
+            number = segments.holding(offset)
+            while segments.all[number].file is not found.file:  # compaction may have emptied segments
+                number += 1
+            size, next_offset, base_offset = self._valid_prefix(found, segments.all[number])
             if not size:
-                self._mark_damaged(span.segment, offset)
+                self._mark_damaged(segments.all[number], max(offset, segments.all[number].base_offset))
                 raise _damaged(offset)
             found = LogSlice(found.file, found.position, size, next_offset)
             if base_offset <= offset:
                 return found
-        elif (
-            found.size
-            and segments.all[segments.holding(offset)].file is found.file
-            # The preceding unverified range may hide the requested batch.
-            and (span is None or found.position != span.end or offset >= span.end_offset)
-        ):
-            return found
         self._confirm_gap(offset, found)
         return found
 
@@ -232,16 +282,14 @@ class Integrity:
 
     def _holds_next_batch(self, segment: Segment, offset: int, found: LogSlice) -> bool:
         """Whether the batch after `offset` is in this segment; raises KafkaError if it is corrupt."""
-        span = self.unverified.get(segment.file)
         here = segment.file is found.file
         end = found.position if here else segment.size if found.size else segment.locate(offset)
-        if span is not None and end > span.start:
+        if end:
             self._confirm_before(segment, offset, end)
-        if span is not None and not here and end == segment.size and self._needs_whole_end(segment):
+        if not here and end == segment.size and self._needs_whole_end(segment):
             raise _damaged(offset)
         if not found.size and end < segment.size:
-            if span is not None and span.start <= end < span.end:
-                self._confirm_unread(segment, offset, end)
+            self._confirm_unread(segment, offset, end)
             return True
         return here
 
@@ -271,7 +319,9 @@ class Integrity:
 
     def _mark_damaged(self, segment: Segment, offset: int) -> None:
         known = self.damaged.get(segment.base_offset, offset)
-        self.damaged[segment.base_offset] = min(known, offset)
+        is_deleted = known < self.content.start_offset <= offset
+        self.damaged[segment.base_offset] = offset if is_deleted else min(known, offset)
+        self._distrust(segment)
 
     def unreadable(self, offset: int) -> KafkaError:
         """Record a failed lookup of `offset`, and return the error to raise."""
@@ -294,6 +344,7 @@ class Integrity:
 
     def scrub(self, chunk: int) -> LogSteps[None]:
         """Verify the rest of one unverified segment, `chunk` bytes per step. Raises StorageError."""
+        self._take_suspects()
         if self._epochs_refuted:
             yield from self._find_epochs()
         files = {segment.file for segment in self.content.segments.all}
@@ -379,10 +430,6 @@ class Integrity:
                 if each.first_offset < gap.end and each.last_offset >= gap.start:
                     raise _unknown_outcome(each.first_offset)
         return found
-
-
-def _touches(span: UnverifiedRange, found: LogSlice) -> bool:
-    return found.position < span.end and found.position + found.size > span.start
 
 
 def _unknown_outcome(offset: int) -> KafkaError:

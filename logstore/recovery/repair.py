@@ -17,7 +17,7 @@ from operator import attrgetter
 
 from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.records import BatchHeader, check_crc, headers, placeholder_at
+from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, headers, placeholder_at
 from logstore.compaction.cleaned_segment import BatchReader, CleanedSegment
 from logstore.content import LogContent
 from logstore.producers.producers import ProducerStates
@@ -33,6 +33,10 @@ _BASE_OFFSET = attrgetter("base_offset")
 
 class RepairAborted(Exception):  # noqa: N818 - not a new error
     """The repair is impossible now, or the log was truncated, shortened by retention or closed meanwhile."""
+
+
+class RepairTooLarge(RepairAborted):
+    """The range to repair does not fit into one segment, so the log needs a new copy."""
 
 
 class Repair:
@@ -119,6 +123,8 @@ class Repair:
     def _write(self, header: BatchHeader, batch: bytes) -> LogSteps[None]:
         if self._rebuild is not None:
             self._rebuild.note(header, batch)
+        if not self._cleaned.has_room(len(batch) + BATCH_OVERHEAD):  # a placeholder may follow
+            raise RepairTooLarge("the range to repair has too many bytes for one segment")
         yield from self._cleaned.add(batch)
         yield None
         self.check()
@@ -211,7 +217,7 @@ def repairing(integrity: Integrity, high_watermark: int, chunk: int) -> Iterator
     if old[-1].next_offset > high_watermark:
         raise RepairAborted("the range to repair is not fully committed yet")
     if old[-1].next_offset - old[0].base_offset > MAX_SPAN:
-        raise RepairAborted("the range to repair has too many offsets for one segment")
+        raise RepairTooLarge("the range to repair has too many offsets for one segment")
     with content.cleaned_segment(old[0].base_offset, chunk) as cleaned:
         yield Repair(integrity, old, cleaned, chunk, compacted)
 

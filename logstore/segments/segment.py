@@ -303,7 +303,13 @@ class Segment:
 
     def rebuild_indexes(self) -> Indexes:
         """Rebuild the indexes from the batches in the file; raises StorageError, KafkaError."""
-        self._indexes = Indexes.rebuild(self.file, self.base_offset, size=self.size, interval=self._interval)
+        try:
+            self._indexes = Indexes.rebuild(
+                self.file, self.base_offset, size=self.size, interval=self._interval
+            )
+        except KafkaError:
+            self.file.report_damage()
+            raise
         self.may_have_index = True
         with contextlib.suppress(StorageError):  # the disk may be full; the indexes also work from memory
             self._indexes.save(self._storage, self._directory, self.base_offset, durable=True)
@@ -339,7 +345,15 @@ class Segment:
 
     def scan(self, position: int) -> Iterator[tuple[int, BatchHeader]]:
         """Position and header of the batches from `position` on; raises StorageError, KafkaError."""
-        return scan_headers(self.file, position, self.size)
+        try:
+            yield from scan_headers(self.file, position, self.size)
+        except KafkaError:
+            self.file.report_damage()
+            raise
+
+    def read_batch(self, position: int, header: BatchHeader) -> bytes:
+        """The batch at `position`. Raises KafkaError(CORRUPT_MESSAGE) if it is corrupt; StorageError."""
+        return LogSlice(self.file, position, header.size, header.next_offset).verified()
 
     def last_headers(self, entries: int, size: int, *, before: int = _NO_LIMIT) -> list[BatchHeader]:
         """Headers of the last batches before an offset, within `entries` index entries and `size` bytes."""
@@ -392,6 +406,7 @@ class Segment:
                 yield position, header
         except KafkaError:
             if checked:
+                self.file.report_damage()
                 raise
         if not checked:
             raise CorruptIndexError(f"no batch that ends at {entry.last_offset} is at {entry.position}")

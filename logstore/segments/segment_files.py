@@ -4,13 +4,19 @@ Open are the active segment, the last closed segment until its sync, and the clo
 last. With more logs than descriptors, a log opens even its active segment for each operation, and pins that
 file instead. Only the thread that owns the log opens and renames a `SegmentFile`. Other threads get a
 `Descriptor`.
+
+Other replicas can repair a replica's log. In such a log a missing file counts as empty, and a failed read as
+a short read. Every reader then meets them as it meets a corrupt batch. A failed write still fails the disk.
 """
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Iterator
+from functools import partial
 
 from kafkawire.aliases import Buffer
+from logstore.disk.failures import is_disk_failure
 from logstore.disk.pins import Pin, pin
 from logstore.disk.storage import (
     File,
@@ -112,12 +118,23 @@ class SegmentFile:
             raise StorageError(self.path, "the file is closed")
         if self._unlinked is not None:
             return self._unlinked
-        try:
-            held = Descriptor.of(self._files.storage.open(self.path))
-        except FileNotFoundError:
-            raise StorageError(self.path, "No such file or directory") from None
+        held = Descriptor.of(self._open())
         self._files.keep_open(self, held)
         return held
+
+    def _open(self) -> File:
+        storage = self._files.storage
+        with contextlib.suppress(FileNotFoundError):
+            return storage.open(self.path)
+        if self._files.is_repairable:
+            self.report_damage()
+            with contextlib.suppress(FileNotFoundError):  # the directory is gone too
+                return storage.open(self.path, create=True)
+        raise StorageError(self.path, "No such file or directory")
+
+    def report_damage(self) -> None:
+        """Have the file verified, because a read or a checksum has failed. Any thread may call."""
+        self._files.suspects[self] = None
 
     def write_at(self, position: int, data: Buffer) -> None:
         held = self.held or self.descriptor()
@@ -125,8 +142,20 @@ class SegmentFile:
         held.file.write_at(position, data)
 
     def read_at(self, position: int, size: int) -> bytes:
-        held = self.held or self.descriptor()
-        return held.file.read_at(position, size)
+        return self._read(self.held or self.descriptor(), position, size)
+
+    def reader(self) -> Callable[[int, int], bytes]:
+        """`read_at` for another thread. Raises StorageError."""
+        return partial(self._read, self.descriptor())
+
+    def _read(self, held: Descriptor, position: int, size: int) -> bytes:
+        try:
+            return held.file.read_at(position, size)
+        except StorageError as error:
+            if self._files.must_read or not self._files.is_repairable or not is_disk_failure(error):
+                raise
+        self.report_damage()
+        return b""
 
     def size(self) -> int:
         held = self.descriptor()
@@ -150,6 +179,8 @@ class SegmentFile:
 
     def rename(self, path: str) -> None:
         """Rename the file, which its readers then find under the new name. Raises StorageError."""
+        if not self._files.storage.exists(self.path):
+            self._open().close()
         self._files.storage.rename(self.path, path)
         self.path = path
 
@@ -173,13 +204,28 @@ class SegmentFile:
 class SegmentFiles:
     """Decides which segment files of the log in `directory` are open."""
 
-    __slots__ = ("_active", "_reading", "_unsynced", "directory", "is_retired", "storage")
+    __slots__ = (
+        "_active",
+        "_reading",
+        "_unsynced",
+        "directory",
+        "is_repairable",
+        "is_retired",
+        "must_read",
+        "storage",
+        "suspects",
+    )
 
     def __init__(self, storage: Storage, directory: str) -> None:
         self.storage = storage
         self.directory = directory
         self.is_retired = False
         """Whether the paths may belong to another log by now."""
+        self.is_repairable = False
+        """Whether a missing file or a failed read is damage, and no StorageError."""
+        self.must_read = False
+        self.suspects: dict[SegmentFile, None] = {}
+        """The files in which a reader has met damage, until the log's `Integrity` takes them."""
         self._active: SegmentFile | None = None
         self._unsynced: SegmentFile | None = None
         self._reading: list[SegmentFile] = []
@@ -234,6 +280,15 @@ class SegmentFiles:
             self.note_reading(file)
         return sync
 
+    @contextlib.contextmanager
+    def insisting_on_reads(self) -> Iterator[None]:
+        """Let failed reads raise StorageError, in a change that would drop what it cannot read."""
+        self.must_read = True
+        try:
+            yield
+        finally:
+            self.must_read = False
+
     def rest(self) -> None:
         """Close the files that are open for readers only."""
         while self._reading:
@@ -242,4 +297,5 @@ class SegmentFiles:
     def close(self) -> None:
         """Forget the files of a closed log. Their reference cycles would wait for the garbage collector."""
         self._reading = []
+        self.suspects.clear()
         self._active = self._unsynced = None

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import builtins
+import contextlib
 from typing import NamedTuple
 
 from kafkawire.aliases import Buffer
+from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import check_crc, headers
 from logstore.disk.storage import File
+from logstore.segments.segment_files import SegmentFile
 
 
 class LogSlice(NamedTuple):
@@ -25,6 +29,20 @@ class LogSlice(NamedTuple):
     def bytes(self) -> bytes:
         """Read the slice; raises StorageError."""
         return self.file.read_at(self.position, self.size)
+
+    def verified(self) -> builtins.bytes:
+        """Read the slice, for a reader that decodes the records.
+
+        Reports damage, and raises KafkaError(CORRUPT_MESSAGE), unless all batches are whole and match their
+        checksums. Raises StorageError.
+        """
+        data = self.bytes()
+        with contextlib.suppress(KafkaError):
+            if sum(header.size for at, header in headers(data) if check_crc(data, at, header)) == self.size:
+                return data
+        if isinstance(self.file, SegmentFile):
+            self.file.report_damage()
+        raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"a batch before offset {self.next_offset} is damaged")
 
     def verify(self) -> bool:
         """Read the whole slice; True if every batch's checksum matches. Raises StorageError, KafkaError."""

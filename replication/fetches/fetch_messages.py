@@ -51,11 +51,22 @@ class FetchMode:
     """Only an acknowledgement: go on behind the records that were sent since START."""
 
 
-class FetchFrom(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True, gc=False):
+class Health:
+    """The states of a replica's log; see `damaged_replicas`. Plain integers, as in `FetchMode`."""
+
+    INTACT: Final = 0
+    DAMAGED: Final = 1
+    BEYOND_REPAIR: Final = 2
+    """Damaged, and in need of a new copy."""
+
+
+class FetchFrom(
+    msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True, omit_defaults=True, gc=False
+):
     """A partition that is new or changed since the session's last request.
 
     `last_epoch` is the epoch of the follower's last batch, -1 for an empty log. `log_start` is the follower's
-    log start offset, -1 if not reported.
+    log start offset, -1 if not reported. Releases before 0.6.0 refuse `health`, whose default is not sent.
     """
 
     topic_id: bytes
@@ -65,6 +76,7 @@ class FetchFrom(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fie
     last_epoch: int
     log_start: int = -1
     mode: int = FetchMode.ONCE
+    health: int = Health.INTACT
 
     @property
     def key(self) -> TopicIdPartition:

@@ -299,7 +299,9 @@ class LeaderFetcher:
             mode = FetchMode.START
         if mode != FetchMode.GO_ON:
             self._asked[key] = _Asked(role.epoch, end, self._session_epoch, mode == FetchMode.START)
-        changed.append(FetchFrom(*key, role.epoch, end, log.latest_epoch, log.start_offset, mode))
+        changed.append(
+            FetchFrom(*key, role.epoch, end, log.latest_epoch, log.start_offset, mode, partition.health)
+        )
         if partition.reports_full:
             self._full.append(key)
         rule = settings.follower_throttle

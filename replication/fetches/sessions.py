@@ -168,6 +168,7 @@ class ReplicaSession:
             self._refuse(asked, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, None)
             return
         partition.note_disk(self.replica_id, key in full)
+        partition.note_health(self.replica_id, asked.health, now)
         try:
             diverging = partition.fetched_by(
                 self.replica_id, broker_epoch, asked.leader_epoch, asked.offset, asked.last_epoch, now
@@ -334,7 +335,7 @@ class ReplicaSession:
             if records.size:
                 slices.append(records)
                 room -= records.size
-                if fetching.partition.log.integrity.unverified:  # batches that an earlier process wrote
+                if not fetching.partition.log.integrity.is_fresh(fetching.offset):
                     verified += min(records.next_offset - fetching.offset, MAX_VERIFIED_BATCHES)
             elif slices and self._is_owed_records(fetching):  # the next batch is larger than the room
                 misfits += 1

@@ -22,6 +22,7 @@ from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
 from logstore.recovery.repair import RepairAborted
 from metadata.image import PartitionImage, TopicImage
+from replication.fetches.fetch_messages import Health
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
@@ -89,6 +90,9 @@ class DamagedBroker:
     def by_key(self, key: tuple[bytes, int]) -> LocalReplica | None:
         return self.partition if key == KEY else None
 
+    def report_health(self, partition: LocalReplica, health: int, _now: float) -> None:
+        partition.health = health
+
     def find(self, name: str) -> TopicImage | None:
         return self._topics.get(name)
 
@@ -125,6 +129,7 @@ async def test_refused_repairs_back_off(monkeypatch: pytest.MonkeyPatch) -> None
     assert waits[0] >= RETRY_AFTER
     assert MAX_RETRY_AFTER <= waits[-1] < 2 * MAX_RETRY_AFTER
     assert not failures
+    assert here.partition.health == Health.BEYOND_REPAIR
 
 
 async def test_the_search_among_thousands_of_logs_takes_several_turns() -> None:

@@ -26,7 +26,7 @@ def replay_log(partition: LocalReplica, shard: Shard) -> Iterator[None]:
         part = log.read(offset, REPLAYED_BYTES_PER_STEP, up_to=log.end_offset)
         if part.size == 0:
             return
-        yield from _replay_batches(part.bytes(), offset, shard)
+        yield from _replay_batches(part.verified(), offset, shard)
         offset = part.next_offset
         yield
 

@@ -360,7 +360,7 @@ class CoordinatorRuntime(Generic[S]):
             if isinstance(failure, StorageError):
                 self._world.on_failure(failure)
             wanted = self._states.get(index) is loading
-            again = wanted and bool(partition.log.integrity.damaged)
+            again = wanted and partition.log.integrity.is_suspect
             if wanted and not again:
                 self._states[index] = _Loading(partition, loading.epoch, failed=True)
             return again

@@ -1,8 +1,8 @@
 """Detects bit rot in this broker's logs, and repairs it from other replicas.
 
-Segments of an earlier process are verified after the start, and all segments periodically. A corrupt batch is
-never served (see `logstore.recovery.integrity`). Its segment is rewritten from another replica while the log
-stays in use.
+Segments of an earlier process are verified after the start, and all segments periodically. Reads verify too
+(see `logstore.recovery.integrity`). A corrupt segment is rewritten from another replica while the log stays
+in use. The partition's leader learns of the damage, and of failed repairs (`replication.damaged_replicas`).
 """
 
 from __future__ import annotations
@@ -27,8 +27,9 @@ from kraft.server.stepping.spread import spread
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerError
 from logstore.disk.storage import StorageError, StorageFullError
-from logstore.recovery.repair import Repair, RepairAborted, repairing
+from logstore.recovery.repair import Repair, RepairAborted, RepairTooLarge, repairing
 from logstore.steps import LogStep
+from replication.fetches.fetch_messages import Health
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
@@ -38,6 +39,10 @@ RETRY_AFTER = 5.0
 """Seconds to back off after no replica could repair a log."""
 MAX_RETRY_AFTER = 60.0
 """The longest backoff. Each attempt may copy a whole segment before it fails."""
+RETRY_TOO_LARGE_AFTER = 3600.0
+"""Seconds to back off from a range that fits no segment. Only compaction or retention shrinks it."""
+ATTEMPTS_BEFORE_NEW_COPY = 3
+"""Refused repairs in a row after which a log is beyond repair."""
 CROWD = 100
 CROWDED_PAUSE = 0.01
 """Seconds between two segments while more than CROWD logs wait. The limit on bytes misses tiny segments."""
@@ -84,7 +89,10 @@ class LogScrubber:
         self._on_repaired = on_repaired
         self._on_failure = on_failure
         self._retry_at: dict[TopicIdPartition, float] = {}
-        self._backoffs: dict[TopicIdPartition, float] = {}
+        self._refusals: dict[TopicIdPartition, int] = {}
+        """The refused repairs of each damaged log since its last successful repair."""
+        self._damaged: list[LocalReplica] = []
+        self._has_damaged = asyncio.Event()
         self._reported: set[tuple[TopicIdPartition, int]] = set()
         self._unverified: dict[LocalReplica, None] = {}
         """The logs that wait for the verification of their next segment, in their order."""
@@ -98,22 +106,35 @@ class LogScrubber:
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._verify())
+                group.create_task(self._repair_in_rounds())
                 await self._watch()
         except* StorageError as failures:
             self._on_failure(failures.exceptions[0])
 
     async def _watch(self) -> None:
-        """Look for work, and give each damaged log one attempt at a repair in every round."""
+        """Look for work."""
         while True:
-            worked = False
-            for partition in await self._survey():
+            self._damaged = await self._survey()
+            keys = {partition.key for partition in self._damaged}
+            self._retry_at = {key: at for key, at in self._retry_at.items() if key in keys}
+            self._refusals = {key: count for key, count in self._refusals.items() if key in keys}
+            self._reported = {each for each in self._reported if each[0] in keys}
+            if keys:
+                self._has_damaged.set()
+            await asyncio.sleep(POLL_INTERVAL * max(1.0, self._surveyed / LOGS_PER_INTERVAL))
+
+    async def _repair_in_rounds(self) -> None:
+        """Give each damaged log one attempt at a repair in every round."""
+        while True:
+            await self._has_damaged.wait()
+            self._has_damaged.clear()
+            for partition in self._damaged:
                 now = self._clock.monotonic()
                 is_due = self._retry_at.get(partition.key, now) <= now
                 if is_due and self._is_usable(partition) and partition.log.integrity.damaged:
                     await self._repair(partition)
-                    worked = True
+                    self._has_damaged.set()  # the log may have further corrupt segments
                     await asyncio.sleep(0)  # a failed repair may not have awaited anything
-            await asyncio.sleep(0 if worked else POLL_INTERVAL * max(1.0, self._surveyed / LOGS_PER_INTERVAL))
 
     async def _survey(self) -> list[LocalReplica]:
         """Queue the unverified logs, and return the damaged logs."""
@@ -127,8 +148,11 @@ class LogScrubber:
             integrity = partition.log.integrity
             if is_full and not integrity.needs_scrub:  # an unfinished verification must reach its end
                 integrity.mark_all_unverified()
+            integrity.age()
             if integrity.damaged:
                 damaged.append(partition)
+            if (integrity.damaged or partition.health) and self._is_usable(partition):
+                self._replicas.report_health(partition, self._health(partition), self._clock.monotonic())
             if partition not in self._unverified and integrity.needs_scrub:
                 self._unverified[partition] = None
                 self._has_unverified.set()
@@ -136,6 +160,12 @@ class LogScrubber:
                 self._surveyed = number
                 await asyncio.sleep(0)
         return damaged
+
+    def _health(self, partition: LocalReplica) -> int:
+        if not partition.log.integrity.damaged:
+            return Health.INTACT
+        has_failed = self._refusals.get(partition.key, 0) >= ATTEMPTS_BEFORE_NEW_COPY
+        return Health.BEYOND_REPAIR if has_failed else Health.DAMAGED
 
     async def _verify(self) -> None:
         while True:
@@ -169,14 +199,15 @@ class LogScrubber:
         """Try every other replica. Raises StorageError."""
         self._report_damage(partition)
         self._retry_at[partition.key] = self._clock.monotonic() + RETRY_AFTER
-        self._retry_at = {key: at for key, at in self._retry_at.items() if self._replicas.by_key(key)}
-        self._backoffs = {
-            key: backoff for key, backoff in self._backoffs.items() if self._replicas.by_key(key)
-        }
         refused = False
         for source, peer in self._sources(partition):
             try:
                 await self._repair_from(partition, peer)
+            except RepairTooLarge as reason:
+                self._events.warning("log.unrepairable", **_name(partition), reason=str(reason))
+                self._refusals[partition.key] = ATTEMPTS_BEFORE_NEW_COPY
+                self._retry_at[partition.key] = self._clock.monotonic() + RETRY_TOO_LARGE_AFTER
+                return
             except (KafkaError, PeerError) as reason:
                 self._events.info("log.copy_refused", **_name(partition), source=source, reason=str(reason))
                 refused = True
@@ -188,7 +219,7 @@ class LogScrubber:
                     raise
                 return
             self._retry_at.pop(partition.key, None)
-            self._backoffs.pop(partition.key, None)
+            self._refusals.pop(partition.key, None)
             self._events.warning("log.repaired", **_name(partition), source=source)
             self._on_repaired(partition)
             return
@@ -196,13 +227,12 @@ class LogScrubber:
             self._back_off(partition)
 
     def _back_off(self, partition: LocalReplica) -> None:
-        backoff = self._backoffs.get(partition.key, RETRY_AFTER)
-        self._backoffs[partition.key] = min(2 * backoff, MAX_RETRY_AFTER)
+        count = self._refusals[partition.key] = min(self._refusals.get(partition.key, 0) + 1, 16)
+        backoff = min(RETRY_AFTER * 2 ** (count - 1), MAX_RETRY_AFTER)
         self._retry_at[partition.key] = self._clock.monotonic() + backoff
 
     def _report_damage(self, partition: LocalReplica) -> None:
         """Log each corrupt segment once."""
-        self._reported = {each for each in self._reported if self._replicas.by_key(each[0])}
         integrity = partition.log.integrity
         segments = integrity.content.segments
         for base_offset, offset in integrity.damaged.items():

@@ -1,0 +1,42 @@
+"""Decides what a leader does about replicas whose logs are damaged.
+
+Each fetch states the follower's health. A damaged replica still takes new records, so it may be in the ISR.
+
+- A damaged leader leaves the ISR if an intact follower is in sync. The controller then elects another leader.
+- A follower whose repair has failed is copied anew. Its log may have the last good copy of some batch, so the
+  leader first verifies its own whole log. The follower is emptied only once it cannot be elected, and leaves
+  the ISR for that only while `min.insync.replicas` others remain.
+"""
+
+from __future__ import annotations
+
+from logstore.log import Log
+from replication.fetches.fetch_messages import Health
+from replication.isr import CommittedIsr
+from replication.leader import LeaderRole
+
+
+def damaged_to_drop(leader: LeaderRole, log: Log, min_isr: int) -> frozenset[int]:
+    """The replicas that should leave the ISR now."""
+    isr = leader.isr
+    if not isinstance(isr, CommittedIsr):
+        return frozenset()
+    if leader.local_id in leader.damaged:
+        # The controller may elect any member. A follower that has not fetched yet may be damaged too, and a
+        # full follower would hand the partition back.
+        fit = isr.members - leader.damaged.keys() - leader.full
+        are_known = all(leader.followers[each].end_offset >= 0 for each in fit)
+        return isr.members - fit if fit and are_known else frozenset()
+    leaving = frozenset(each for each in isr.members if awaits_new_copy(leader, log, each))
+    return leaving if len(isr.members - leaving) >= min_isr else frozenset()
+
+
+def awaits_new_copy(leader: LeaderRole, log: Log, follower_id: int) -> bool:
+    """Whether a follower is beyond repair, and the leader has found its own log intact since."""
+    return leader.damaged.get(follower_id) == Health.BEYOND_REPAIR and not log.integrity.is_suspect
+
+
+def may_be_emptied(leader: LeaderRole, log: Log, follower_id: int) -> bool:
+    """Whether a damaged follower is copied anew now."""
+    is_electable = follower_id in leader.maximal or follower_id in leader.eligible
+    return not is_electable and awaits_new_copy(leader, log, follower_id)
