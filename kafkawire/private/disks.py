@@ -1,4 +1,4 @@
-"""The calls that describe a broker's reserves and stray logs, and remove stray logs. Sizes are bytes."""
+"""The calls that describe a broker's reserves, damage and stray logs, and remove strays. Sizes are bytes."""
 
 from __future__ import annotations
 
@@ -10,9 +10,19 @@ from kafkawire.access.acls import AclOperation
 from kafkawire.private.call import Nothing, PrivateCall
 
 MAX_LISTED_STRAYS: Final = 10_000
+MAX_LISTED_DAMAGE: Final = 100
 
 StrayReason = Literal["topic deleted", "replica moved", "replaced", "unknown", "needed"]
 """A `needed` log belongs to a replica of the broker, and is never removed."""
+
+
+class DamagedLog(msgspec.Struct, frozen=True):
+    """A replica that cannot be read at `offset`. It has no known damage from `readable_from` on."""
+
+    topic: str
+    partition: int
+    offset: int
+    readable_from: int
 
 
 class DirectorySpace(msgspec.Struct, frozen=True):
@@ -23,6 +33,8 @@ class DirectorySpace(msgspec.Struct, frozen=True):
     is_full: bool
     strays: int
     stray_size: int
+    damaged: tuple[DamagedLog, ...] = ()
+    """At most MAX_LISTED_DAMAGE of the broker's damaged replicas."""
 
 
 class DiskSpace(msgspec.Struct, frozen=True):

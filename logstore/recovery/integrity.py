@@ -21,7 +21,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, read_header
 from logstore.compaction.cleaned_segment import BatchReader
 from logstore.content import LogContent
-from logstore.disk.storage import File
+from logstore.disk.storage import File, StorageFullError
 from logstore.recovery.epoch_evidence import (
     EpochEvidence,
     contradicts,
@@ -29,6 +29,7 @@ from logstore.recovery.epoch_evidence import (
     neighbours,
     observe_in_steps,
 )
+from logstore.recovery.removed_files import restore_file
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.scan import scan_headers, scan_valid
 from logstore.segments.segment import Segment
@@ -87,6 +88,8 @@ class Integrity:
         """The offset from which the batches of the active segment are fresh."""
         self._end_when_aged = content.end_offset
         self._suspects = content.segments.files.suspects
+        self._removed: list[Segment] = []
+        """The segments whose open files have lost their names."""
         for segment in content.segments.all:
             if segment.hole is not None:
                 self._mark_damaged(segment, segment.hole.offset)
@@ -137,16 +140,21 @@ class Integrity:
         """Whether `scrub` has unverified segments or leader epochs to check."""
         if self._suspects:
             self._take_suspects()
+        if self._epochs_refuted or self._removed:
+            return True
         if not self.unverified:  # the scrubber asks every log once a second
-            return self._epochs_refuted
-        return self._epochs_refuted or any(
-            span.segment.base_offset not in self.damaged for span in self.unverified.values()
-        )
+            return False
+        return any(span.segment.base_offset not in self.damaged for span in self.unverified.values())
 
     @property
     def has_findings(self) -> bool:
         """Whether a batch or the leader epochs are known to be corrupt."""
-        return bool(self.damaged) or self._epochs_refuted
+        return bool(self.damaged or self._removed or self._suspects) or self._epochs_refuted
+
+    @property
+    def has_reports(self) -> bool:
+        """Whether a reader has just named a corrupt file, which `scrub` verifies next."""
+        return bool(self._suspects)
 
     @property
     def is_suspect(self) -> bool:
@@ -342,8 +350,31 @@ class Integrity:
 
     # Background verification.
 
+    def check_file(self, segment: Segment) -> bool:
+        """Notice a file that is missing or short, without a read. Raises StorageError.
+
+        Returns True for a newly missing file that is still open. `scrub` writes that file again.
+        """
+        storage, file = self.content.segments.files.storage, segment.file
+        stamp = storage.stamp(file.path)
+        if stamp is None and (segment in self._removed or not storage.exists(self.content.directory)):
+            return False
+        if stamp is None and file.keep_removed():
+            self._removed.append(segment)
+            return True
+        if (stamp is None or stamp[1] < segment.size) and file.size() < segment.size:
+            self._mark_damaged(segment, segment.next_offset - 1)
+        return False
+
     def scrub(self, chunk: int) -> LogSteps[None]:
         """Verify the rest of one unverified segment, `chunk` bytes per step. Raises StorageError."""
+        while self._removed:
+            try:
+                with contextlib.suppress(StorageFullError):  # the next `check_file` finds the file again
+                    if self._removed[0] in self.content.segments.all:
+                        yield from restore_file(self.content, self._removed[0])
+            finally:
+                del self._removed[0]
         self._take_suspects()
         if self._epochs_refuted:
             yield from self._find_epochs()
@@ -416,6 +447,26 @@ class Integrity:
             span.restart()  # an unverified read ends with its last batch, and not with the segment
         elif self.unverified.get(segment.file) is span:  # unless it was marked unverified again
             del self.unverified[segment.file]
+
+    def readable_from(self) -> int | None:
+        """An offset after all known damage, from which the log can be read. None if nothing is unreadable.
+
+        The offset follows the damage closely, unless a corrupt header hides the next batches. Raises
+        StorageError.
+        """
+        content = self.content
+        offset = max(self.damaged.values(), default=-1)
+        if offset < content.start_offset:
+            return None
+        segment, distance = content.segments.all[content.segments.holding(offset)], 1
+        while (probed := offset + distance) < segment.next_offset:
+            with contextlib.suppress(KafkaError):
+                found = segment.read(probed, 1, segment.next_offset, True)
+                size, _, base_offset = self._valid_prefix(found, segment) if found.size else (0, -1, -1)
+                if size:
+                    return max(offset + 1, min(probed, base_offset))
+            distance *= 2
+        return segment.next_offset
 
     # Repairing other replicas.
 

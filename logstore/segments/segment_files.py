@@ -190,10 +190,21 @@ class SegmentFile:
         self._files.storage.remove(self.path)
         self.path += ".unlinked"  # a new segment may take the old name
 
+    def keep_removed(self) -> bool:
+        """Keep the bytes of a file whose name is gone, until `reopen`. False if the file is not open."""
+        self._unlinked = self._unlinked if self.held is None else self.held
+        return self._unlinked is not None
+
+    def reopen(self) -> None:
+        """Go on with the file that has this file's name now."""
+        self.held = self.pinned = self._unlinked = None
+
     def relocate(self, directory: str) -> None:
         """Go on with the file of the same name in another directory. Running operations end undisturbed."""
         self.path = f"{directory}/{self.path.rpartition('/')[2]}"
         self.held = self.pinned = None
+        if not self.path.endswith(".unlinked"):
+            self._unlinked = None
 
     def close(self) -> None:
         """Close the file for good, as soon as running operations have ended."""

@@ -137,7 +137,7 @@ class ReplicaFetch(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
             self.session_epoch,
             self.wait_ms,
             self.max_bytes,
-            [astuple(each)[:_ASKED_IN_A_CALL] for each in self.changed],
+            [astuple(each)[: None if each.health else _ASKED_IN_A_CALL] for each in self.changed],
             list(self.dropped),
         ]
         if self.full:

@@ -84,5 +84,11 @@ async def test_a_leader_gets_what_its_disk_has_damaged_from_its_followers(
         return output.count(f"log.repaired topic={topic} partition=0") == len(rotten)
 
     await world.until(repaired)
+
+    async def leads_again() -> bool:
+        await lead_by_preference(world, topic)  # a leader hands over while its log is damaged
+        return await world.leader(topic) == broker
+
+    await world.until(leads_again)
     assert [record.value for _, record in await read_back(world.bootstrap, topic, 1)] == values
     assert await world.leader(topic) == broker

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from kafkawire.frequent.client_versions import BrokerVersions
 from kafkawire.private.clients import UnsupportedClient
+from kafkawire.private.disks import DamagedLog
 from kraft.admin.operations.cluster.certificates import BrokerCertificate
 from kraft.admin.operations.cluster.diagnosis import CONSEQUENCES
 from kraft.admin.operations.cluster.features import feature_list
@@ -57,6 +58,11 @@ def group_with(**marks: Any) -> GroupDetails:
     return with_offsets(GROUP, [PartitionLag("orders", 0, 5, 9, 4, **marks)])
 
 
+def damaged_on(*holders: int) -> list[BrokerDirectory]:
+    damaged = (DamagedLog("orders", 0, 5, 6),)
+    return [BrokerDirectory(each, "/d", 0, None, None, damaged=damaged) for each in holders]
+
+
 CASES = [
     ("critical no-quorum", evidence(survey(quorum=NO_QUORUM))),
     ("warning controller-down", evidence(survey(quorum=quorum(down=103)))),
@@ -88,6 +94,8 @@ CASES = [
         "note stray-logs",
         evidence(directories=[BrokerDirectory(1, "/d", 0, GIB, GIB, strays=2, stray_size=9)]),
     ),
+    ("warning replica-damaged", evidence(directories=damaged_on(1, 2))),
+    ("critical records-damaged", evidence(directories=damaged_on(1, 2, 3))),
     ("warning clock-skew", evidence(clock_skew_ms=-60_000)),
     ("warning certificate-expires", evidence(certificates=[BrokerCertificate(1, "CN=b1", 29 * 86_400_000)])),
     ("warning no-authorizer", evidence(authorizers={1: True, 2: False})),

@@ -21,7 +21,7 @@ from kraft.admin.operations.cluster.overview import overview_of
 from kraft.admin.operations.cluster.survey import Survey, Unknown, take_survey
 from kraft.admin.operations.configs.reading import topic_values
 from kraft.admin.operations.coordinators import Coordinators
-from kraft.admin.operations.doctor import client_rules, node_rules, queue_rules, topic_rules
+from kraft.admin.operations.doctor import client_rules, damage_rules, node_rules, queue_rules, topic_rules
 from kraft.admin.operations.doctor.findings import DoctorLimits, Evidence, Finding, Severity
 from kraft.admin.operations.errors import FAILURES, FailureKind, explain_failure
 from kraft.admin.operations.groups.listing import GroupList, list_groups
@@ -51,6 +51,7 @@ RULES: Final = {
     "clocks": node_rules.clocks,
     "certificates": node_rules.certificates,
     "authorizers": node_rules.authorizers,
+    "damaged logs": damage_rules.damaged_replicas,
     "replicas": topic_rules.replicas,
     "replication factors": topic_rules.replication_factors,
     "min.insync.replicas": topic_rules.min_insync_replicas,

@@ -1,7 +1,7 @@
 """Tracks which log directories are online, offline and cordoned (KIP-858, KIP-1066).
 
-Any failed file operation takes its whole log directory offline, until the process ends. The node stops
-instead if the directory is the last one or holds the metadata log, or if the cluster's level is too low.
+A StorageError takes its whole log directory offline, until the process ends. The node stops instead if the
+directory is the last one or holds the metadata log, or if the cluster's level is too low.
 """
 
 from __future__ import annotations

@@ -76,8 +76,8 @@ class LogCleaner:
         self._settings = settings
         self._sync = sync
         self._on_failure = on_failure
-        self._uncleanable: dict[tuple[bytes, int], int] = {}
-        """The logs whose cleaning met damage, with the offsets of their first segments at that time."""
+        self._uncleanable: dict[tuple[bytes, int], int | None] = {}
+        """The logs whose cleaning has failed: None after damage, else the first segment's offset then."""
         self._fruitless: dict[tuple[bytes, int], tuple[float, float]] = {}
         """The end and the length of each log's last cleaning without progress, in monotonic seconds."""
         self._served: set[tuple[bytes, int]] = set()
@@ -160,16 +160,12 @@ class LogCleaner:
                 due[partition] = cleanable.ratio
         return due
 
-    def _may_be_damaged(self, key: tuple[bytes, int], start_then: int) -> bool:
+    def _may_be_damaged(self, key: tuple[bytes, int], start_then: int | None) -> bool:
         """Whether an uncleanable log still exists, and its damage may not have been deleted."""
         partition = self._replicas.by_key(key)
         if partition is None:
             return False
-        log = partition.log
-        start = log.first_segment_offset
-        if start == start_then or log.integrity.needs_scrub:
-            return True
-        return any(base >= start for base in log.integrity.damaged)
+        return partition.log.first_segment_offset == start_then or partition.log.integrity.is_suspect
 
     def _is_wanted(self, partition: LocalReplica) -> bool:
         """Whether the replica still exists, is not moving, has not failed, and has a compacted topic."""
@@ -177,8 +173,11 @@ class LogCleaner:
         return here and partition.log.failed is None and partition.log.config.compacts
 
     def _mark_uncleanable(self, partition: LocalReplica, error: KafkaError) -> None:
-        self._uncleanable[partition.key] = partition.log.first_segment_offset
-        partition.log.integrity.mark_all_unverified()  # the next verification locates the damage
+        log = partition.log
+        is_located = log.integrity.has_reports
+        self._uncleanable[partition.key] = None if is_located else log.first_segment_offset
+        if not is_located:
+            log.integrity.mark_all_unverified()  # the next verification locates the damage
         self._events.error("log.uncleanable", **_name(partition), failure=error)
 
     async def _clean(self, partition: LocalReplica) -> bool:

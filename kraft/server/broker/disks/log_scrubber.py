@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
+from itertools import islice
 from typing import Any
 
 import msgspec
@@ -28,6 +29,7 @@ from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerError
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.recovery.repair import Repair, RepairAborted, RepairTooLarge, repairing
+from logstore.segments.segment import Segment
 from logstore.steps import LogStep
 from replication.fetches.fetch_messages import Health
 from replication.partition import LocalReplica
@@ -43,6 +45,8 @@ RETRY_TOO_LARGE_AFTER = 3600.0
 """Seconds to back off from a range that fits no segment. Only compaction or retention shrinks it."""
 ATTEMPTS_BEFORE_NEW_COPY = 3
 """Refused repairs in a row after which a log is beyond repair."""
+FILES_PER_POLL = 100
+"""Segment files whose presence and size are checked at a time."""
 CROWD = 100
 CROWDED_PAUSE = 0.01
 """Seconds between two segments while more than CROWD logs wait. The limit on bytes misses tiny segments."""
@@ -97,6 +101,8 @@ class LogScrubber:
         self._unverified: dict[LocalReplica, None] = {}
         """The logs that wait for the verification of their next segment, in their order."""
         self._has_unverified = asyncio.Event()
+        self._files: Iterator[tuple[LocalReplica, Segment]] = iter(())
+        """The rest of the round over all segment files."""
         self._surveyed = 0
         self._next_full_scrub = clock.monotonic() + settings.interval
         self._events = Events("log")
@@ -114,6 +120,7 @@ class LogScrubber:
     async def _watch(self) -> None:
         """Look for work."""
         while True:
+            self._check_files()
             self._damaged = await self._survey()
             keys = {partition.key for partition in self._damaged}
             self._retry_at = {key: at for key, at in self._retry_at.items() if key in keys}
@@ -122,6 +129,23 @@ class LogScrubber:
             if keys:
                 self._has_damaged.set()
             await asyncio.sleep(POLL_INTERVAL * max(1.0, self._surveyed / LOGS_PER_INTERVAL))
+
+    def _check_files(self) -> None:
+        """Look for missing and short files, which a replica without readers would not notice."""
+        due = list(islice(self._files, FILES_PER_POLL))
+        if len(due) < FILES_PER_POLL:
+            self._files = self._all_files()
+        for partition, segment in due:
+            integrity = partition.log.integrity
+            segments = integrity.content.segments
+            is_present = segments.all[segments.holding(segment.base_offset)] is segment
+            if is_present and self._is_usable(partition) and integrity.check_file(segment):
+                self._events.warning("log.file_removed", **_name(partition), segment=segment.base_offset)
+
+    def _all_files(self) -> Iterator[tuple[LocalReplica, Segment]]:
+        for partition in self._replicas:
+            for segment in tuple(partition.log.integrity.content.segments.all):
+                yield partition, segment
 
     async def _repair_in_rounds(self) -> None:
         """Give each damaged log one attempt at a repair in every round."""

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 from collections.abc import Iterable
 from functools import partial
-from itertools import chain
+from itertools import chain, islice
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.call import Nothing
 from kafkawire.private.disks import (
+    MAX_LISTED_DAMAGE,
     MAX_LISTED_STRAYS,
+    DamagedLog,
     DirectorySpace,
     DiskSpace,
     RemoveStrays,
@@ -27,13 +31,30 @@ from logstore.disk.storage import StorageError
 
 async def describe_space(context: BrokerContext, _: Nothing) -> DiskSpace:
     """Answer DESCRIBE_SPACE."""
-    directories = []
+    directories, damaged = [], await _damaged_logs(context)
     for path, strays in (await context.log_directories.stray_logs()).items():
         volume, size = context.log_directories.reserve.volumes[path], sum(each.size for each in strays)
+        logs = tuple(log for directory, log in damaged if directory == path)
         directories.append(
-            DirectorySpace(absolute_path(path), volume.reserve, volume.is_full, len(strays), size)
+            DirectorySpace(absolute_path(path), volume.reserve, volume.is_full, len(strays), size, logs)
         )
     return DiskSpace(tuple(directories))
+
+
+async def _damaged_logs(context: BrokerContext) -> list[tuple[str | None, DamagedLog]]:
+    """The damaged replicas, each with its log directory."""
+    states, found = context.log_directories.states, []
+    for replica in islice(
+        (each for each in context.replicas if each.log.integrity.damaged), MAX_LISTED_DAMAGE
+    ):
+        log = replica.log
+        with contextlib.suppress(StorageError):  # the replica has left, or the scrubber reports the failure
+            if (readable_from := log.integrity.readable_from()) is not None:
+                offset = max(min(log.integrity.damaged.values()), log.start_offset)
+                damaged = DamagedLog(replica.topic, replica.index, offset, readable_from)
+                found.append((states.path_of(log.directory), damaged))
+        await asyncio.sleep(0)
+    return found
 
 
 async def list_strays(context: BrokerContext, _: Nothing) -> Strays:

@@ -1,0 +1,61 @@
+"""The rule on replicas with unreadable records."""
+
+from __future__ import annotations
+
+import shlex
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+
+from kafkawire.private.disks import DamagedLog
+from kraft.admin.operations.doctor.findings import Evidence, Finding, partly_covered
+from kraft.admin.operations.safe_text import counted
+
+_Damage = Mapping[tuple[str, int], Mapping[int, DamagedLog]]
+"""By partition, and then by broker."""
+
+
+def damaged_replicas(evidence: Evidence) -> Iterator[Finding]:
+    """Finds damaged replicas. A partition heals by itself while one of its replicas is intact."""
+    damage: dict[tuple[str, int], dict[int, DamagedLog]] = defaultdict(dict)
+    for directory in evidence.directories:
+        for log in directory.damaged:
+            damage[log.topic, log.partition][directory.broker] = log
+    replicas = {
+        (topic.name, each.index): each.replicas for topic in evidence.topics for each in topic.partitions
+    }
+    lost = {key: logs for key, logs in damage.items() if key in replicas and set(replicas[key]) <= set(logs)}
+    if lost:
+        yield _without_intact_replica(lost)
+    if healing := {key: logs for key, logs in damage.items() if key not in lost}:
+        subjects = _subjects(healing)
+        summary = f"{counted(len(subjects), 'replica')} with damaged records, which another replica may have."
+        advice = (
+            "Brokers repair a replica by themselves, or copy it anew. If this lasts, start the brokers of "
+            "the other replicas. A new copy also needs min.insync.replicas others in sync: add a replica, "
+            "or lower that setting meanwhile."
+        )
+        command = f"kraft topics describe {shlex.quote(min(healing)[0])}"
+        yield Finding("replica-damaged", "warning", summary, subjects, advice, command)
+
+
+def _without_intact_replica(lost: _Damage) -> Finding:
+    topic, partition = min(lost)
+    offset = min(each.readable_from for each in lost[topic, partition].values())
+    summary = f"{counted(len(lost), 'partition')} with damaged records, and without an intact replica."
+    advice = (
+        "Replicas that are damaged at different offsets repair each other. If this lasts, stop the broker "
+        "and restore the segment's file from a backup. Or give up the damaged records and all before them, "
+        "with this command and --execute. A compacted topic needs cleanup.policy=compact,delete and "
+        "retention.ms=-1 for that."
+    )
+    command = f"kraft topics truncate {shlex.quote(topic)} --partition {partition} --before-offset {offset}"
+    advice = partly_covered(advice, 1, len(lost), "partition")
+    return Finding("records-damaged", "critical", summary, _subjects(lost), advice, command)
+
+
+def _subjects(damage: _Damage) -> tuple[str, ...]:
+    return tuple(
+        f"{log.topic}-{log.partition} on broker {broker} at offset {log.offset}"
+        for key in sorted(damage)
+        for broker, log in sorted(damage[key].items())
+    )

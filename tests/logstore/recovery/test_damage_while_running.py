@@ -1,0 +1,166 @@
+"""Files that change under an open log: every reader reports the damage, and none passes it on."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from kafkawire.errors import ErrorCode, KafkaError
+from logstore.disk.storage import StorageError
+from logstore.log import Log
+from logstore.moving import ShortSegmentError
+from logstore.recovery import removed_files
+from logstore.steps import run
+from tests.rotten_logs import (
+    COMPACTED,
+    NOW_MS,
+    SMALL,
+    DoAll,
+    Replica,
+    append,
+    batches_of,
+    filled,
+    repair,
+    verify_all,
+)
+
+HARMS = ["flip", "cut", "remove", "bad sector"]
+
+
+def running(config=SMALL) -> tuple[Replica, Replica]:
+    harmed, healthy = filled(config, config)
+    for replica in (harmed, healthy):
+        replica.log.integrity.expect_repairs()
+        for file in replica.log.files_to_sync():
+            file.sync()
+        replica.log.synced_to(replica.log.end_offset)
+        replica.log.take_expired_files(NOW_MS)  # closes the closed segments
+    return harmed, healthy
+
+
+def harm(replica: Replica, how: str, number: int) -> None:
+    storage, path = replica.storage, replica.segments()[number]
+    if how == "flip":
+        storage.flip_bit(path, 8 * 70)
+    elif how == "cut":
+        storage.open(path).truncate(70)
+    elif how == "remove":
+        storage.remove(path)
+    else:
+        storage.fail_reads(1000, path=path)
+
+
+def base_of(replica: Replica, number: int) -> int:
+    return replica.log.integrity.content.segments.all[number].base_offset
+
+
+@pytest.mark.parametrize("number", [0, 1, -1])
+@pytest.mark.parametrize("how", HARMS)
+def test_a_reader_gets_an_error_until_the_repair(do_all: DoAll, how: str, number: int) -> None:
+    harmed, healthy = running()
+    if (how, number) == ("remove", -1):
+        harmed.log.integrity.content.segments.active.file.held = None  # as when descriptors are scarce
+    harm(harmed, how, number)
+    for _ in range(2):
+        harmed.log.integrity.age()
+    with pytest.raises(KafkaError) as refused:
+        batches_of(harmed.log)
+    assert refused.value.code == ErrorCode.CORRUPT_MESSAGE
+    assert list(harmed.log.integrity.damaged) == [base_of(harmed, number)]
+    harmed.storage.fail_reads(0)
+    repair(harmed.log, healthy.log, do_all)
+    assert batches_of(harmed.log) == batches_of(healthy.log)
+
+
+def search(log: Log) -> None:
+    run(log.offset_for_time(NOW_MS, up_to=log.end_offset))
+
+
+def clean(log: Log) -> None:
+    run(log.compaction.clean(log.end_offset, NOW_MS, memory=1 << 20))
+
+
+def move(log: Log) -> None:
+    log.integrity.content.segments.files.storage.make_directory("/other/t-0")
+    run(log.copy_to("/other/t-0").steps())
+
+
+@pytest.mark.parametrize(
+    ("reader", "how"),
+    [(reader, how) for reader in (search, clean, move) for how in HARMS if (reader, how) != (move, "flip")],
+)
+def test_every_reader_reports_damage(do_all: DoAll, reader: Callable[[Log], None], how: str) -> None:
+    harmed, _ = running(COMPACTED)
+    harm(harmed, how, 0)
+    with pytest.raises((KafkaError, ShortSegmentError)):
+        reader(harmed.log)
+    verify_all(harmed.log, do_all)
+    assert list(harmed.log.integrity.damaged) == [0]
+
+
+def test_a_read_that_fails_once_leaves_no_damage_unverified(do_all: DoAll) -> None:
+    harmed, _ = running()
+    found = harmed.log.read(0, 1, up_to=1)
+    harmed.storage.fail_reads(1)
+    with pytest.raises(KafkaError):
+        found.verified()
+    assert harmed.log.integrity.is_suspect
+    verify_all(harmed.log, do_all)
+    assert not harmed.log.integrity.is_suspect
+
+
+def test_a_truncation_does_not_drop_what_it_fails_to_read() -> None:
+    harmed, _ = running()
+    harm(harmed, "bad sector", 1)
+    with pytest.raises(StorageError):
+        harmed.log.truncate_to(base_of(harmed, 1) + 2)
+
+
+@pytest.mark.parametrize("how", ["cut", "remove"])
+def test_a_missing_or_short_file_is_noticed_without_a_reader(how: str) -> None:
+    harmed, _ = running()
+    harm(harmed, how, 1)
+    integrity = harmed.log.integrity
+    assert not any(integrity.check_file(segment) for segment in integrity.content.segments.all)
+    assert list(integrity.damaged) == [base_of(harmed, 1)]
+
+
+def test_a_missing_file_does_not_stop_retention() -> None:
+    harmed, _ = running()
+    harm(harmed, "remove", 0)
+    harmed.log.advance_start(base_of(harmed, 2))
+    assert harmed.log.apply_retention(NOW_MS, harmed.log.end_offset) == 2
+
+
+def test_a_removed_file_that_is_open_is_written_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(removed_files, "_CHUNK", 50)
+    harmed, healthy = running()
+    integrity = harmed.log.integrity
+    harm(harmed, "remove", -1)
+    assert integrity.check_file(integrity.content.segments.active)
+    for step in integrity.scrub(1000):
+        if step is not None:
+            step()
+        if harmed.log.end_offset < 36:  # more than the segment takes
+            for replica in (harmed, healthy):
+                append(replica.log, 2, 2)
+    harmed.close_cleanly()
+    harmed.reopen()
+    assert batches_of(harmed.log) == batches_of(healthy.log)
+
+
+@pytest.mark.parametrize("byte", [9, 70])
+def test_a_log_is_readable_from_the_offset_that_it_names(do_all: DoAll, byte: int) -> None:
+    """Byte 9 is part of the batch's length."""
+    harmed, healthy = running()
+    log, second = harmed.log, base_of(harmed, 1)
+    harmed.storage.flip_bit(harmed.segments()[1], 8 * byte)
+    log.integrity.mark_all_unverified()
+    verify_all(log, do_all)
+    readable = log.integrity.readable_from()
+    assert readable == second + 1 if byte == 70 else second < readable <= base_of(harmed, 2)
+    for replica in (harmed, healthy):
+        replica.log.advance_start(readable)
+    assert batches_of(log) == batches_of(healthy.log)
+    assert log.integrity.readable_from() is None

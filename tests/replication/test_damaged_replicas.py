@@ -1,0 +1,158 @@
+"""Damaged replicas: a leader hands over, and a follower is copied anew, unless that could lose a batch."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from kafkawire.errors import KafkaError
+from logstore.steps import run
+from metadata.levels import CLUSTER_VERSION, Level
+from metadata.records import FeatureLevelRecord
+from metadata.replay import replay
+from replication.fetches.fetch_messages import FetchFrom, Health, StreamFetch, encode_fetch
+
+MakeBench = Callable[..., Any]
+WHOLE = [(offset, 0) for offset in range(4)]
+
+
+def filled(make_bench: MakeBench, replicas: int = 3, min_isr: int = 2) -> Any:
+    """Broker 1 leads, and all replicas have four batches."""
+    bench = make_bench(replicas)
+    bench.create(tuple(range(1, replicas + 1)), min_insync_replicas=min_isr)
+    for _ in WHOLE:
+        bench.produce(1)
+    settle(bench)
+    return bench
+
+
+def settle(bench: Any, health: dict[int, int] | None = None, *, verifies: bool = True) -> None:
+    """Do the work of the scrubbers, fetchers and ISR changes for some rounds. `health` is that of damage."""
+    for _ in range(8):
+        bench.now += 0.6
+        leader = bench.state().leader
+        for number, broker in bench.brokers.items():
+            partition = bench.partition(number)
+            integrity = partition.log.integrity
+            integrity.age()
+            while verifies and integrity.needs_scrub:
+                run(integrity.scrub(4096))
+            if integrity.damaged:
+                broker.replicas.report_health(
+                    partition, (health or {}).get(number, Health.DAMAGED), bench.now
+                )
+        for follower in bench.brokers.keys() - {leader}:
+            bench.fetch(follower, leader)
+        bench.brokers[leader].replicas.tick(bench.now)
+        bench.alter(leader)
+        bench.hear()
+        state = bench.state()
+        for number in (*state.isr, *state.elr):
+            assert bench.partition(number).log.end_offset >= len(WHOLE), "an electable replica was emptied"
+
+
+def rot(bench: Any, number: int, offset: int, *, is_noticed: bool = True) -> None:
+    log = bench.partition(number).log
+    found = log.read(offset, 1, up_to=log.end_offset)
+    bench.brokers[number].host.storage.flip_bit(found.file.path, 8 * (found.position + found.size - 2))
+    if is_noticed:
+        with pytest.raises(KafkaError):
+            found.verified()
+
+
+def is_emptied(bench: Any, number: int) -> bool:
+    return bool(bench.brokers[number].cuts)
+
+
+@pytest.mark.parametrize(("replicas", "min_isr"), [(3, 2), (3, 3), (2, 1), (2, 2)])
+def test_a_damaged_leader_hands_over_and_stays_in_sync(
+    make_bench: MakeBench, replicas: int, min_isr: int
+) -> None:
+    bench = filled(make_bench, replicas, min_isr)
+    rot(bench, 1, 1)
+    settle(bench)
+    assert (bench.state().leader, len(bench.state().isr), is_emptied(bench, 1)) == (2, replicas, False)
+
+
+def test_the_successor_is_intact(make_bench: MakeBench) -> None:
+    bench = filled(make_bench)
+    rot(bench, 2, 2)
+    settle(bench)
+    rot(bench, 1, 1)
+    settle(bench)
+    assert (bench.state().leader, bench.state().leader_epoch) == (3, 1)
+
+
+def test_an_uncommitted_batch_that_the_followers_refuse_ends_with_the_leadership(
+    make_bench: MakeBench,
+) -> None:
+    bench = filled(make_bench)
+    bench.produce(1)
+    rot(bench, 1, 4, is_noticed=False)
+    settle(bench)
+    assert (bench.state().leader, len(bench.state().isr), bench.log_of(1)) == (2, 3, WHOLE)
+    assert not bench.partition(1).log.integrity.damaged
+
+
+@pytest.mark.parametrize(("replicas", "min_isr"), [(3, 2), (2, 1)])
+def test_a_follower_beyond_repair_is_copied_anew(make_bench: MakeBench, replicas: int, min_isr: int) -> None:
+    bench = filled(make_bench, replicas, min_isr)
+    rot(bench, 2, 1)
+    settle(bench, {2: Health.BEYOND_REPAIR}, verifies=False)
+    assert (len(bench.state().isr), is_emptied(bench, 2)) == (replicas, False)
+    settle(bench, {2: Health.BEYOND_REPAIR})
+    assert (len(bench.state().isr), bench.log_of(2)) == (replicas, WHOLE)
+    assert not bench.partition(2).log.integrity.damaged
+
+
+@pytest.mark.parametrize("is_noticed", [True, False])
+def test_no_replica_is_emptied_for_a_damaged_leader(make_bench: MakeBench, is_noticed: bool) -> None:
+    """Each replica has the last good copy of the other's batch."""
+    bench = filled(make_bench, 2, 1)
+    rot(bench, 2, 1)
+    settle(bench)
+    rot(bench, 1, 2, is_noticed=is_noticed)
+    settle(bench, dict.fromkeys((1, 2), Health.BEYOND_REPAIR))
+    assert (bench.state().leader_epoch, bench.state().isr) == (0, (1, 2))
+    assert not is_emptied(bench, 1)
+    assert not is_emptied(bench, 2)
+
+
+def test_a_follower_that_the_writes_need_is_not_emptied(make_bench: MakeBench) -> None:
+    bench = filled(make_bench, 2, 2)
+    rot(bench, 2, 1)
+    settle(bench, {2: Health.BEYOND_REPAIR})
+    assert (bench.state().isr, is_emptied(bench, 2)) == ((1, 2), False)
+
+
+def test_an_emptied_follower_does_not_join_by_its_old_log_end(make_bench: MakeBench) -> None:
+    bench = filled(make_bench)
+    rot(bench, 2, 1)
+    bench.fence(2)
+    bench.hear()
+    bench.brokers[2].replicas.report_health(bench.partition(2), Health.BEYOND_REPAIR, bench.now)
+    bench.fetch(2, 1)
+    run(bench.partition(1).log.integrity.scrub(4096))
+    bench.brokers[2].replicas.report_health(bench.partition(2), Health.BEYOND_REPAIR, bench.now)
+    bench.fetch(2, 1)
+    assert is_emptied(bench, 2)
+    bench.now += 1
+    bench.partition(1).note_health(2, Health.INTACT, bench.now)  # as by a fetch below the log start
+    bench.unfence(2)
+    bench.hear()
+    assert bench.proposals(1) == []
+
+
+def test_earlier_releases_hear_nothing_of_health(make_bench: MakeBench) -> None:
+    bench = filled(make_bench)
+    older = replay(
+        bench.image, [FeatureLevelRecord(CLUSTER_VERSION, Level.BEST_COPY - 1)], bench.image.next_offset
+    )
+    bench.brokers[2].replicas.apply(older, bench.now)
+    bench.brokers[2].replicas.report_health(bench.partition(2), Health.DAMAGED, bench.now)
+    assert bench.partition(2).health == Health.INTACT
+    asked = FetchFrom(bytes(16), 0, 1, 1, 1, 1, 1)
+    seven_fields = b"\x97\xc4\x10" + bytes(17) + b"\x01" * 5
+    assert seven_fields in encode_fetch(StreamFetch(2, 0, 0, 1, 0, 1, [asked], []))
