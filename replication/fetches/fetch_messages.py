@@ -49,24 +49,24 @@ class FetchMode:
     """Send records from this offset on, in as many replies as the stream takes."""
     GO_ON: Final = 2
     """Only an acknowledgement: go on behind the records that were sent since START."""
+    MASK: Final = 3
 
 
 class Health:
-    """The states of a replica's log; see `damaged_replicas`. Plain integers, as in `FetchMode`."""
+    """The states of a replica's log; see `damaged_replicas`. The values leave room for a `FetchMode`."""
 
     INTACT: Final = 0
-    DAMAGED: Final = 1
-    BEYOND_REPAIR: Final = 2
+    DAMAGED: Final = 4
+    BEYOND_REPAIR: Final = 8
     """Damaged, and in need of a new copy."""
 
 
-class FetchFrom(
-    msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True, omit_defaults=True, gc=False
-):
+class FetchFrom(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True, gc=False):
     """A partition that is new or changed since the session's last request.
 
     `last_epoch` is the epoch of the follower's last batch, -1 for an empty log. `log_start` is the follower's
-    log start offset, -1 if not reported. Releases before 0.6.0 refuse `health`, whose default is not sent.
+    log start offset, -1 if not reported. `mode` is a `FetchMode` plus a `Health`: a further field would be
+    sent always, and releases before 0.6.0 would refuse the fetch.
     """
 
     topic_id: bytes
@@ -76,7 +76,10 @@ class FetchFrom(
     last_epoch: int
     log_start: int = -1
     mode: int = FetchMode.ONCE
-    health: int = Health.INTACT
+
+    @property
+    def health(self) -> int:
+        return self.mode & ~FetchMode.MASK
 
     @property
     def key(self) -> TopicIdPartition:

@@ -300,7 +300,7 @@ class LeaderFetcher:
         if mode != FetchMode.GO_ON:
             self._asked[key] = _Asked(role.epoch, end, self._session_epoch, mode == FetchMode.START)
         changed.append(
-            FetchFrom(*key, role.epoch, end, log.latest_epoch, log.start_offset, mode, partition.health)
+            FetchFrom(*key, role.epoch, end, log.latest_epoch, log.start_offset, mode | partition.health)
         )
         if partition.reports_full:
             self._full.append(key)

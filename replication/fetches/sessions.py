@@ -64,7 +64,7 @@ class _Fetching(msgspec.Struct):
     def note_sent(self, entry: FetchedPartition) -> None:
         self.sent_high_watermark = entry.high_watermark
         self.sent_log_start = entry.log_start
-        if self.asked.mode == FetchMode.ONCE:
+        if self.asked.mode & FetchMode.MASK == FetchMode.ONCE:
             self.in_flight = entry.size > 0
         else:
             self.offset = self.progress.sent_offset = entry.next_offset
@@ -159,7 +159,7 @@ class ReplicaSession:
         """Pass one fetch offset to its partition, remember it, and queue the partition if it has news."""
         key = (asked.topic_id, asked.partition)
         partition, known = lookup(key), self._fetching.get(key)
-        goes_on = asked.mode == FetchMode.GO_ON
+        goes_on = asked.mode & FetchMode.MASK == FetchMode.GO_ON
         if goes_on and known is None:
             return  # a refusal is on its way, after which the follower starts again
         if self._refusals:

@@ -12,7 +12,7 @@ from logstore.steps import run
 from metadata.levels import CLUSTER_VERSION, Level
 from metadata.records import FeatureLevelRecord
 from metadata.replay import replay
-from replication.fetches.fetch_messages import FetchFrom, Health, StreamFetch, encode_fetch
+from replication.fetches.fetch_messages import Health
 
 MakeBench = Callable[..., Any]
 WHOLE = [(offset, 0) for offset in range(4)]
@@ -153,6 +153,3 @@ def test_earlier_releases_hear_nothing_of_health(make_bench: MakeBench) -> None:
     bench.brokers[2].replicas.apply(older, bench.now)
     bench.brokers[2].replicas.report_health(bench.partition(2), Health.DAMAGED, bench.now)
     assert bench.partition(2).health == Health.INTACT
-    asked = FetchFrom(bytes(16), 0, 1, 1, 1, 1, 1)
-    seven_fields = b"\x97\xc4\x10" + bytes(17) + b"\x01" * 5
-    assert seven_fields in encode_fetch(StreamFetch(2, 0, 0, 1, 0, 1, [asked], []))

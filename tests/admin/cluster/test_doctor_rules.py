@@ -59,7 +59,7 @@ def group_with(**marks: Any) -> GroupDetails:
 
 
 def damaged_on(*holders: int) -> list[BrokerDirectory]:
-    damaged = (DamagedLog("orders", 0, 5, 6),)
+    damaged = (DamagedLog("orders", 0, 0, 0),)
     return [BrokerDirectory(each, "/d", 0, None, None, damaged=damaged) for each in holders]
 
 

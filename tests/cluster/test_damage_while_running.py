@@ -1,0 +1,75 @@
+"""Segment files that change under running brokers, as clients and `kraft doctor` see them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from kraft.client.cluster import ClusterClient
+from kraft.launch.local_cluster import plan_cluster
+from tests.admin.support import PATIENCE, until
+from tests.cluster.test_cluster_rot import fill, segments
+from tests.cluster.test_full_disks import PATIENT, SETTINGS, SmallWorld
+from tests.forked_nodes import forked_cluster
+
+pytestmark = [pytest.mark.cluster, pytest.mark.asyncio]
+
+TOPIC = "paid"
+
+
+def flip(path: Path) -> None:
+    with path.open("r+b") as file:
+        file.seek(100)
+        file.write(b"\xff")
+
+
+async def test_damage_heals_while_a_replica_is_intact_and_has_a_step_otherwise(
+    tmp_path: Path, read_back: Callable[..., Any]
+) -> None:
+    plan = plan_cluster(1, 2, tmp_path)
+    async with forked_cluster(plan, SETTINGS) as nodes, ClusterClient(plan.bootstrap, PATIENT) as client:
+        await nodes.start(PATIENCE)
+        world = SmallWorld(nodes, client)
+
+        async def values() -> list[bytes]:
+            return [record.value for _, record in await read_back(world.bootstrap, TOPIC, 1)]
+
+        async def findings() -> list[dict[str, Any]]:
+            report = json.loads((await world.kraft("doctor --observe 0 --output json", status=None)).stdout)
+            return [each for each in report["findings"] if each["rule"].endswith("-damaged")]
+
+        await world.kraft(f"topics create {TOPIC} -p 1 --replication-factor 2 --config segment.bytes=1048576")
+        written = await fill(world, TOPIC)
+        leader = await world.leader(TOPIC)
+        (follower,) = set(plan.brokers) - {leader}
+        led, followed = segments(world, leader, TOPIC), segments(world, follower, TOPIC)
+
+        async def are_equal() -> bool:
+            pairs = zip(led, followed, strict=True)
+            return all(a.exists() and b.exists() and a.read_bytes() == b.read_bytes() for a, b in pairs)
+
+        flip(led[1])
+        followed[2].unlink()
+        followed[-1].unlink()
+        assert await values() == written
+        await until(are_equal)
+
+        for path in (led[1], followed[1]):
+            path.write_bytes(b"")
+
+        async def is_lost() -> bool:
+            return [each["rule"] for each in await findings()] == ["records-damaged"]
+
+        await until(is_lost)
+        (finding,) = await findings()
+        await world.kraft(finding["command"].removeprefix("kraft ") + " --execute")
+        assert await values() == written[int(led[2].stem) :]
+
+        async def is_well() -> bool:
+            return not await findings()
+
+        await until(is_well)
