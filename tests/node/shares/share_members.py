@@ -96,6 +96,7 @@ class Member:
         self.wire, self.queue = wire, queue
         self.id = f"member-{next(_numbers)}"
         self.epoch = 0
+        self._opening: int | None = None
 
     def send(self, key: ApiKey, acknowledgements: Iterable[tuple[int, int, int]] = (), **fields: Any) -> int:
         batches = [
@@ -113,16 +114,21 @@ class Member:
         if key is ApiKey.SHARE_FETCH:
             defaults |= {"max_wait_ms": 200, "min_bytes": 1, "max_records": 500, "share_acquire_mode": 1}
         self.epoch += 1
-        return self.wire.request(key, 2, **(defaults | fields))
+        number = self.wire.request(key, 2, **(defaults | fields))
+        if not (defaults | fields)["share_session_epoch"]:
+            self._opening = number
+        return number
 
     def call(self, key: ApiKey, *acknowledgements: tuple[int, int, int], **fields: Any) -> Any:
         return self.wire.response(key, 2, self.send(key, acknowledgements, **fields))
 
     def fetched(self, number: int) -> Any:
-        """The partition's result in the next response, or None."""
+        """The partition's result in the next response; None if the partition has no news."""
         response = self.wire.response(ApiKey.SHARE_FETCH, 2, number)
         assert (response.error_code, response.acquisition_lock_timeout_ms > 0) == (0, True)
-        return response.responses[0].partitions[0] if response.responses else None
+        result = response.responses[0].partitions[0] if response.responses else None
+        is_opening = number == self._opening and result and not (result.error_code or result.acquired_records)
+        return None if is_opening else result
 
     def fetch(self, *acknowledgements: tuple[int, int, int], **fields: Any) -> Any:
         return self.fetched(self.send(ApiKey.SHARE_FETCH, acknowledgements, **fields))

@@ -145,6 +145,16 @@ def test_a_bad_request_is_refused_whole(connect: Connect, key: ApiKey, fields: A
     assert Member(connect(), Queue(connect())).call(key, (0, 0, ACCEPT), **fields).error_code == code
 
 
+@pytest.mark.parametrize("max_records", [0, 500])
+def test_only_the_first_response_of_a_session_names_a_quiet_partition(
+    connect: Connect, queue: Queue, max_records: int
+) -> None:
+    member = Member(connect(), queue)
+    first, second = (member.call(FETCH, max_wait_ms=0, max_records=max_records) for _ in range(2))
+    assert [(each.partition_index, each.error_code) for each in first.responses[0].partitions] == [(0, 0)]
+    assert second.responses == []
+
+
 @pytest.mark.parametrize("codec", [Compression.NONE, Compression.ZSTD])
 @pytest.mark.parametrize("size", [50, 1000])
 def test_each_worker_gets_only_its_own_record_of_a_large_batch(
