@@ -32,6 +32,7 @@ from kraft.sdk.flows.delays import ensure_delay_topic
 from kraft.sdk.flows.relay import DelayRelays
 from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.queues.group_settings import configure_group
+from kraft.sdk.queues.prepared_topics import PreparedTopics
 from kraft.sdk.runtime import ClientRuntime
 
 _log = logging.getLogger(__name__)
@@ -73,11 +74,8 @@ class Intake:
         self._runtime, self._options, self._topics, self._ring = runtime, options, topics, ring
         sharing = ShareOptions(options.namespace, ignores_assignment=True, gather=_GATHER)
         self._member = ShareMember(runtime.cluster, sharing, self._arrive, self._note_loss, self._fail)
-        self._member.may_fetch = self._may_fetch
+        self._prepared = PreparedTopics(self._member, self._set_up, self._fail)
         self._has_joined = False
-        self._topic_ids: dict[str, bytes] = {}
-        """The id that each topic had when the group was set up for it."""
-        self._repairs: dict[str, asyncio.Task[None]] = {}
         self._relays: dict[str, DelayRelays] = {}
         """The relay of each subscribed topic."""
         self._attempts = _USUAL_ATTEMPTS
@@ -101,7 +99,7 @@ class Intake:
         member = self._member
         with explained():
             async with asyncio.timeout(_JOIN_TIMEOUT):
-                await self._set_up(topic)
+                await self._prepared.prepare(topic)
                 if topic not in self._relays:
                     relays = self._relays[topic] = DelayRelays(self._runtime)
                     relays.start(topic)
@@ -114,32 +112,11 @@ class Intake:
 
     async def _set_up(self, topic: str) -> None:
         runtime, member, options = self._runtime, self._member, self._options
-        known = runtime.cluster.topics.get(topic)
         level = await member.share_version()
         group = await configure_group(runtime, topic, options.namespace, options.group, level)
         await ensure_delay_topic(runtime, topic)
         self._attempts = group.attempts or _USUAL_ATTEMPTS
         member.options = replace(member.options, renews=group.renews)
-        self._topic_ids[topic] = known.topic_id if known else b""
-
-    def _may_fetch(self, topic: str, place: PartitionId) -> bool:
-        """A topic with a new id may lie in a new cluster, where the group would skip the waiting tasks."""
-        if self._topic_ids.get(topic) == place.topic_id.bytes:
-            return True
-        if topic not in self._repairs and not self._is_closed:
-            self._repairs[topic] = asyncio.create_task(self._repair(topic))
-        return False
-
-    async def _repair(self, topic: str) -> None:
-        try:
-            with explained():
-                async with asyncio.timeout(_JOIN_TIMEOUT):
-                    await self._set_up(topic)
-        except KafkaError as error:
-            self._fail(error)
-        else:
-            del self._repairs[topic]
-            self._member.subscribe(self._relays)
 
     async def unsubscribe(self, topic: str) -> None:
         """Give back the topic's tasks that are not handed out. The other tasks keep their locks."""
@@ -310,10 +287,10 @@ class Intake:
         self._take_outcomes()
         self._is_closed, self._held_back, timeout = True, [], cleanup_timeout(self._options.settings)
         self._set_limit()
-        if tasks := [each for each in (self._trial, *self._repairs.values()) if each is not None]:
-            for each in tasks:
-                each.cancel()
-            await asyncio.wait(tasks)
+        if self._trial is not None:
+            self._trial.cancel()
+            await asyncio.wait([self._trial])
+        await self._prepared.close()
         try:
             await asyncio.gather(*map(self.unsubscribe, list(self._relays)))
             if self._copies:

@@ -54,11 +54,11 @@ class ShareMember:
         self.options = options
         self.error: KafkaError | None = None
         self.may_fetch: Callable[[str, PartitionId], bool] = lambda _topic, _place: True
-        """Asked for each partition, and again after `subscribe`."""
+        """Asked for each partition, and again after `reroute`."""
         self._on_records, self._on_lost, self._on_failure = on_records, on_lost, on_failure
-        self._membership = ShareMembership(cluster, options.group_id, self._reroute)
+        self._membership = ShareMembership(cluster, options.group_id, self.reroute)
         self.member_id = self._membership.member_id
-        self._routes = Routes(cluster, options.group_id, self._reroute)
+        self._routes = Routes(cluster, options.group_id, self.reroute)
         self._purpose = cluster.new_purpose("share")
         self._sessions: dict[int, ShareSession] = {}
         self._unsettled: dict[Delivery, None] = {}
@@ -76,7 +76,7 @@ class ShareMember:
     def subscribe(self, topics: Iterable[str]) -> None:
         """Replace the topics. The deliveries of a former topic can still be settled."""
         self._membership.subscribe(tuple(sorted(set(topics))))
-        self._reroute()
+        self.reroute()
 
     async def share_version(self) -> int:
         """The cluster's level of `share.version`, as a part of `start`. Level 2 has dead letters."""
@@ -154,7 +154,7 @@ class ShareMember:
         try:
             for each in list(self._unsettled):
                 self.settle(each, Outcome.RELEASE)
-            self._reroute()
+            self.reroute()
             with suppress(TimeoutError):
                 async with asyncio.timeout(timeout):
                     while any(each.is_open for each in self._sessions.values()):
@@ -208,14 +208,15 @@ class ShareMember:
 
     # -- steps ------------------------------------------------------------------------------------
 
-    def _reroute(self) -> None:
+    def reroute(self) -> None:
+        """Choose anew from which partitions the member fetches."""
         self._needs_routes = True
         self.wake()
 
     def _fail(self, error: KafkaError) -> None:
         if self.error is None and not self._is_closing:
             self.error = error
-            self._reroute()
+            self.reroute()
             self._on_failure(error)
 
     def _step(self) -> None:

@@ -7,6 +7,7 @@ import logging
 from collections import deque
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack, suppress
+from functools import partial
 from itertools import islice
 from threading import get_ident
 from typing import TYPE_CHECKING, Any, Generic
@@ -26,6 +27,7 @@ from kraft.sdk.health import ReaderHealth, ReaderState, Vitals
 from kraft.sdk.queues.ends import await_ends, find_ends
 from kraft.sdk.queues.group_settings import GroupSettings, configure_group
 from kraft.sdk.queues.options import QueueOptions, queue_settings
+from kraft.sdk.queues.prepared_topics import PreparedTopics
 from kraft.sdk.queues.tasks import QueueTask
 from kraft.sdk.reading.holders import WAITING_THREAD
 from kraft.sdk.settings.options import given_options
@@ -100,17 +102,20 @@ class TaskFeed(Generic[K, V]):
         runtime.check()
         if self._member is not None:
             raise UsageError("A queue can be opened only once. Call queue() again.")
-        partitions = await runtime.partition_count(self._topic.name)
+        await runtime.partition_count(self._topic.name)
         limits = given_options(self.settings, max_bytes="fetch_max_bytes", max_wait="fetch_max_wait_ms")
         options = ShareOptions(self.name, **limits)
         member = ShareMember(runtime.cluster, options, self._take_deliveries, self._note_loss, self.fail)
+        prepared = PreparedTopics(member, partial(self._set_up, member), self.fail)
         try:
-            await self._join(member, partitions)
+            await self._join(member, prepared)
             runtime.check()
         except BaseException:
+            await prepared.close()
             await member.close(0)
             raise
         self._member, self._thread = member, get_ident()
+        self._companions.push_async_callback(prepared.close)
         for closer, is_early in ((on_client_close, True), (self._close_with_client, False)):
             runtime.on_close(closer, early=is_early)
             self._companions.callback(runtime.forget, closer)
@@ -123,16 +128,19 @@ class TaskFeed(Generic[K, V]):
         if self.is_stopping:
             self.stop()
 
-    async def _join(self, member: ShareMember, partitions: int) -> None:
+    async def _set_up(self, member: ShareMember, topic: str) -> None:
+        level, partitions = await member.share_version(), await self.runtime.partition_count(topic)
+        self.group = await configure_group(self.runtime, topic, self.name, self._options, level)
+        takes_all = partitions <= _MOST_SHARED_PARTITIONS and await member.is_on_kraft_node()
+        member.options = msgspec.structs.replace(
+            member.options, renews=self.group.renews, ignores_assignment=takes_all
+        )
+
+    async def _join(self, member: ShareMember, prepared: PreparedTopics) -> None:
         limit = self.settings.get("default_api_timeout_ms", 60_000) / 1000
         with explained(), suppress(TimeoutError):
             async with asyncio.timeout(limit):
-                level, topic = await member.share_version(), self._topic.name
-                self.group = await configure_group(self.runtime, topic, self.name, self._options, level)
-                takes_all = partitions <= _MOST_SHARED_PARTITIONS and await member.is_on_kraft_node()
-                member.options = msgspec.structs.replace(
-                    member.options, renews=self.group.renews, ignores_assignment=takes_all
-                )
+                await prepared.prepare(self._topic.name)
                 member.subscribe(self.topic_names)
                 try:
                     return await member.start()

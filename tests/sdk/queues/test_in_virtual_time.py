@@ -10,6 +10,8 @@ from contextlib import AsyncExitStack, suppress
 import pytest
 
 import kraft
+from kafkawire.apis import ApiKey
+from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kraft.client.sharing.deliveries import Outcome
 from kraft.client.sharing.member import ShareMember, ShareOptions
 from kraft.sdk.queues.group_settings import configure_group
@@ -229,6 +231,24 @@ async def test_a_worker_outlasts_the_deletion_of_its_topic(sim: Simulation) -> N
             assert [each.state for each in (await k.health()).readers] == ["joining"]
             await filled(k, 2)
             await sim.until(lambda: done == [0, 0, 1])
+
+
+@healthy
+async def test_a_worker_sets_its_group_up_again_for_a_new_topic_of_the_same_name(sim: Simulation) -> None:
+    async with connect() as k, kraft.connect("localhost:9092") as operator:
+        jobs, done = await filled(k, 1), []
+        async with jobs.queue("q").handle_in_background(lambda task: done.append(task.value)):
+            await sim.until(lambda: done)
+            # A new cluster has neither the group's start nor the topic's id.
+            resource = IncrementalAlterConfigsRequest.AlterConfigsResource
+            unset = resource(32, "q", [resource.AlterableConfig("share.auto.offset.reset", 1, None)])
+            request = IncrementalAlterConfigsRequest([unset])
+            await jobs.runtime.cluster.call_any(ApiKey.INCREMENTAL_ALTER_CONFIGS, request, 10)
+            await operator.topic("jobs").delete()
+            await sim.elapse(3)
+            await filled(operator, 2)
+            await sim.elapse(30)
+            assert done == [0, 0, 1]
 
 
 @healthy
