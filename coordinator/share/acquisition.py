@@ -14,6 +14,8 @@ from kafkawire.errors import ErrorCode, KafkaError
 
 BATCHES_PER_STEP: Final = 5000
 """Limit of the batches that one fetch looks at."""
+UNREADABLE_COST: Final = 500
+"""The number of batches that an unreadable range counts as. Each attempt may read a whole batch."""
 
 
 class Batch(Protocol):
@@ -36,8 +38,18 @@ class Batches(Protocol[B_co]):
     start: int
     end: int
 
+    @property
+    def can_be_repaired(self) -> bool:
+        """Whether unreadable records may come back from another replica."""
+
     def at(self, offset: int) -> B_co | None:
-        """The first batch that ends after `offset`, if there is one. Raises KafkaError."""
+        """The first batch that ends after `offset`, if there is one.
+
+        Raises KafkaError, with CORRUPT_MESSAGE if the record at `offset` is unreadable.
+        """
+
+    def end_of_unreadable(self, offset: int) -> int:
+        """The end of a range without a readable record, from the unreadable `offset` on."""
 
 
 class Allowance(msgspec.Struct, gc=False):
@@ -59,7 +71,17 @@ class Allowance(msgspec.Struct, gc=False):
 class Acquisition(Generic[B]):
     """The records that one fetch acquires in one partition."""
 
-    __slots__ = ("_batch_end", "allowance", "error", "is_stopped", "log", "pieces", "ranges")
+    __slots__ = (
+        "_batch_end",
+        "_failed_at",
+        "allowance",
+        "error",
+        "is_stopped",
+        "log",
+        "pieces",
+        "ranges",
+        "unreadable",
+    )
 
     def __init__(self, log: Batches[B], allowance: Allowance) -> None:
         self.log = log
@@ -71,7 +93,9 @@ class Acquisition(Generic[B]):
         self.error = ErrorCode.NONE
         """The error of the read that has stopped the acquisition."""
         self.is_stopped = False
-        self._batch_end = -1
+        self.unreadable: list[tuple[int, int]] = []
+        """The first and the end offsets of the ranges that were set aside."""
+        self._batch_end = self._failed_at = -1
 
     def wants(self, offset: int) -> bool:
         """Whether the fetch has room for the record at `offset`."""
@@ -122,12 +146,27 @@ class Acquisition(Generic[B]):
             ranges.append((first, offset - 1, count))
         return offset
 
+    def set_aside(self, first: int, end: int) -> int:
+        """Pass over the offsets that a `skip` has found unreadable, at most to `end`. Returns their end."""
+        if first != self._failed_at:
+            return first
+        self.allowance.visits -= UNREADABLE_COST
+        end = min(end, self.log.end_of_unreadable(first))
+        if end > first:
+            self.unreadable.append((first, end))
+        return end
+
     def _batch_at(self, offset: int) -> B | None:
+        if offset == self._failed_at:
+            return None
         self.allowance.visits -= 1
         if offset < self.log.end and self.allowance.visits >= 0 and not self.is_stopped:
             try:
                 return self.log.at(offset)
             except KafkaError as error:
+                if error.code is ErrorCode.CORRUPT_MESSAGE:
+                    self._failed_at = offset
+                    return None
                 self.error = error.code
         self.is_stopped = True
         return None

@@ -3,6 +3,9 @@
     AVAILABLE -> ACQUIRED -> WRITING -> finished, ARCHIVING, BACKING_OFF or AVAILABLE
     ARCHIVING -> WRITING -> finished
 
+An unreadable record holds back no other. While another replica may repair the log, the record is BACKING_OFF
+between attempts, and keeps its deliveries. Otherwise each attempt counts as a delivery that has failed.
+
 Acquisitions and renewals are only in memory. Every other change takes effect when its write has succeeded.
 One write is in flight at a time, and changes collect meanwhile. A failed write undoes the acknowledgements of
 members. The broker's own changes, such as expiries, go into the next write.
@@ -43,6 +46,9 @@ MAX_ROUNDING: Final = 10_000
 """Records by which a whole batch may pass the limit of locks. The stored state must fit into one record."""
 FINISHED_COUNT: Final = 2**15 - 1
 """The stored delivery count of all finished records. Equal batches merge, so the stored state stays small."""
+
+REPAIR_PAUSE: Final = 1.0
+"""Seconds between two attempts to read a record that awaits its repair."""
 
 _ENDINGS: Final = {
     GAP: Ending.DROPPED,
@@ -190,20 +196,24 @@ class SharePartition:
             return
         deadline = now + self.settings.record_lock_duration_ms / 1000
         if self._available:
-            self._redeliver(member, acquisition, deadline)
+            self._redeliver(member, acquisition, deadline, now)
         log_end = acquisition.log.end
         while self.end < log_end and (room := self._room()) > 0 and acquisition.wants(self.end):
             first = acquisition.skip(self.end, log_end)
             if first > self.end:
                 self._pass(self.end, first)
             self.end = acquisition.take(first, first + room, min(log_end, first + room + MAX_ROUNDING), 1)
+            if self.end > first:
+                self._runs.append(run := Run(first, self.end))
+                self._lock(run, member, deadline)
+                continue
+            self.end = acquisition.set_aside(first, min(log_end, first + room))
             if self.end == first:
                 break
-            run = Run(first, self.end)
-            self._runs.append(run)
-            self._lock(run, member, deadline)
+            self._runs.append(run := Run(first, self.end))
+            self._fail_to_read(run, acquisition, now)
 
-    def _redeliver(self, member: str, acquisition: Acquisition[Any], deadline: float) -> None:
+    def _redeliver(self, member: str, acquisition: Acquisition[Any], deadline: float, now: float) -> None:
         available, allowance, index = self._available, acquisition.allowance, 0
         barred = redelivery.barred_from(self.settings, self._runs.owned.get(member, ()))
         while index < len(available) and acquisition.wants((run := available[index]).first):
@@ -213,6 +223,8 @@ class SharePartition:
                 gone = self._take_available(index, first)  # by retention or compaction, or aborted
                 self._runs.remove(gone)
                 self._pass(gone.first, gone.end)
+            elif (end := acquisition.set_aside(first, run.end)) > first:
+                self._fail_to_read(self._take_available(index, end), acquisition, now)
             else:
                 most = redelivery.throttle(self.settings, run)
                 if most is not None and not allowance.is_untouched:
@@ -226,6 +238,14 @@ class SharePartition:
                     allowance.close()
         # New records must not starve a record that waits for a fetch of its own.
         acquisition.is_stopped |= index < len(available)
+
+    def _fail_to_read(self, run: Run, acquisition: Acquisition[Any], now: float) -> None:
+        if acquisition.log.can_be_repaired:
+            run.phase, run.deadline = Phase.BACKING_OFF, now + REPAIR_PAUSE
+            self.next_deadline = min(self.next_deadline, run.deadline)
+        else:
+            run.phase, run.count = _ACQUIRED, run.count + 1
+            self._change(run, Ending.EXPIRED)
 
     def _take_available(self, index: int, end: int) -> Run:
         run = self._available[index]

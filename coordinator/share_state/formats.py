@@ -9,6 +9,9 @@
       1    snapshot epoch int32 · leader epoch int32 · start offset int64 · [batch] · tag 0: the same
       batch  first offset int64 · last offset int64 · delivery state int8 · delivery count int16
 
+Both values may have our own tag 100: the log epoch int32, unless it is the leader epoch. The leader epoch
+fences earlier leaders. The *log epoch* is that of the leader to whose log the offsets belong.
+
 A share partition's *name* is its key without the version. Batches stay packed (see `batches`). Source:
 Kafka's `ShareSnapshotValue.json` and `ShareUpdateValue.json`.
 """
@@ -36,6 +39,8 @@ _SNAPSHOT: Final = Struct(">hiiiqqq")
 _UPDATE: Final = Struct(">hiiq")
 _COUNT_TAG: Final = b"\x01\x00\x04"
 """Bytes before the delivery complete count: the number of tagged fields, the tag, the size."""
+_LOG_EPOCH: Final = 100
+_LOG_EPOCH_TAG: Final = bytes((_LOG_EPOCH, _INT32.size))
 _UNREADABLE: Final = (IndexError, struct.error, KafkaError)
 
 
@@ -50,6 +55,18 @@ class Snapshot(NamedTuple):
     written_ms: int
     batches: bytes
     complete: int
+    log_epoch: int
+
+
+class Update(NamedTuple):
+    """A change of the last snapshot."""
+
+    snapshot_epoch: int
+    leader_epoch: int
+    start_offset: int
+    batches: bytes
+    complete: int
+    log_epoch: int
 
 
 def name_of(key: ShareKey) -> bytes:
@@ -74,50 +91,52 @@ def placement_key(key: ShareKey) -> str:
 
 def encode_snapshot(snapshot: Snapshot) -> bytes:
     """The value of a snapshot."""
-    return _SNAPSHOT.pack(0, *snapshot[:6]) + _tail(snapshot.batches, snapshot.complete)
+    return _SNAPSHOT.pack(0, *snapshot[:6]) + _tail(snapshot)
 
 
-def encode_update(
-    snapshot_epoch: int, leader_epoch: int, start_offset: int, batches: bytes, complete: int
-) -> bytes:
+def encode_update(update: Update) -> bytes:
     """The value of an update."""
-    return _UPDATE.pack(0, snapshot_epoch, leader_epoch, start_offset) + _tail(batches, complete)
+    return _UPDATE.pack(0, *update[:3]) + _tail(update)
 
 
-def _tail(batches: bytes, complete: int) -> bytes:
-    tags = b"\x00" if complete == UNSET else _COUNT_TAG + _INT32.pack(complete)
-    return unsigned(len(batches) // BATCH_SIZE + 1) + batches + tags
+def _tail(value: Snapshot | Update) -> bytes:
+    tags = b"\x00" if value.complete == UNSET else _COUNT_TAG + _INT32.pack(value.complete)
+    if value.log_epoch != value.leader_epoch:
+        tags = bytes((tags[0] + 1,)) + tags[1:] + _LOG_EPOCH_TAG + _INT32.pack(value.log_epoch)
+    return unsigned(len(value.batches) // BATCH_SIZE + 1) + value.batches + tags
 
 
 def decode_snapshot(value: bytes) -> Snapshot:
     """Raises KafkaError(CORRUPT_MESSAGE)."""
     try:
         _, snapshot_epoch, state_epoch, leader_epoch, start, created, written = _SNAPSHOT.unpack_from(value)
-        batches, complete = _read_tail(value, _SNAPSHOT.size)
+        tail = _read_tail(value, _SNAPSHOT.size, leader_epoch)
     except _UNREADABLE as error:
         raise _corrupt(error) from error
-    return Snapshot(snapshot_epoch, state_epoch, leader_epoch, start, created, written, batches, complete)
+    return Snapshot(snapshot_epoch, state_epoch, leader_epoch, start, created, written, *tail)
 
 
-def decode_update(value: bytes) -> tuple[int, int, bytes, int]:
-    """Leader epoch, start offset, batches and delivery complete count. Raises KafkaError(CORRUPT_MESSAGE)."""
+def decode_update(value: bytes) -> Update:
+    """Raises KafkaError(CORRUPT_MESSAGE)."""
     try:
-        _, _, leader_epoch, start_offset = _UPDATE.unpack_from(value)
-        batches, complete = _read_tail(value, _UPDATE.size)
+        _, snapshot_epoch, leader_epoch, start_offset = _UPDATE.unpack_from(value)
+        tail = _read_tail(value, _UPDATE.size, leader_epoch)
     except _UNREADABLE as error:
         raise _corrupt(error) from error
-    return leader_epoch, start_offset, batches, complete
+    return Update(snapshot_epoch, leader_epoch, start_offset, *tail)
 
 
-def _read_tail(value: bytes, position: int) -> tuple[bytes, int]:
+def _read_tail(value: bytes, position: int, leader_epoch: int) -> tuple[bytes, int, int]:
+    """The batches, the delivery complete count, and the log epoch."""
     count, begin = read_unsigned(value, position)
     end = begin + (count - 1) * BATCH_SIZE
     if value[0] or value[1] or not begin <= end < len(value):
         raise IndexError("an unknown version, or a wrong number of batches")
     if value.startswith(_COUNT_TAG, end):
-        return value[begin:end], _INT32.unpack_from(value, end + len(_COUNT_TAG))[0]
-    tagged = FieldReader(memoryview(value), compact=True, position=end).tags().get(0)
-    return value[begin:end], UNSET if tagged is None else tagged.int32()
+        return value[begin:end], _INT32.unpack_from(value, end + len(_COUNT_TAG))[0], leader_epoch
+    tags = FieldReader(memoryview(value), compact=True, position=end).tags()
+    complete = tags[0].int32() if 0 in tags else UNSET
+    return value[begin:end], complete, tags[_LOG_EPOCH].int32() if _LOG_EPOCH in tags else leader_epoch
 
 
 def _corrupt(error: Exception) -> KafkaError:

@@ -22,6 +22,7 @@ from coordinator.share_state.formats import (
     SNAPSHOT_KEY,
     UPDATE_KEY,
     Snapshot,
+    Update,
     decode_snapshot,
     decode_update,
     encode_snapshot,
@@ -52,12 +53,24 @@ class ShareStateConfig(msgspec.Struct, frozen=True):
 class _Share:
     """A share partition: its last snapshot at `offset` of the log, and the updates since."""
 
-    __slots__ = ("complete", "leader_epoch", "offset", "snapshot", "start_offset", "updated", "updates")
+    __slots__ = (
+        "complete",
+        "leader_epoch",
+        "log_epoch",
+        "offset",
+        "snapshot",
+        "start_offset",
+        "updated",
+        "updates",
+    )
 
     def __init__(self, snapshot: Snapshot, offset: int) -> None:
         self.snapshot = snapshot
         self.offset = offset
         self.leader_epoch = snapshot.leader_epoch
+        """Fences the earlier leaders."""
+        self.log_epoch = snapshot.log_epoch
+        """The offsets belong to the log of this leader epoch. Only a write or a reset changes it."""
         self.start_offset = snapshot.start_offset
         self.complete = snapshot.complete
         self.updates = 0
@@ -110,21 +123,22 @@ class ShareStateShard:
         elif start_offset == share.start_offset:
             complete = max(complete, share.complete)
         change = state_epoch, leader_epoch, start_offset, complete, batches
-        return self._decision(self._record(name, share, change, now_ms), None, now)
+        return self._decision(self._record(name, share, change, leader_epoch, now_ms), None, now)
 
     def read(
         self, name: bytes, leader_epoch: int, now: float, now_ms: int
     ) -> ShardDecision[PackedState | None]:
         """The state, for a leader whose epoch then fences its predecessors. Raises FENCED_LEADER_EPOCH.
 
-        The reply has the earlier leader epoch, to whose log the offsets belong.
+        The reply has the log epoch as its leader epoch, however often the read is repeated.
         """
         share = self._led(name, leader_epoch)
-        state = (*self.summary(name)[:4], share.batches(share.start_offset))
+        state_epoch, _, start_offset, complete, _ = self.summary(name)
+        state = state_epoch, share.log_epoch, start_offset, complete, share.batches(start_offset)
         if leader_epoch == share.leader_epoch:
             return ShardDecision((), state)
-        change = share.snapshot.state_epoch, leader_epoch, share.start_offset, share.complete, b""
-        return self._decision(self._record(name, share, change, now_ms), state, now)
+        change = state_epoch, leader_epoch, start_offset, complete, b""
+        return self._decision(self._record(name, share, change, share.log_epoch, now_ms), state, now)
 
     def summary(self, name: bytes) -> PackedState:
         """The state without its batches."""
@@ -159,15 +173,17 @@ class ShareStateShard:
         deleted and created again, so that a leader's stale writes would pass.
         """
         old = self._shares.get(name)
+        leader_epoch = max(leader_epoch, 0 if old is None else old.leader_epoch)
         snapshot = Snapshot(
             snapshot_epoch=0 if old is None else (old.snapshot.snapshot_epoch + 1) % _EPOCHS,
             state_epoch=(self._last_offset + 1) % _EPOCHS,
-            leader_epoch=max(leader_epoch, 0 if old is None else old.leader_epoch),
+            leader_epoch=leader_epoch,
             start_offset=start_offset,
             created_ms=now_ms,
             written_ms=now_ms,
             batches=b"",
             complete=UNSET if start_offset == UNSET else 0,
+            log_epoch=leader_epoch,
         )
         return self._decision(LogRecord(SNAPSHOT_KEY + name, encode_snapshot(snapshot)), None, now)
 
@@ -213,12 +229,16 @@ class ShareStateShard:
             raise KafkaError(ErrorCode.FENCED_LEADER_EPOCH)
         return share
 
-    def _record(self, name: bytes, share: _Share, change: PackedState, now_ms: int) -> LogRecord:
+    def _record(
+        self, name: bytes, share: _Share, change: PackedState, log_epoch: int, now_ms: int
+    ) -> LogRecord:
         if share.updates >= self._config.updates_per_snapshot or len(share.updated) > UPDATED_BYTES:
-            return _snapshot(name, share, change, now_ms)
+            return _snapshot(name, share, change, log_epoch, now_ms)
         _, leader_epoch, start_offset, complete, batches = change
-        value = encode_update(share.snapshot.snapshot_epoch, leader_epoch, start_offset, batches, complete)
-        return LogRecord(UPDATE_KEY + name, value)
+        update = Update(
+            share.snapshot.snapshot_epoch, leader_epoch, start_offset, batches, complete, log_epoch
+        )
+        return LogRecord(UPDATE_KEY + name, encode_update(update))
 
     def _decision(
         self, record: LogRecord, reply: PackedState | None, now: float
@@ -237,7 +257,8 @@ class ShareStateShard:
         if kind == UPDATE_KEY:
             share = self._shares.get(name)
             if share is not None and value is not None:
-                share.leader_epoch, share.start_offset, batches, share.complete = decode_update(value)
+                update = decode_update(value)
+                _, share.leader_epoch, share.start_offset, batches, share.complete, share.log_epoch = update
                 share.updated += batches
                 share.updates += 1
                 if has_archiving(batches):
@@ -297,10 +318,10 @@ class ShareStateShard:
         is_cold = now_ms - share.snapshot.written_ms >= self._config.cold_snapshot_interval_ms
         if not is_cold and self._last_offset - share.offset < self._most_unpruned() // 2:
             return None
-        return ShardDecision((_snapshot(name, share, self.summary(name), now_ms),), None)
+        return ShardDecision((_snapshot(name, share, self.summary(name), share.log_epoch, now_ms),), None)
 
 
-def _snapshot(name: bytes, share: _Share, change: PackedState, now_ms: int) -> LogRecord:
+def _snapshot(name: bytes, share: _Share, change: PackedState, log_epoch: int, now_ms: int) -> LogRecord:
     state_epoch, leader_epoch, start_offset, complete, batches = change
     snapshot = Snapshot(
         (share.snapshot.snapshot_epoch + 1) % _EPOCHS,
@@ -311,5 +332,6 @@ def _snapshot(name: bytes, share: _Share, change: PackedState, now_ms: int) -> L
         now_ms,
         share.batches(start_offset, batches),
         complete,
+        log_epoch,
     )
     return LogRecord(SNAPSHOT_KEY + name, encode_snapshot(snapshot))

@@ -33,7 +33,8 @@ class StoredState(msgspec.Struct, frozen=True):
     """The state of a share partition.
 
     `batches` ascend from `start_offset` without overlap. Offsets between batches were never written.
-    `delivery_complete_count` counts the finished records from `start_offset` on.
+    `delivery_complete_count` counts the finished records from `start_offset` on. After a leader's read,
+    `leader_epoch` is the epoch to whose log the offsets belong.
     """
 
     state_epoch: int

@@ -10,6 +10,7 @@ from coordinator.share.acquisition import Acquisition, Allowance
 from coordinator.share.partition import SharePartition
 from coordinator.share_state.batches import merge
 from coordinator.share_state.values import ShareKey, StateBatch, StateWrite, StoredState
+from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.share_settings import ShareSettings
 
 KEY = ShareKey("a:group", UUID(int=1), 0)
@@ -21,6 +22,7 @@ class Batch:
     end: int
     size: int = 100
     is_deliverable: bool = True
+    is_readable: bool = True
 
 
 @dataclass
@@ -28,6 +30,7 @@ class Log:
     batches: list[Batch] = field(default_factory=list)
     start: int = 0
     end: int = 0
+    can_be_repaired: bool = False
 
     def append(self, records: int, *, is_deliverable: bool = True) -> None:
         self.batches.append(Batch(self.end, self.end + records, is_deliverable=is_deliverable))
@@ -35,7 +38,13 @@ class Log:
 
     def at(self, offset: int) -> Batch | None:
         assert self.start <= offset < self.end
-        return next((each for each in self.batches if each.end > offset), None)
+        batch = next((each for each in self.batches if each.end > offset), None)
+        if batch is not None and not batch.is_readable:
+            raise KafkaError(ErrorCode.CORRUPT_MESSAGE)
+        return batch
+
+    def end_of_unreadable(self, offset: int) -> int:
+        return next(each.end for each in self.batches if each.end > offset)
 
 
 class Bench:

@@ -271,3 +271,17 @@ def test_a_huge_batch_passes_the_limit_of_locks_only_so_far() -> None:
     assert bench.acquire("b") == []
     bench.acknowledge(0, 100 + MAX_ROUNDING - 1, ACCEPT)
     assert bench.acquire("b")[0][0] == 100 + MAX_ROUNDING
+
+
+@pytest.mark.parametrize("can_be_repaired", [False, True])
+def test_an_unreadable_range_takes_no_more_than_the_room_for_unfinished_records(
+    can_be_repaired: bool,
+) -> None:
+    bench = Bench(25, 1, partition_max_record_locks=10)
+    bench.log.batches[0].is_readable, bench.log.can_be_repaired = False, can_be_repaired
+    acquired = []
+    for _ in range(20):
+        acquired += bench.acquire()
+        assert bench.core.depth(0, bench.core.end) <= 10
+        bench.wait(1)
+    assert (acquired, bench.core.start) == (([], 0) if can_be_repaired else ([(25, 25, 1)], 25))

@@ -119,6 +119,23 @@ def test_a_read_fences_the_old_leader_also_after_a_load():
     assert refusal(lambda: node.read(A, leader_epoch=1)) is ErrorCode.FENCED_LEADER_EPOCH
 
 
+@pytest.mark.parametrize("updates", [0, 500])
+@pytest.mark.parametrize("complete", [UNSET, 0])
+def test_only_a_write_or_a_reset_changes_the_epoch_to_whose_log_the_offsets_belong(updates, complete):
+    node = Coordinator(updates_per_snapshot=updates)
+    node.reset(A, UNSET)
+    node.write(A, 40, complete=complete, leader_epoch=1)
+    for leader_epoch in (2, 2, 3, 3):  # each leader loses the reply, or ends before its rewind
+        assert node.read(A, leader_epoch)[1:4] == (1, 40, complete)
+        node.reload()
+        node.tick(400)
+        node.reload()
+    node.write(A, 41, leader_epoch=3)
+    assert node.read(A, 4)[1] == 3
+    node.reset(A, 7)
+    assert node.read(A, 5)[1] == 4
+
+
 def test_a_reset_raises_the_epoch_and_clears_the_count():
     """KAFKA-20910, KAFKA-20034."""
     node = Coordinator()

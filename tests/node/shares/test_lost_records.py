@@ -61,3 +61,26 @@ def test_tasks_at_lost_offsets_are_delivered_and_a_reset_is_not_undone(tmp_path:
             assert process.log_path.read_text().count("share.rewound") == 1
         finally:
             process.kill_now()
+
+
+def test_a_queue_whose_state_is_lost_goes_on_at_the_log_start(tmp_path: Path) -> None:
+    with asyncio.Runner() as runner:
+        cluster = forked_cluster(plan_cluster(1, 1, tmp_path), SETTINGS)
+        (process,) = cluster.processes.values()
+        try:
+            address = runner.run(cluster.start(60))[1].kafka
+            assert address is not None
+            queue, _ = finish_two_tasks(address)
+            process.kill_now()
+            runner.run(process.wait())
+            (segment,) = tmp_path.rglob("__share_group_state-0/*.log")
+            os.truncate(segment, 0)
+
+            runner.run(cluster.start(60))
+            with closing(Wire(address)) as wire:
+                send_two_tasks(wire, queue)
+                assert Member(wire, queue).acquire() == [(0, 3, 1)]
+            assert runner.run(process.terminate()) == 0
+            assert process.log_path.read_text().count("share_state.lost") == 1
+        finally:
+            process.kill_now()

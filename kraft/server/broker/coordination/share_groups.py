@@ -5,6 +5,9 @@
 3. The group coordinator commits that the work is done.
 
 A new group coordinator finds the record of step 1, and goes on. One group's changes run one after another.
+
+The two logs lose records independently. A leader that finds no state therefore asks the group coordinator,
+which makes the state again if the group's record says that the state exists.
 """
 
 from __future__ import annotations
@@ -21,20 +24,24 @@ from msgspec.structs import replace
 from coordinator.group.consumer.members import JOINING
 from coordinator.group.share.commands import ShareHeartbeat, ShareHeartbeatReply, StateWork
 from coordinator.group.topics import KnownTopic
+from coordinator.share_state.formats import key_of, name_of
 from coordinator.share_state.values import UNSET, ShareKey
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.events import Events
 from kraft.server.broker.coordination.share_state.access import ShareStates
 from kraft.server.broker.coordination.share_state.coordinator import DELETE, INITIALIZE, RESET
-from kraft.server.broker.coordination.share_world import ShareWorld
+from kraft.server.broker.coordination.share_world import RESTORE, ShareWorld
 from kraft.server.broker.monitoring.high_watermarks import HighWatermarks, OffsetRange
-from metadata.image import SHARE_GROUP_STATE
+from kraft.server.transport.errors import PeerError
+from kraft.server.transport.messages import CallResult
+from metadata.image import CONSUMER_OFFSETS, SHARE_GROUP_STATE
 
 JOIN_WAIT: Final = 1.0
 """Seconds for which a joining member waits for the initialization of its partitions."""
 FIRST_PAUSE: Final = 0.1
 LONGEST_PAUSE: Final = 5.0
+RESTORE_TIMEOUT: Final = 10.0
 _LOGGED_ID: Final = 300
 
 
@@ -158,6 +165,41 @@ class ShareGroupService:
             self._lock_users[group_id] -= 1
             if not self._lock_users[group_id]:
                 del self._lock_users[group_id], self._locks[group_id]
+
+    # -- lost states ------------------------------------------------------------------------------
+
+    async def report_missing(self, key: ShareKey) -> bool:
+        """Tell the group's coordinator, on any broker, of a missing state. Returns whether it exists now."""
+        world, name = self._world, name_of(key)
+        if (topic := world.metadata.image.topics.get(CONSUMER_OFFSETS)) is None:
+            return False
+        index = self._groups.partition_of(key.group_id)
+        coordinator = topic.partitions[index].leader if 0 <= index < len(topic.partitions) else -1
+        with suppress(PeerError, KafkaError):
+            if coordinator == world.replicas.local_id:
+                return bool((await self.restore(name)).value)
+            if (peer := world.peer(coordinator)) is not None:
+                return bool((await peer.call(RESTORE, name, timeout=RESTORE_TIMEOUT)).value)
+        return False
+
+    async def restore(self, name: bytes) -> CallResult:
+        """Answer RESTORE. Nobody knows which tasks were finished, so the group begins at the log start."""
+        key = key_of(name)
+        group_id = key.group_id
+        async with self._locked(group_id):
+            stored = await self._groups.observe(group_id, lambda shard, *_: shard.shares().stored(group_id))
+            topic = stored.initialized.get(key.topic_id.bytes)
+            if topic is None or key.partition not in topic.partitions:
+                return CallResult(False)
+            await self._world.internal_topics.ensure(SHARE_GROUP_STATE)
+            (state,) = await self._states.summaries([key])
+            if state is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                return CallResult(not isinstance(state, ErrorCode))
+            self._events.warning(
+                "share_state.lost", group=group_id[:_LOGGED_ID], topic=topic.name, partition=key.partition
+            )
+            (code,) = await self._states.change([(INITIALIZE, key, 0)])
+            return CallResult(not code)
 
     # -- owed work --------------------------------------------------------------------------------
 

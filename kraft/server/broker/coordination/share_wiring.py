@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from kraft.server.broker.coordination.share_world import APPLY, FORGET, ShareWorld
+from kraft.server.broker.coordination.share_world import APPLY, FORGET, RESTORE, ShareWorld
 from kraft.server.transport.server.handlers import Handlers
 from metadata.delta import MetadataDelta
 from metadata.image import SHARE_GROUP_STATE
@@ -47,6 +47,7 @@ class ShareCoordination:
         """Register the handlers of other brokers' calls."""
         handlers.handle(APPLY, lambda _link, value: self.states().coordinator.handle(value))
         handlers.handle(FORGET, lambda _link, value: self.states().forget_locally(value))
+        handlers.handle(RESTORE, lambda _link, name: self.groups().restore(name))
 
     def reconcile(self) -> None:
         """See `CoordinatorRuntime.reconcile`."""

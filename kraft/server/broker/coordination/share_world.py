@@ -20,6 +20,8 @@ APPLY: Final = "shares.apply"
 """Carries commands to a share coordinator; Kafka's five ShareGroupState requests."""
 FORGET: Final = "shares.forget"
 """Tells a partition's leader that a share partition's state was reset or deleted."""
+RESTORE: Final = "shares.restore"
+"""Tells a group's coordinator that a partition's leader has found no state."""
 TASKS: Final = "shares.tasks"
 """Asks a partition's leader for the figures of share partitions; see `monitoring/share_tasks.py`."""
 

@@ -94,9 +94,9 @@ class DeadLetters:
         await self._context.metadata.wait_until(has_changed, seconds)
 
     async def _write_all(self) -> None:
-        """Try each letter once. A letter that is too large does not hold back the others."""
+        """Try each letter once. A letter that is too large, or awaits a repair, holds back no other."""
         core, offset = self._core, 0
-        too_large: KafkaError | None = None
+        problem: KafkaError | None = None
         while dead := list(islice(core.dead_records(offset), LETTERS_AT_ONCE)):
             if not core.settings.dead_letter_topic:
                 if self._world.wants_letters(core.key.group_id):
@@ -106,19 +106,21 @@ class DeadLetters:
             topic = await self._topic(core.settings.dead_letter_topic)
             config = self._context.configuration.log_config(self._context.metadata.image, topic.name)
             limit = min(config.max_message_bytes, config.segment_bytes)
-            copies = core.settings.dead_letter_copies_record
-            letters = await self._read(LetterReader(self._replica, core.key.group_id, dead, copies=copies))
-            for group in grouped(letters, limit - BATCH_OVERHEAD):
+            copies, committed = core.settings.dead_letter_copies_record, core.settings.read_committed
+            reader = LetterReader(
+                self._replica, core.key.group_id, dead, copies=copies, read_committed=committed
+            )
+            for group in grouped(await self._read(reader), limit - BATCH_OVERHEAD):
                 batch = await self._build(group, limit)
                 if len(batch) <= limit:
                     await self._send(topic, group, batch)
-                elif too_large is None:
+                elif problem is None:
                     sizes = f"{len(batch)} bytes, and max.message.bytes of {topic.name} allows {limit}"
                     reason = f"the letter of offset {group[0].offset} has {sizes}"
-                    too_large = KafkaError(ErrorCode.MESSAGE_TOO_LARGE, reason)
-            offset = letters[-1].offset + 1
-        if too_large is not None:
-            raise too_large
+                    problem = KafkaError(ErrorCode.MESSAGE_TOO_LARGE, reason)
+            offset, problem = reader.next_offset, problem or reader.damage
+        if problem is not None:
+            raise problem
 
     def _drop_all(self) -> None:
         """Archive the records without letters: the operator has taken the group's topic away."""

@@ -46,6 +46,8 @@ TIMER_GRAIN: Final = 0.01
 """Shortest time in seconds between two searches for ended locks, and between two rounds of watches."""
 FETCHES_PER_STEP: Final = 64
 LEASE: Final = 0.25
+REPORT_INTERVAL: Final = 60.0
+"""Seconds between two warnings about unreadable records."""
 
 _FINAL_ERRORS: Final = {
     ErrorCode.FENCED_LEADER_EPOCH: ErrorCode.NOT_LEADER_OR_FOLLOWER,
@@ -109,7 +111,7 @@ class LedPartition:
         self._next_pause = FIRST_PAUSE
         self.unleased: dict[WaitingFetch, None] = {}
         """Fetches that would have records, and wait for the end of a write."""
-        self._lease_end = -inf
+        self._lease_end = self._reports_at = -inf
         self._write_began: float | None = None
         replica.watchers[self] = None
 
@@ -189,15 +191,22 @@ class LedPartition:
         payloads = [batches.payload(batch, ranges) for batch, ranges in acquisition.pieces]
         batches.finish(core.start)
         self._set_timer(core.next_deadline)
-        if core.needs_write:
+        if acquisition.unreadable:
+            self._report_unreadable(acquisition.unreadable[0][0], acquisition.unreadable[-1][1])
+        if core.needs_write or acquisition.unreadable:
             self.wake()
         if payloads:
             return acquisition.ranges, payloads
         if acquisition.error:
-            # A replicated log gets repaired. Clients retry this error, but raise for CORRUPT_MESSAGE.
-            is_repaired = bool(self.replica.leads().followers)
-            raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR if is_repaired else acquisition.error)
+            raise KafkaError(acquisition.error)
         return None
+
+    def _report_unreadable(self, first: int, end: int) -> None:
+        if (now := self._world.now()) >= self._reports_at:
+            self._reports_at = now + REPORT_INTERVAL
+            self._events().warning(
+                "share.unreadable", offset=first, end=end, awaits_repair=self._batches.can_be_repaired
+            )
 
     def acknowledge(self, member: str, ranges: Sequence[Acknowledged], request: AwaitedWrite) -> bool:
         """Returns whether `request.stored` will be called. Raises KafkaError; nothing has changed then."""
@@ -327,6 +336,8 @@ class LedPartition:
             start = await self._first_offset() if stored.start_offset == UNSET else stored.start_offset
         except KafkaError as error:
             self.load_error = _FINAL_ERRORS.get(error.code, ErrorCode.NONE)
+            if self._next_pause < LONGEST_PAUSE <= 2 * self._next_pause:
+                self._events().warning("share.load_delayed", reason=str(error))
             self._begin_pause()
         except StorageError as error:
             world.context.on_storage_failure(error)
@@ -348,7 +359,13 @@ class LedPartition:
         Other records take the lost offsets, and would count as finished.
         """
         states, log = self._world.states, self.replica.log
-        stored = await states.read(key, self.role.epoch)
+        try:
+            stored = await states.read(key, self.role.epoch)
+        except KafkaError as error:
+            groups = self._world.context.share_coordination.groups()
+            if error.code is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION or not await groups.report_missing(key):
+                raise
+            stored = await states.read(key, self.role.epoch)
         if stored.leader_epoch == self.role.epoch or stored.start_offset == UNSET:
             return stored
         reached = stored.batches[-1][1] + 1 if stored.batches else stored.start_offset

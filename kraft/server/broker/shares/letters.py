@@ -12,6 +12,8 @@ from kafkawire.batches.reader import parse_records
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, DecodedRecord, RawRecord, check_crc, read_header
+from kraft.server.broker.shares.stored_batches import is_aborted
+from kraft.server.broker.shares.unreadable import can_be_repaired, end_of_unreadable
 from logstore.segments.stored_records import visit_records
 from logstore.steps import LogSteps
 from replication.partition import LocalReplica
@@ -41,11 +43,25 @@ class Letter(NamedTuple):
 
 
 class LetterReader:
-    """Reads the letters of ascending records. With `copies`, the letters get keys and values."""
+    """Reads the letters of ascending records. With `copies`, the letters get keys and values.
+
+    With `read_committed`, no letter has a record that may be aborted, since a replay would commit the record.
+    """
 
     def __init__(
-        self, replica: LocalReplica, group_id: str, dead: Iterable[DeadRecord], *, copies: bool
+        self,
+        replica: LocalReplica,
+        group_id: str,
+        dead: Iterable[DeadRecord],
+        *,
+        copies: bool,
+        read_committed: bool,
     ) -> None:
+        self.next_offset = 0
+        """The records before this offset have their letters, or await a repair."""
+        self.damage: KafkaError | None = None
+        """The reason why records await a repair."""
+        self._read_committed = read_committed
         self._replica = replica
         self._group_id = group_id
         self._copies = copies
@@ -54,26 +70,49 @@ class LetterReader:
         self._size = 0
 
     def read(self) -> LogSteps[list[Letter]]:
-        """The letters of one or more of the first records. Raises KafkaError, StorageError."""
-        replica, log = self._replica, self._replica.log
+        """Deal with one or more of the first records. Raises KafkaError, StorageError."""
+        replica = self._replica
         while self._dead and self._size < MAX_READ_BYTES:
             offset = self._dead[0].offset
             if offset >= replica.high_watermark:
                 raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE, f"offset {offset} is not committed yet")
-            found = log.read(offset, 1, up_to=replica.high_watermark) if offset >= log.start_offset else None
-            if found is None or not found.size:
-                self._add_missing(offset + 1)
+            try:
+                batch = self._batch_at(offset)
+            except KafkaError as error:
+                self._pass_unreadable(offset, error)
             else:
-                yield from self._read_batch(found.bytes())
+                if batch is None:
+                    self._add_missing(offset + 1)
+                else:
+                    yield from self._read_batch(batch)
             yield None
         return self._letters
 
+    def _batch_at(self, offset: int) -> bytes | None:
+        """None if the record is gone. Raises KafkaError if the record is unreadable; StorageError."""
+        log = self._replica.log
+        if (
+            offset < log.start_offset
+            or not (found := log.read(offset, 1, up_to=self._replica.high_watermark)).size
+        ):
+            return None
+        batch = found.bytes()
+        header = read_header(batch)
+        if header.size != len(batch) or not check_crc(batch, 0, header):
+            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the batch at offset {offset} is damaged")
+        return None if header.is_control or (self._read_committed and is_aborted(log, header)) else batch
+
+    def _pass_unreadable(self, offset: int, error: KafkaError) -> None:
+        end = end_of_unreadable(self._replica.log, offset)
+        if can_be_repaired(self._replica):
+            self.damage = error
+            while self._dead and self._dead[0].offset < end:
+                self.next_offset = self._dead.popleft().offset + 1
+        else:
+            self._add_missing(end)
+
     def _read_batch(self, batch: bytes) -> LogSteps[None]:
         header, dead = read_header(batch), self._dead
-        if not check_crc(batch, 0, header):  # a repair may bring the records back
-            raise KafkaError(
-                ErrorCode.CORRUPT_MESSAGE, f"the batch at offset {header.base_offset} is corrupt"
-            )
         single = header._replace(record_count=1)
 
         def visit(raw: RawRecord) -> bool:
@@ -95,6 +134,7 @@ class LetterReader:
 
     def _add(self, record: DecodedRecord | None, batch: BatchHeader | None) -> None:
         offset, deliveries, is_rejected = self._dead.popleft()
+        self.next_offset = offset + 1
         facts = {
             "topic": self._replica.topic,
             "partition": self._replica.index,

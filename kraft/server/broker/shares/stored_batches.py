@@ -3,26 +3,31 @@
 Fifty workers that each take one record of a large batch would each receive and decode the whole batch.
 Instead the batch is read, decompressed and indexed once. Each worker gets a batch with the original header
 and only its own records, as if compaction had removed the others.
+
+Bytes are judged in the step that reads them. Compaction may remove an aborted transaction from the index at
+any later moment. A batch with a wrong checksum counts as unreadable, because a client would reject its tasks.
 """
 
 from __future__ import annotations
 
 from array import array
 from bisect import bisect_right
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import suppress
 from operator import attrgetter
 from typing import Final
 
 import msgspec
 
-from kafkawire.batches.header import COMPRESSION_MASK, CONTROL, LOG_OVERHEAD, TRANSACTIONAL
+from kafkawire.batches.header import COMPRESSION_MASK, CONTROL, LOG_OVERHEAD
 from kafkawire.batches.rewriter import shortened_batch
 from kafkawire.codec.varints import read_varint
 from kafkawire.compression import decompress
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, headers, read_header
+from kraft.server.broker.shares.unreadable import can_be_repaired, end_of_unreadable
 from logstore.disk.storage import StorageError
-from logstore.log import LogSlice
+from logstore.log import Log, LogSlice
 from replication.partition import LocalReplica
 
 WINDOW: Final = 64 * 1024
@@ -38,6 +43,12 @@ _PARSED_BATCH_BYTES: Final = 600
 _END: Final = attrgetter("end")
 
 Payload = bytes | memoryview | LogSlice
+
+
+def is_aborted(log: Log, header: BatchHeader) -> bool:
+    """Whether a batch that is in the log now was aborted. Raises like `Log.aborted_transactions`."""
+    aborted = log.aborted_transactions(header.base_offset, header.next_offset)
+    return header.is_transactional and any(producer_id == header.producer_id for producer_id, _ in aborted)
 
 
 class _Records:
@@ -150,10 +161,13 @@ class StoredBatches:
                     if window is not self._windows[0]:
                         self._windows.reverse()
                     return batch
-            found = self._replica.log.read(offset, WINDOW, up_to=self.end)
+            try:
+                found, aborted = self._find(offset, WINDOW)
+            except KafkaError:  # damage may hide the outcome of a later batch only
+                found, aborted = self._find(offset, 1)
             if not found.size:
                 return None
-            window = self._read(offset, found)
+            window = self._read(offset, found, aborted)
             self._windows = [window, *self._windows[:1]]
             if (batch := window.at(offset)) is None:
                 raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"no batch at offset {offset}")
@@ -162,22 +176,55 @@ class StoredBatches:
             self._on_storage_failure(error)
             raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR) from error
 
-    def _read(self, offset: int, found: LogSlice) -> _Window:
-        if found.size > WINDOW:
-            header = read_header(found.file.read_at(found.position, BATCH_OVERHEAD))
-            # The size 0 ends the window with this acquisition, because the file may go.
-            return _Window(offset, found.next_offset, 0, iter(()), [self._batch(header, found)])
-        data = memoryview(found.bytes())
-        parsed = (self._batch(header, data[at : at + header.size]) for at, header in headers(data))
-        return _Window(offset, found.next_offset, found.size, parsed)
+    @property
+    def can_be_repaired(self) -> bool:
+        """See `Batches`."""
+        return can_be_repaired(self._replica)
 
-    def _batch(self, header: BatchHeader, data: memoryview | LogSlice) -> StoredBatch:
+    def end_of_unreadable(self, offset: int) -> int:
+        """See `Batches`."""
+        try:
+            return end_of_unreadable(self._replica.log, offset)
+        except StorageError as error:
+            self._on_storage_failure(error)
+            return offset
+
+    def _find(self, offset: int, size: int) -> tuple[LogSlice, Collection[int]]:
+        """Batches, and the producers that have aborted a transaction among them."""
+        log = self._replica.log
+        found = log.read(offset, size, up_to=self.end)
+        if not (self._read_committed and found.size):
+            return found, ()
+        return found, {producer_id for producer_id, _ in log.aborted_transactions(offset, found.next_offset)}
+
+    def _read(self, offset: int, found: LogSlice, aborted: Collection[int]) -> _Window:
+        if found.size > WINDOW:
+            is_checked = found.size <= MAX_CUT_BYTES
+            head = found.file.read_at(found.position, found.size if is_checked else BATCH_OVERHEAD)
+            header = read_header(head)
+            is_whole = header.size == found.size and (not is_checked or check_crc(head, 0, header))
+            batches = [self._batch(header, found, aborted)] if is_whole else []
+            # The size 0 ends the window with this acquisition, because the file may go.
+            return _Window(offset, found.next_offset, 0, iter(()), batches)
+        parsed = self._whole_batches(memoryview(found.bytes()), aborted)
+        return _Window(offset, found.next_offset, found.size, iter(list(parsed)) if aborted else parsed)
+
+    def _whole_batches(self, data: memoryview, aborted: Collection[int]) -> Iterator[StoredBatch]:
+        """The batches before the first damaged one."""
+        with suppress(KafkaError):
+            for at, header in headers(data):
+                if not check_crc(data, at, header):
+                    return
+                yield self._batch(header, data[at : at + header.size], aborted)
+
+    def _batch(
+        self, header: BatchHeader, data: memoryview | LogSlice, aborted: Collection[int]
+    ) -> StoredBatch:
         first, attributes = header.base_offset, header.attributes
         end = first + header.last_offset_delta + 1
         is_deliverable = header.record_count > 0 and not attributes & CONTROL
-        if is_deliverable and self._read_committed and attributes & TRANSACTIONAL:
-            aborted = self._replica.log.aborted_transactions(first, end)
-            is_deliverable = all(producer_id != header.producer_id for producer_id, _ in aborted)
+        if is_deliverable and header.producer_id in aborted:
+            is_deliverable = not is_aborted(self._replica.log, header)
         return StoredBatch(first, end, header.batch_length + LOG_OVERHEAD, is_deliverable, header, data)
 
     def payload(self, batch: StoredBatch, ranges: Sequence[tuple[int, int]]) -> Payload:

@@ -1,0 +1,39 @@
+"""Measures a part of a log that cannot be read, so that a queue can go on behind that part."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from kafkawire.errors import KafkaError
+from logstore.log import Log
+from logstore.segments.segment import Segment
+from replication.partition import LocalReplica
+
+
+def can_be_repaired(replica: LocalReplica) -> bool:
+    """Whether another replica may have the records that this leader cannot read. Raises KafkaError."""
+    return bool(replica.leads().followers)
+
+
+def end_of_unreadable(log: Log, offset: int) -> int:
+    """The end of a range without a readable record, from the unreadable `offset` on. Raises StorageError.
+
+    A damaged header may claim any range. Its claim counts only as far as the next header agrees.
+    """
+    segments = log.integrity.content.segments
+    segment = segments.all[segments.holding(offset)]
+    with suppress(KafkaError):
+        return max(offset + 1, _proven_end(segment, offset))
+    return offset + 1
+
+
+def _proven_end(segment: Segment, offset: int) -> int:
+    batches = segment.scan(segment.locate(offset))
+    if (found := next(batches, None)) is None:
+        lacks_end = segment.locate(segment.next_offset - 1) == segment.size
+        return segment.next_offset if lacks_end else offset
+    position, header = found
+    end = header.base_offset if header.base_offset > offset else header.next_offset
+    if (successor := next(batches, None)) is not None:
+        return end if end <= successor[1].base_offset else offset
+    return end if position + header.size == segment.size and end <= segment.next_offset else offset
