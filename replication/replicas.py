@@ -28,6 +28,7 @@ from replication.fetches.fetcher import LeaderFetcher
 from replication.fetches.throttles import ByteBudget
 from replication.follower import FollowerRole
 from replication.leader import LeaderRole
+from replication.leaderless import LeaderlessReplicas
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
@@ -84,6 +85,7 @@ class Replicas:
         self.local_id = local_id
         self.outbox = outbox
         self.fetchers: dict[int, LeaderFetcher] = {}
+        self.leaderless = LeaderlessReplicas()
         self.is_cut_off = False
         """Whether other brokers have probably taken over the replicated partitions; see `set_cut_off`."""
         self._absent: set[int] = set()
@@ -247,6 +249,7 @@ class Replicas:
             key = (gone.topic_id.bytes, gone.partition)
             self._unopened.pop(key, None)
             self.postponed.pop(key, None)
+            self.leaderless.forget(key)
             if key in self._by_key:
                 self._due.want(key, Urgency.GONE).gone = True
         if changes.broker_configs or allows(old, Level.BEST_COPY) != allows(image, Level.BEST_COPY):
@@ -257,6 +260,8 @@ class Replicas:
             key = (change.topic_id.bytes, change.partition)
             known = self._by_key.get(key)
             self.postponed.pop(key, None)
+            if known is None:
+                self.leaderless.forget(key)  # until the log is open, or postponed again
             if known is None and self.local_id in change.new.offline:
                 self._unopened.pop(key, None)
             elif known is None:
@@ -346,6 +351,7 @@ class Replicas:
             wanted = self._unopened.pop(key, None)
             if wanted is not None and isinstance(error, NoRoomForLogError):
                 self.postponed[key] = wanted
+                self.leaderless.note(key, None, wanted.new, self._now)
             return None
 
     def resume_postponed(self) -> None:
@@ -413,6 +419,7 @@ class Replicas:
     def _give_role(self, partition: LocalReplica, image: PartitionImage, now: float) -> None:
         before = partition.role
         partition.update(image, self.broker_epoch_if_eligible, now)
+        self.leaderless.note(partition.key, partition, image, now)
         after = partition.role
         if before == after:
             if isinstance(after, FollowerRole) and self.fetchers[after.leader_id].resume(partition):
@@ -443,6 +450,7 @@ class Replicas:
             self.fetchers[partition.role.leader_id].unfollow(partition.key)
             self._fetchers_changed[partition.role.leader_id] = None
         partition.close()
+        self.leaderless.forget(partition.key)
         del self._by_key[partition.key]
         del self._by_ref[partition.key]
         del self._by_ref[partition.topic, partition.index]

@@ -279,7 +279,10 @@ class BrokerProcess:
 
     def _heartbeat(self) -> None:
         applied = -1 if self.image is None else self.image.offset
-        heartbeat = BrokerHeartbeat(self.broker_id, self.broker_epoch, applied, want_shutdown=self._leaving)
+        log_ends = self.replicas.leaderless.take_reports(self.now)
+        heartbeat = BrokerHeartbeat(
+            self.broker_id, self.broker_epoch, applied, want_shutdown=self._leaving, log_ends=log_ends
+        )
         self.cluster.controller.ask(
             self.broker_id, heartbeat, lambda outcome: self.enter(self._on_heartbeat_reply, outcome)
         )

@@ -247,6 +247,14 @@ FAILURE_DETECTION: Final = (
         "the controller saw a broker disconnect, `broker.disconnect.grace.ms` applies.",
         _NATURAL,
     ),
+    controller_setting(
+        "unclean.recovery.timeout.ms",
+        _INT,
+        300_000,
+        "Ours, after KIP-966. Longest time that an election after unclean stops waits for a further replica "
+        "that may have the best log.",
+        _NATURAL,
+    ),
     broker_setting(
         "initial.broker.registration.timeout.ms",
         _INT,

@@ -89,7 +89,8 @@ def register(
     sessions.start(command.broker_id, epoch, now)
     is_comparable = command.log_dirs and not command.has_offline_log_dirs
     missing = set(existing.all_log_dirs) - set(command.log_dirs) if existing and is_comparable else ()
-    return Decision(records, RegisterBrokerReply(epoch, len(missing)))
+    is_older_copy = existing is not None and 0 <= command.previous_broker_epoch < existing.epoch
+    return Decision(records, RegisterBrokerReply(epoch, len(missing), is_older_copy))
 
 
 def catch_up(view: View, command: RegisterBroker) -> list[MetadataRecord]:

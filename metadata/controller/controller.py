@@ -64,6 +64,7 @@ from metadata.controller.decision import (
     check_items,
 )
 from metadata.controller.joining import JoinCommand, decide_joining
+from metadata.controller.partitions.best_copy import BestCopies
 from metadata.controller.partitions.broken_links import LinkReports, route_around
 from metadata.controller.partitions.isr import alter_partition
 from metadata.controller.partitions.offline_replicas import note_log_dirs
@@ -150,6 +151,7 @@ class Controller:
         self._leaving: set[int] = set()
         """Brokers that stay active while they are being removed from their partitions."""
         self._links = LinkReports()
+        self._copies = BestCopies()
         self.controller_support: Callable[[], ControllerSupport] = dict
         """Returns the levels of the other controllers. Set it before `begin`."""
 
@@ -203,7 +205,7 @@ class Controller:
             case IncrementalAlterConfigs():
                 return (yield from alter_configs(view, command, self.controller_support()))
             case ElectLeaders():
-                return (yield from elect_leaders(view, command))
+                return (yield from elect_leaders(view, command, self._copies))
             case AlterPartitionReassignments():
                 return (yield from alter_reassignments(view, command))
             case AlterClientQuotas():
@@ -287,10 +289,15 @@ class Controller:
             led = leads_anything(view, broker.broker_id)
             view = yield from self._withdraw(view, frozenset({broker.broker_id}))
         decision = brokers.heartbeat(view, self._sessions, command, now, led=led)
-        if broker.fenced and decision.records and has_many_leaderless(view):
+        self._copies.note(command)
+        has_many = broker.fenced and bool(decision.records) and has_many_leaderless(view)
+        if decision.records and (has_many or command.log_ends):
             view = yield decision.records
-            yield from elect_for_leaderless(view)
             decision = Decision((), decision.reply)
+        if has_many:
+            view = yield from elect_for_leaderless(view)
+        if elected := self._copies.elect(view, command, lambda each: self._sessions.occupied(each, now)):
+            view = yield elected
         if not self._links.confirmed:
             return decision
         for reporter in () if decision.records else reporters:

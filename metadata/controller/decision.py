@@ -12,7 +12,7 @@ from msgspec.structs import astuple, replace
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, ConfigLayers, ConfigValue, value_of
 from metadata.image import BrokerImage, BrokerState, MetadataImage
-from metadata.levels import ELR_VERSION, level_of
+from metadata.levels import ELR_VERSION, Level, allows, level_of
 from metadata.new_replicas import takes_new_replicas
 from metadata.quotas.buckets import DEFAULT_WINDOWS, Windows
 from metadata.records import MetadataRecord
@@ -113,6 +113,7 @@ class ControllerConfig(msgspec.Struct, frozen=True):
     initial_records: tuple[MetadataRecord, ...] = ()
     """The users with which an empty metadata log begins."""
     quota_windows: Windows = DEFAULT_WINDOWS
+    unclean_recovery_timeout: float = 300.0
 
     @classmethod
     def from_settings(cls, cluster_id: str, static: Mapping[str, str]) -> ControllerConfig:
@@ -133,6 +134,7 @@ class ControllerConfig(msgspec.Struct, frozen=True):
             session_timeout=number("broker.session.timeout.ms") / 1000,
             disconnect_grace=number("broker.disconnect.grace.ms") / 1000,
             takeover_grace=number("broker.takeover.grace.ms") / 1000,
+            unclean_recovery_timeout=number("unclean.recovery.timeout.ms") / 1000,
             num_partitions=number("num.partitions"),
             default_replication_factor=number("default.replication.factor"),
             delete_topic_enable=bool(value("delete.topic.enable")),
@@ -150,6 +152,8 @@ class TopicRules(msgspec.Struct, frozen=True):
     min_isr: int
     unclean: bool
     keeps_elr: bool = True
+    compares_logs: bool = False
+    """Whether all brokers report their log ends (see `best_copy`)."""
 
 
 class View:
@@ -215,4 +219,5 @@ class View:
         layers = self.layers(overrides)
         min_isr = value_of(_MIN_ISR, layers)
         assert isinstance(min_isr, int)
-        return TopicRules(min_isr, bool(value_of(_UNCLEAN, layers)), level_of(self.image, ELR_VERSION) > 0)
+        unclean, keeps_elr = bool(value_of(_UNCLEAN, layers)), level_of(self.image, ELR_VERSION) > 0
+        return TopicRules(min_isr, unclean, keeps_elr, allows(self.image, Level.BEST_COPY))

@@ -29,11 +29,12 @@ from metadata.controller.commands.all_commands import (
     Reply,
 )
 from metadata.controller.controller import Deciding
-from metadata.controller.decision import ControllerConfig
+from metadata.controller.decision import ITEMS_PER_STEP, ControllerConfig
 from metadata.controller.instant import InstantController
 from metadata.image import BrokerImage, MetadataImage, PartitionImage, TopicImage
 from metadata.invariants import image_violations, transition_violations
 from metadata.levels import BROKER_FEATURES
+from metadata.log_ends import LogEnd
 from metadata.records import Endpoint, LeaderRecoveryState, MetadataRecord, PeerEndpoint
 
 
@@ -43,6 +44,8 @@ class Cluster:
     def __init__(self, config: ControllerConfig) -> None:
         self.now = 100.0
         self.incarnations = 0
+        self.has_equal_logs = True
+        """Whether each `heartbeat` is followed by `report_equal_logs`, so that the ranks decide."""
         self.epochs: dict[int, int] = {}
         self.disks: dict[int, tuple[UUID, ...]] = {}
         self.controller = InstantController(config, random.Random(1), self.now, self._check)
@@ -116,7 +119,24 @@ class Cluster:
             BrokerHeartbeat(broker_id, self.epochs[broker_id], applied, want_fence, want_shutdown, limps)
         )
         assert isinstance(reply, BrokerHeartbeatReply)
+        if self.has_equal_logs:
+            self.report_equal_logs()
         return reply
+
+    def report_equal_logs(self) -> None:
+        """Let the active brokers report equal logs of their leaderless partitions, after a long wait."""
+        for waited in (0.0, 3600.0):
+            for broker in [each for each in self.image.brokers.values() if each.active]:
+                logs = [
+                    LogEnd(entry.topic.topic_id, entry.number, entry.partition.leader_epoch, waited=waited)
+                    for entry in self.image.topics.partitions()
+                    if not entry.partition.has_leader and broker.broker_id in entry.partition.replicas
+                ]
+                for first in range(0, len(logs), ITEMS_PER_STEP):
+                    share = tuple(logs[first : first + ITEMS_PER_STEP])
+                    self.ask(
+                        BrokerHeartbeat(broker.broker_id, broker.epoch, self.image.offset, log_ends=share)
+                    )
 
     def start(self, *broker_ids: int, racks: dict[int, str] | None = None) -> None:
         """Register brokers and unfence them."""

@@ -230,6 +230,8 @@ def _membership(base: _Base, fetch_server: FetchServer) -> _Membership:
         heartbeat_settings(configuration.seconds("broker.heartbeat.interval.ms"), session_timeout),
         lambda: base.metadata.image.offset,
         lambda: base.stalls.in_cooldown(base.clock.monotonic()),
+        base.replicas.leaderless,
+        base.clock.monotonic,
     )
     isolation = Isolation(
         node_id,
@@ -607,6 +609,8 @@ class BrokerServer:
         self.groups.runtime.reconcile()
         self.transactions.coordinator.reconcile()
         self._coordination.sharing.reconcile()
+        if self.replicas.leaderless.has_due_reports:
+            self._membership.lifecycle.nudge()
 
     def _publish(self, image: MetadataImage) -> None:
         """Publish an image to clients, handlers and coordinators."""

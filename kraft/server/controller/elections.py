@@ -21,7 +21,7 @@ class UncleanReason(StrEnum):
     """Why a replica leads that was neither in sync nor eligible."""
 
     LAST_LEADER_RETURNED = "last_leader_returned"
-    """The replica stopped uncleanly, and has its log. Only a power cut can have taken records from it."""
+    """The replica had all committed records until its unclean stop. Only its disk can have lost any."""
     OUT_OF_SYNC = "out_of_sync"
     """Another replica was in sync for longer. Records that only this other replica had are lost."""
     LOG_LOST = "log_lost"
@@ -34,7 +34,8 @@ def unclean_reason(old: PartitionImage, leader: int, image: MetadataImage) -> Un
     if any(member.broker_id == leader and brokers.have_lost(member) for member in old.former_isr):
         return UncleanReason.LOG_LOST
     latest = (*old.isr, *(member.broker_id for member in old.former_isr), *old.last_known_elr)
-    return UncleanReason.LAST_LEADER_RETURNED if latest[:1] == (leader,) else UncleanReason.OUT_OF_SYNC
+    was_complete = latest[:1] == (leader,) or leader in old.unclean_elr
+    return UncleanReason.LAST_LEADER_RETURNED if was_complete else UncleanReason.OUT_OF_SYNC
 
 
 class PartitionElections:

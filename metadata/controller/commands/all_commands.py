@@ -71,6 +71,7 @@ from metadata.controller.commands.topic_commands import (
 )
 from metadata.controller.commands.voter_commands import MarkController
 from metadata.disk_use import DiskUse
+from metadata.log_ends import LogEnd
 from metadata.records import (
     Endpoint,
     LeaderRecoveryState,
@@ -174,6 +175,8 @@ class RegisterBrokerReply(msgspec.Struct, frozen=True):
     broker_epoch: int
     missing_log_dirs: int = 0
     """Number of log directories that the previous registration had and this registration lacks."""
+    is_older_copy: bool = False
+    """Whether the clean shutdown marker predates the previous registration, as in a restored backup."""
 
 
 class ShortenedLog(NamedTuple):
@@ -226,6 +229,10 @@ class BrokerHeartbeat(msgspec.Struct, frozen=True):
     """Sent while the metadata differ from the report."""
     disks: tuple[DiskUse, ...] = ()
     """Empty from a broker of an earlier release."""
+    log_ends: tuple[LogEnd, ...] = ()
+    """Of up to ITEMS_PER_STEP leaderless partitions. Empty only if the broker has no such partition."""
+    is_older_copy: bool = False
+    """From the reply to the registration; sent with `log_ends`."""
 
 
 class BrokerHeartbeatReply(msgspec.Struct, frozen=True):

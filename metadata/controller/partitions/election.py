@@ -11,9 +11,9 @@ existing partitions follow these rules:
 - A reassignment (KIP-455) completes when all added replicas are in sync. The removed replicas leave in the
   same record.
 - The leader is elected from the ISR, else from the eligible replicas.
-- If both sets are empty, the last ISR member is elected when it returns with its disk (`former_isr`). If the
-  topic allows it, any replica with a log is elected. Both cases may lose records, as the recovery state
-  shows.
+- If both sets are empty, the partition waits until the last ISR member returns with its disk (`former_isr`).
+  If the topic allows it, any replica with a log ends the wait. The best log is then elected (`best_copy`).
+  Both cases may lose records, as the recovery state shows.
 - At `eligible.leader.replicas.version` 0, only the last members of an empty ISR are eligible. Kafka keeps the
   last member in the ISR instead.
 """
@@ -58,7 +58,7 @@ class Change(msgspec.Struct, frozen=True):
     `isr` is the target ISR. `lost` lists replicas that shut down uncleanly. `recovery` is the state reported
     by the leader. `assignment` holds the target replicas, or None if unchanged. `leader` is elected if it
     may lead and is in sync, or is eligible while no in-sync replica may lead. `offline` lists replicas whose
-    log directory has just failed.
+    log directory has just failed. `best_log` is the result of comparing the replicas' logs.
     """
 
     isr: tuple[int, ...]
@@ -68,6 +68,7 @@ class Change(msgspec.Struct, frozen=True):
     assignment: ReplicaSets | None = None
     leader: int = NO_LEADER
     offline: frozenset[int] = frozenset()
+    best_log: int = NO_LEADER
 
 
 class _State(NamedTuple):
@@ -104,9 +105,9 @@ def change_partition(
     before = before._replace(former=former_isr(partition, isr, assignment.replicas, brokers))
     if partition.offline or change.offline:
         offline = tuple(sorted(change.offline.union(partition.offline).intersection(assignment.replicas)))
-        state = _elect(partition, before, change, brokers.without(offline))._replace(offline=offline)
+        state = _elect(partition, before, change, rules, brokers.without(offline))._replace(offline=offline)
     else:
-        state = _elect(partition, before, change, brokers)
+        state = _elect(partition, before, change, rules, brokers)
     if state.isr != isr:
         state = _without_replaced(state, brokers)
     if not rules.keeps_elr and state.isr:
@@ -155,7 +156,9 @@ def _unclean_elr(partition: PartitionImage, state: _State, lost: frozenset[int])
     return tuple(each for each in state.assignment.replicas if each in unclean and each not in state.isr)
 
 
-def _elect(partition: PartitionImage, state: _State, change: Change, brokers: Brokers) -> _State:
+def _elect(
+    partition: PartitionImage, state: _State, change: Change, rules: TopicRules, brokers: Brokers
+) -> _State:
     """The state after the leader election."""
     may_lead = brokers.may_lead
     replicas = state.assignment.replicas
@@ -175,7 +178,9 @@ def _elect(partition: PartitionImage, state: _State, change: Change, brokers: Br
         elr = tuple(replica for replica in replicas if replica in others)
         return state._replace(isr=(leader,), elr=elr, leader=leader)
     last = _elected_with_loss(partition, state, change.election, brokers)
-    if last is None:
+    if last is not None and change.best_log != NO_LEADER:
+        last = change.best_log
+    elif last is None or (rules.compares_logs and _has_rival(last, replicas, change.election, brokers)):
         return state._replace(leader=NO_LEADER)
     return _State((last,), (), (), last, LeaderRecoveryState.RECOVERING, state.assignment, state.former)
 
@@ -193,6 +198,12 @@ def _elected_with_loss(
     if leader is None and election is Election.FORCED:
         leader = next(filter(brokers.may_lead, replicas), None)
     return leader
+
+
+def _has_rival(leader: int, replicas: tuple[int, ...], election: Election, brokers: Brokers) -> bool:
+    """Whether the log of another replica must be compared first. An operator's election does not wait."""
+    counts = brokers.may_lead if election is Election.UNCLEAN else brokers.registered.__contains__
+    return election is not Election.FORCED and any(each != leader and counts(each) for each in replicas)
 
 
 def _record(

@@ -1,9 +1,11 @@
 """Ranks the replicas of a partition whose ISR and ELR are both empty.
 
-A replica that left the ISR later has more records, so the last to leave becomes leader. The partition waits
-while that broker is down. A broker that returns without the log has lost its copy (see `reported_logs`). The
-previous replica in the ranking is then next. Replicas that were never in the ISR come last, and not at all
-while a reassignment could remove a missing disk. If all copies are lost, any replica leads with an empty log.
+A replica that left the ISR later had more records, so the partition waits for the last to leave. That replica
+leads unless another has a better log (see `best_copy`).
+
+A broker that returns without the log has lost its copy (see `reported_logs`). The previous replica in the
+ranking is then next. Replicas that were never in the ISR come last, and not at all while a reassignment could
+remove a missing disk. If all copies are lost, any replica leads with an empty log.
 
 The logs of an unregistered broker are not lost, since the broker may rejoin. Neither are the logs in an
 offline log directory.
@@ -75,12 +77,21 @@ def _directories_of(brokers: Brokers, broker_id: int) -> tuple[UUID, ...]:
     return () if broker is None else broker.log_dirs
 
 
+def former_members(partition: PartitionImage) -> Sequence[FormerMember]:
+    """The former members of the ISR, the latest first."""
+    return partition.former_isr or _last_known(partition)
+
+
+def _last_known(partition: PartitionImage) -> list[FormerMember]:
+    """Earlier releases did not record former members."""
+    return [FormerMember(each, ()) for each in partition.last_known_elr if each in partition.replicas]
+
+
 def last_copy(
     partition: PartitionImage, members: Sequence[FormerMember], replicas: Sequence[int], brokers: Brokers
 ) -> int | None:
     """The replica with the most complete log if it may lead now; None while the partition has to wait."""
-    if not members:  # earlier releases did not record former members
-        members = [FormerMember(member, ()) for member in partition.last_known_elr if member in replicas]
+    members = members or [each for each in _last_known(partition) if each.broker_id in replicas]
     if not members:
         return None
     copies = with_copies(members, replicas, brokers)

@@ -21,6 +21,7 @@ from metadata.controller.decision import (
     View,
     step_is_full,
 )
+from metadata.controller.partitions.best_copy import BestCopies
 from metadata.controller.partitions.broken_links import is_reached_by_replicas
 from metadata.controller.partitions.bulk_changes import (
     AT_ONCE,
@@ -155,12 +156,12 @@ def balance_leaders(view: View) -> tuple[list[MetadataRecord], bool]:
     return changes.records(), False
 
 
-def elect_leaders(view: View, command: ElectLeaders) -> DecisionSteps[ElectLeadersReply]:
+def elect_leaders(view: View, command: ElectLeaders, copies: BestCopies) -> DecisionSteps[ElectLeadersReply]:
     """Run the requested elections."""
     records: list[PartitionChangeRecord] = []
     results = []
     for number, wanted in enumerate(_candidates(view, command), 1):
-        error = _elect(view, command.election_type, wanted, records)
+        error = _elect(view, command.election_type, wanted, copies, records)
         if command.partitions is not None or error is not ErrorCode.ELECTION_NOT_NEEDED:
             message = _election_message(view, wanted, error)
             results.append(ElectLeaderResult(wanted.topic, wanted.partition, error, message))
@@ -197,7 +198,11 @@ def _candidates(view: View, command: ElectLeaders) -> Iterator[RequestedPartitio
 
 
 def _elect(
-    view: View, kind: ElectionType, wanted: RequestedPartition, records: list[PartitionChangeRecord]
+    view: View,
+    kind: ElectionType,
+    wanted: RequestedPartition,
+    copies: BestCopies,
+    records: list[PartitionChangeRecord],
 ) -> ErrorCode:
     topic = view.image.topics.get(wanted.topic)
     partition = None if topic is None else topic.partition(wanted.partition)
@@ -214,6 +219,9 @@ def _elect(
     if election is Election.PREFERRED and not is_reached_by_replicas(view, partition, partition.replicas[0]):
         return unavailable
     change, rules = Change(partition.isr, election), view.rules(topic.name)
+    if election is Election.FORCED and rules.compares_logs:
+        best_log = copies.best_so_far(view, (topic.topic_id, wanted.partition), partition)
+        change = Change(partition.isr, election, best_log=best_log)
     record = change_partition(topic.topic_id, wanted.partition, partition, change, rules, brokers_of(view))
     if record is None or record.leader in (None, NO_LEADER):
         return unavailable

@@ -13,6 +13,7 @@ from metadata.calls import COMMAND_PREFIX
 from metadata.controller.commands.all_commands import RegisterBroker, RegisterBrokerReply
 from metadata.records import Endpoint, PeerEndpoint
 from metadata.serde import to_wire
+from replication.leaderless import LeaderlessReplicas
 
 
 async def test_a_registration_is_retried_after_a_controller_error() -> None:
@@ -32,7 +33,15 @@ async def test_a_registration_is_retried_after_a_controller_error() -> None:
     async with asyncio.timeout(60):
         await up.wait()
         channel = ControllerChannel({2: peer}, asyncio.get_running_loop().time)
-        lifecycle = BrokerLifecycle(1, channel, HeartbeatSettings(1.0, 10.0), lambda: 0, lambda: False)
+        lifecycle = BrokerLifecycle(
+            1,
+            channel,
+            HeartbeatSettings(1.0, 10.0),
+            lambda: 0,
+            lambda: False,
+            LeaderlessReplicas(),
+            lambda: 0.0,
+        )
         endpoints = (Endpoint("PLAINTEXT", "127.0.0.1", 1),)
         registration = RegisterBroker(1, UUID(int=1), "cluster", endpoints, PeerEndpoint("127.0.0.1", 2))
         assert await lifecycle.register(registration) == 5

@@ -56,6 +56,7 @@ from metadata.controller.instant import InstantController
 from metadata.image import EMPTY_IMAGE, MetadataImage, PartitionImage
 from metadata.invariants import image_violations, transition_violations
 from metadata.levels import BROKER_FEATURES
+from metadata.log_ends import EpochStart, LogEnd
 from metadata.machines import on_one_machine
 from metadata.records import Endpoint, PeerEndpoint
 from metadata.replay import replay
@@ -106,6 +107,8 @@ class Cluster(RuleBasedStateMachine):
         self.ids = 0
         self.processes = {broker: Process() for broker in BROKERS}
         self.partitions: dict[Key, Partition] = {}
+        self.epoch_of: dict[int, int] = {}
+        """The leader epoch of each record."""
 
     @initialize(seed=st.integers(0, 1000))
     def start(self, seed: int) -> None:
@@ -175,6 +178,19 @@ class Cluster(RuleBasedStateMachine):
         process = self.processes[broker]
         known = self.image.brokers.get(broker)
         return process.alive and known is not None and known.epoch == process.epoch
+
+    def log_ends(self, broker: int) -> tuple[LogEnd, ...]:
+        """What a broker reports of its leaderless partitions."""
+        ends = []
+        for topic, number, partition in self.image.topics.partitions():
+            if broker in partition.replicas and not partition.has_leader:
+                log = self.partitions[topic.topic_id, number].logs.get(broker, [])
+                epochs = [self.epoch_of[record] for record in log]
+                starts = tuple(
+                    EpochStart(each, epochs.index(each)) for each in sorted(set(epochs), reverse=True)
+                )
+                ends.append(LogEnd(topic.topic_id, number, partition.leader_epoch, len(log), 0, starts))
+        return tuple(ends)
 
     # Brokers
 
@@ -249,7 +265,16 @@ class Cluster(RuleBasedStateMachine):
         process = self.processes[broker]
         if not process.alive:
             return
-        reply = self.ask(BrokerHeartbeat(broker, process.epoch, self.image.offset, want_fence, want_shutdown))
+        reply = self.ask(
+            BrokerHeartbeat(
+                broker,
+                process.epoch,
+                self.image.offset,
+                want_fence,
+                want_shutdown,
+                log_ends=self.log_ends(broker),
+            )
+        )
         if isinstance(reply, BrokerHeartbeatReply):
             assert reply.is_fenced == self.image.brokers[broker].fenced
             process.should_stop = reply.should_shutdown
@@ -394,6 +419,7 @@ class Cluster(RuleBasedStateMachine):
             for _ in range(records):
                 self.ids += 1
                 log.append(self.ids)
+                self.epoch_of[self.ids] = partition.leader_epoch
             if commits:
                 self.copy(key, partition, 0)
                 self.propose(key, partition, self.caught_up(key, partition))
@@ -455,6 +481,8 @@ class Cluster(RuleBasedStateMachine):
                 self.start_broker(broker, 0)
                 self.heartbeat(broker, False, False)
         assert all(self.image.is_active(broker) for broker in BROKERS)
+        for broker in BROKERS:
+            self.heartbeat(broker, False, False)
         for entry in self.image.topics.partitions():
             assert entry.partition.has_leader, entry
         self.reassignments_end()

@@ -47,6 +47,7 @@ def come_back_with(cluster, broker: int, *partitions: int, clean=False, shortene
     epoch = cluster.ask(replace(registration, logs=(logs(cluster, *partitions),))).broker_epoch
     cluster.epochs[broker] = epoch
     cluster.ask(BrokerHeartbeat(broker, epoch, cluster.image.offset, shortened_logs=shortened))
+    cluster.report_equal_logs()
 
 
 def shortened(cluster, *, is_empty: bool):

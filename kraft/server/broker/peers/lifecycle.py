@@ -26,6 +26,7 @@ from metadata.controller.commands.all_commands import (
     ShortenedLog,
 )
 from metadata.disk_use import DiskUse
+from replication.leaderless import LeaderlessReplicas
 
 _RETRY_BACKOFF = 0.05
 _REJOIN_KEY = "broker.rejoin.epoch"
@@ -75,12 +76,17 @@ class BrokerLifecycle:
         settings: HeartbeatSettings,
         metadata_offset: Callable[[], int],
         limps: Callable[[], bool],
+        leaderless: LeaderlessReplicas,
+        now: Callable[[], float],
     ) -> None:
         self._broker_id = broker_id
         self._controller = controller
         self._settings = settings
         self._metadata_offset = metadata_offset
         self._limps = limps
+        self._leaderless = leaderless
+        self._now = now
+        self._is_older_copy = False
         self._wants_shutdown = False
         self._wake = asyncio.Event()
         self._may_stop = asyncio.Event()
@@ -131,6 +137,13 @@ class BrokerLifecycle:
                     "so its replicas start empty",
                     advice="Unless you replaced or removed a disk, check log.dirs and the mounts.",
                 )
+            self._is_older_copy = reply.is_older_copy
+            if reply.is_older_copy:
+                self._events.warning(
+                    "broker.older_copy",
+                    reason="the log directories are from a stop before the broker's last start, "
+                    "so their logs may lack records",
+                )
             return reply.broker_epoch
 
     def _log_or_raise(self, error: KafkaError) -> None:
@@ -173,6 +186,8 @@ class BrokerLifecycle:
                 self._events.warning("heartbeat.failed", reason=error.message or error.code.name)
                 await asyncio.sleep(_RETRY_BACKOFF)
                 continue
+            if self._leaderless.has_due_reports:
+                continue
             timer = asyncio.get_running_loop().call_later(self._settings.interval, self._wake.set)
             try:
                 await self._wake.wait()
@@ -180,6 +195,7 @@ class BrokerLifecycle:
                 timer.cancel()
 
     async def _send_heartbeat(self) -> None:
+        log_ends = self._leaderless.take_reports(self._now())
         heartbeat = BrokerHeartbeat(
             self._broker_id,
             self._controller.broker_epoch,
@@ -191,6 +207,8 @@ class BrokerLifecycle:
             unreachable=self.unreachable,
             disks=self.disk_use(),
             log_dirs_report=self._log_dirs_report,
+            log_ends=log_ends,
+            is_older_copy=self._is_older_copy and bool(log_ends),
         )
         reply = await self._controller.call(heartbeat, self._settings.timeout)
         assert isinstance(reply, BrokerHeartbeatReply)

@@ -1,0 +1,174 @@
+"""After unclean stops the replicas' logs are compared, and the best log is elected."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from metadata.controller.commands.all_commands import (
+    BrokerHeartbeat,
+    ElectionType,
+    ElectLeaders,
+    RequestedPartition,
+    UnregisterBroker,
+)
+from metadata.controller.partitions.best_copy import BRIEF_WAIT, best_log
+from metadata.image import PartitionImage
+from metadata.levels import CLUSTER_VERSION, Level
+from metadata.log_ends import EpochStart, LogEnd
+from metadata.partition_records import NO_TOPIC
+from metadata.records import NO_LEADER, FeatureLevelRecord
+
+TIMEOUT = 300.0
+
+
+def log_of(epochs: str, committed: int = 0) -> LogEnd:
+    """A log with one record for each digit, which is the record's leader epoch."""
+    starts = (EpochStart(int(each), epochs.index(each)) for each in sorted(set(epochs), reverse=True))
+    return LogEnd(NO_TOPIC, 0, 0, len(epochs), committed, tuple(starts))
+
+
+def all_die(cluster, min_isr: int, **configs: str) -> None:
+    """Broker 3 leads last."""
+    cluster.has_equal_logs = False
+    cluster.create("t", (1, 2, 3), min_insync_replicas=str(min_isr), **configs)
+    cluster.fence(1, 2, 3)
+
+
+def report(cluster, broker: int, epochs: str, *, waited: float = 0.0, is_older_copy: bool = False) -> int:
+    """Send a heartbeat with the broker's log of t-0, and return the partition's leader."""
+    topic_id, epoch = cluster.image.topics.by_name["t"].topic_id, cluster.partition().leader_epoch
+    log = log_of(epochs)._replace(topic_id=topic_id, leader_epoch=epoch, waited=waited)
+    offset = cluster.image.offset
+    cluster.ask(
+        BrokerHeartbeat(broker, cluster.epochs[broker], offset, log_ends=(log,), is_older_copy=is_older_copy)
+    )
+    return cluster.partition().leader
+
+
+def start(cluster, *brokers: int) -> None:
+    cluster.now += 60
+    for broker in brokers:
+        cluster.register(broker)
+
+
+@pytest.mark.parametrize("min_isr", [1, 2, 3])
+@pytest.mark.parametrize("order", [(1, 2, 3), (3, 2, 1), (2, 3, 1)])
+def test_a_short_copy_of_the_last_leader_loses_against_complete_copies(cluster, min_isr, order):
+    all_die(cluster, min_isr)
+    start(cluster, *order)
+    logs = {1: "00011", 2: "00011", 3: "00"}
+    assert [report(cluster, each, logs[each]) for each in order] == [NO_LEADER, NO_LEADER, 2]
+
+
+@pytest.mark.parametrize(
+    ("logs", "eligible", "leader"),
+    [
+        ({3: log_of("000"), 2: log_of("000")}, (3,), 3),
+        ({3: log_of("0000"), 2: log_of("001")}, (2, 3), 2),
+        ({3: log_of("000"), 2: log_of("001", committed=2)}, (3,), 3),
+        ({3: log_of("0000"), 2: log_of("001", committed=3)}, (3,), 2),
+        ({3: log_of(""), 2: log_of("1")}, (3,), 2),
+        ({3: LogEnd(NO_TOPIC, 0, 0, 9, 9), 2: log_of("11", committed=2)}, (2, 3), 3),
+    ],
+    ids=["tie", "epoch first", "deposed leader", "committed branch", "empty", "emptied by retention"],
+)
+def test_which_log_is_best(logs, eligible, leader):
+    assert best_log(PartitionImage((1, 2, 3), (), NO_LEADER, 5, 5, unclean_elr=eligible), logs) == leader
+
+
+@given(st.lists(st.sampled_from("0123")), st.lists(st.integers(0, 20), min_size=3, max_size=3), st.data())
+def test_the_longest_of_several_prefixes_wins_whatever_the_ranks(records, lengths, data):
+    history = "".join(sorted(records))
+    logs = {broker: log_of(history[:length]) for broker, length in enumerate(lengths)}
+    eligible = tuple(data.draw(st.sets(st.sampled_from((0, 1, 2)))))
+    leader = best_log(PartitionImage((0, 1, 2), (), NO_LEADER, 5, 5, unclean_elr=eligible), logs)
+    assert logs[leader].end_offset == max(each.end_offset for each in logs.values())
+
+
+def test_a_stale_replica_that_is_down_is_awaited_briefly_also_across_a_failover(cluster):
+    all_die(cluster, 1)
+    start(cluster, 3)
+    assert report(cluster, 3, "00", waited=BRIEF_WAIT - 1) == NO_LEADER
+    cluster.take_over()
+    assert report(cluster, 3, "00", waited=BRIEF_WAIT) == 3
+
+
+@pytest.mark.parametrize("reason", ["starting", "eligible", "older copy"])
+def test_a_replica_that_may_well_have_the_best_log_is_awaited_until_the_timeout(cluster, reason):
+    all_die(cluster, 2 if reason == "eligible" else 1)
+    if reason == "eligible":
+        start(cluster, 2)  # and dies again
+    start(cluster, 3, *[2] * (reason == "starting"))
+    is_older_copy = reason == "older copy"
+    assert report(cluster, 3, "00", waited=TIMEOUT - 1, is_older_copy=is_older_copy) == NO_LEADER
+    assert report(cluster, 3, "00", waited=TIMEOUT, is_older_copy=is_older_copy) == 3
+
+
+def test_no_wait_ends_without_the_replica_that_was_in_sync_last(cluster):
+    all_die(cluster, 1)
+    start(cluster, 3)  # and dies again
+    start(cluster, 1, 2)
+    assert [report(cluster, each, "00", waited=2 * TIMEOUT) for each in (1, 2)] == [NO_LEADER, NO_LEADER]
+
+
+def test_an_unregistered_replica_is_not_awaited(cluster):
+    all_die(cluster, 2)
+    start(cluster, 1, 3)
+    cluster.ask(UnregisterBroker(2))
+    assert [report(cluster, each, "00") for each in (1, 3)] == [NO_LEADER, 3]
+
+
+def test_the_report_of_an_earlier_process_does_not_count(cluster):
+    all_die(cluster, 1)
+    start(cluster, 2, 3)
+    report(cluster, 2, "0000")
+    start(cluster, 2)
+    cluster.heartbeat(2)
+    start(cluster, 1)
+    assert [report(cluster, *each) for each in ((1, "0"), (3, "00"), (2, "0"))] == [NO_LEADER, NO_LEADER, 3]
+
+
+def test_the_only_replica_waits_for_nothing(cluster):
+    cluster.has_equal_logs = False
+    cluster.create("t", (1,))
+    start(cluster, 1)
+    cluster.heartbeat(1)
+    assert cluster.partition().leader == 1
+
+
+def test_below_its_level_a_cluster_elects_by_rank_because_older_brokers_report_nothing(cluster):
+    cluster.inherit(FeatureLevelRecord(CLUSTER_VERSION, Level.QUEUES))
+    all_die(cluster, 2)
+    start(cluster, 1, 2, 3)
+    assert [report(cluster, 2, "0000"), report(cluster, 3, "00")] == [NO_LEADER, 3]
+
+
+def test_an_operator_gets_the_best_live_log(cluster):
+    all_die(cluster, 1)
+    start(cluster, 1, 2)
+    assert [report(cluster, 1, "000"), report(cluster, 2, "0")] == [NO_LEADER, NO_LEADER]
+    cluster.ask(ElectLeaders(ElectionType.UNCLEAN, (RequestedPartition("t", 0),)))
+    assert cluster.partition().leader == 1
+
+
+def test_a_topic_that_allows_unclean_elections_gets_the_best_live_log(cluster):
+    cluster.has_equal_logs = False
+    cluster.create("t", (1, 2, 3), unclean_leader_election_enable="true")
+    start(cluster, 1, 2)
+    for broker in (1, 2):
+        cluster.heartbeat(broker)
+    cluster.fence(3)
+    assert [report(cluster, 2, "0"), report(cluster, 1, "000")] == [NO_LEADER, 1]
+
+
+def test_a_marker_from_before_the_last_start_proves_an_older_copy(cluster):
+    first = cluster.epochs[1]
+    replies = []
+    for previous in (first, first, -1):
+        cluster.fence(1)
+        cluster.now += 60
+        replies.append(cluster.ask(cluster.registration(1, previous=previous)))
+        cluster.epochs[1] = replies[-1].broker_epoch
+    assert [each.is_older_copy for each in replies] == [False, True, False]
