@@ -151,7 +151,10 @@ def test_only_the_first_response_of_a_session_names_a_quiet_partition(
 ) -> None:
     member = Member(connect(), queue)
     first, second = (member.call(FETCH, max_wait_ms=0, max_records=max_records) for _ in range(2))
-    assert [(each.partition_index, each.error_code) for each in first.responses[0].partitions] == [(0, 0)]
+    named = [
+        (each.partition_index, each.error_code) for topic in first.responses for each in topic.partitions
+    ]
+    assert named == ([(0, 0)] if max_records else [])  # as in Kafka
     assert second.responses == []
 
 

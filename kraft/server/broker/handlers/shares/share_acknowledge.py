@@ -37,10 +37,6 @@ class ShareCall:
         """Partitions whose acknowledgements await their write."""
         self._has_failed_acknowledgement = False
 
-    def name_all_partitions(self) -> None:
-        """Put each partition of the share session into the response, also one without news."""
-        self._results = {key: ShareResult() for key in self._session.partitions}
-
     def acknowledge(self, acknowledgements: Acknowledgements, *, may_renew: bool) -> None:
         """Apply the acknowledgements. Each of these partitions is in the response."""
         group_id, member_id = self._session.group_id, self._session.member_id

@@ -72,6 +72,10 @@ class ShareFetch(ShareCall):
         """The connection's next fetch, whose response could not overtake this response."""
         slot.when_lost = self._stop
 
+    def name_all_partitions(self) -> None:
+        """Put each partition of the share session into the response, also one without news."""
+        self._results = {key: ShareResult() for key in self._session.partitions}
+
     def _proceed(self) -> None:
         if self._has_failed_acknowledgement:
             self._wait = 0.0

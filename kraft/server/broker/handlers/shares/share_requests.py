@@ -79,19 +79,18 @@ class ShareRequests:
             self._refuse(request, slot, message, error)
             return
         call: ShareCall
-        fetch: ShareFetch | None
         if isinstance(message, ShareFetchRequest) and _wants_records(request, message):
             max_bytes = min(message.max_bytes, self._max_bytes, connection.session.fetch_limit)
             call = fetch = ShareFetch(self._leader, request, session, slot, message, max_bytes)
             self._watch(connection)
             self._latest[connection] = ref(fetch)
+            if message.share_session_epoch == OPENING_EPOCH and not fetch.only_watches:
+                fetch.name_all_partitions()
+            if earlier is not None:
+                earlier.successor = fetch
+                return
         else:
-            call, fetch = ShareCall(self._leader, request, session, slot), None
-        if message.share_session_epoch == OPENING_EPOCH:
-            call.name_all_partitions()
-        if earlier is not None:  # this request only waits, so it is a fetch
-            earlier.successor = fetch
-            return
+            call = ShareCall(self._leader, request, session, slot)
         if isinstance(message, ShareFetchRequest):
             listed = {key: batches for key, batches in listed.items() if batches}
         call.acknowledge(listed, may_renew=message.is_renew_ack)
