@@ -111,14 +111,17 @@ test-apache-admin: $(TOOLS) bytecode
 test-apache-oldest:
 	$(MAKE) test-apache-sdk KAFKA=2
 
-# Without the long tests, the seeded simulations and the models, which need no runtime library that other tests do not use.
-# Also without the tests that only read the sources, and those of the judge.
-NOT_WITH_LOWEST := --ignore-glob='*_simulation.py' --ignore-glob='*_model.py' \
-	$(patsubst %,--ignore=tests/repository/test_%.py,tidy architecture import_circles) \
-	$(patsubst %,--ignore=tests/chaos/test_%.py,anomalies anomaly_histories key_history)
+# The tests of the code that calls a runtime library, and one failover of a real cluster.
+LIBRARY_TESTS := $(addprefix tests/, \
+	kafkawire logstore/recovery metadata quorum transport security joining metrics formats released cli \
+	$(addprefix admin/,frame as_code records top console) \
+	$(addprefix sdk/,schemas celery telemetry security reading/test_arrow.py sending/test_value_types.py) \
+	chaos/test_report.py cluster/test_cluster_failover.py)
+SIMULATIONS := --ignore-glob='*_simulation.py' --ignore-glob='*_model.py'
 
 test-lowest:
-	$(MAKE) pytest $(LOWEST) WORKERS=$(BUSY_WORKERS) SELECTED="$(SELECTED) $(NOT_WITH_LOWEST)"
+	$(MAKE) pytest $(LOWEST) WORKERS=$(BUSY_WORKERS) SELECTED="$(SELECTED) $(SIMULATIONS)" \
+		ARGS="$(or $(ARGS),$(LIBRARY_TESTS))"
 
 bench: $(TOOLS) bytecode
 	$(BIN)/python -m benchmarks $(ARGS)
