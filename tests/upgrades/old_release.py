@@ -10,6 +10,8 @@ from benchmarks import baseline
 from kraft.launch.local_cluster import LocalCluster
 
 OLDEST = baseline.COMMIT
+BEFORE_QUEUES = "c148bf16"
+"""0.4.0."""
 PREVIOUS = "692f4a10"
 """0.5.0: the release before this release."""
 

@@ -14,11 +14,11 @@ from kraft.client.cluster import ClusterClient
 from kraft.client.producing.lanes import ProducerOptions
 from kraft.launch.children import StartError, concurrently
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
-from metadata.levels import FIRST_RELEASES, NEWEST_LEVEL
+from metadata.levels import FIRST_RELEASES, NEWEST_LEVEL, Level
 from tests.admin.support import CommandOutput, CommandRunner, isolate, until
 from tests.cluster.conftest import Load, World
 from tests.forked_nodes import forked_cluster
-from tests.upgrades.old_release import OLDEST, PREVIOUS, old_twin, unpacked_wheel
+from tests.upgrades.old_release import BEFORE_QUEUES, OLDEST, PREVIOUS, old_twin, unpacked_wheel
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long, pytest.mark.xdist_group("releases")]
 
@@ -195,8 +195,8 @@ async def test_a_new_cluster_with_an_old_voter_waits_for_the_command(mixed: Mixe
     assert f"unknown version {NEWEST_LEVEL} of FeatureLevelRecord" in await refusal_of(mixed.old, 103)
 
 
-@pytest.mark.parametrize("old_site", [PREVIOUS], indirect=True)
-async def test_the_previous_release_mixes_and_queues_wait_for_the_final_step(mixed: MixedCluster) -> None:
+@pytest.mark.parametrize("old_site", [BEFORE_QUEUES], indirect=True)
+async def test_a_release_without_queues_mixes_and_queues_wait_for_the_final_step(mixed: MixedCluster) -> None:
     old, new = mixed.old, mixed.new
     await mixed.start(old, *old.processes)
     await mixed.until_whole()
@@ -206,7 +206,7 @@ async def test_the_previous_release_mixes_and_queues_wait_for_the_final_step(mix
         await work.replace(new, 1, 101, 2)
         await work.replace(old, 1)
         await work.replace(new, 3, 102, 1, 103)
-        assert await mixed.level() == NEWEST_LEVEL - 1
+        assert await mixed.level() == Level.SELF_MANAGEMENT
         inputs, done = client.topic(topics[1], value=int), []
         with pytest.raises(kraft.KafkaError, match="kraft features upgrade"):
             async with inputs.queue("early"):
@@ -217,6 +217,34 @@ async def test_the_previous_release_mixes_and_queues_wait_for_the_final_step(mix
         async with inputs.queue("late") as queue:
             await queue.handle(lambda task: done.append(task.value), until_end=True)
         assert sorted(done) == list(range(9))
+        await work.check()
+
+    await mixed.stop(1)
+    assert f"has data of cluster.version {NEWEST_LEVEL}" in await refusal_of(old, 1)
+
+
+@pytest.mark.parametrize("old_site", [PREVIOUS], indirect=True)
+async def test_the_previous_release_mixes_and_returns_under_a_running_queue(mixed: MixedCluster) -> None:
+    old, new = mixed.old, mixed.new
+    await mixed.start(old, *old.processes)
+    await mixed.until_whole()
+    topics = [await mixed.world.create_topic(count) for count in (PARTITIONS, 1, 1)]
+    async with kraft.connect(new.plan.bootstrap) as client:
+        work = Work(mixed, client, topics)
+        inputs, done = client.topic(topics[1], value=int), []
+
+        async def replace_and_finish_tasks(release: LocalCluster, *node_ids: int) -> None:
+            await work.replace(release, *node_ids)
+            async with inputs.queue("tasks") as queue:
+                await queue.handle(lambda task: done.append(task.value), until_end=True)
+
+        await replace_and_finish_tasks(new, 1, 101, 2, 102, 3)
+        await replace_and_finish_tasks(old, 2, 101, 1, 3)
+        await replace_and_finish_tasks(new, 3, 103, 1, 101, 2)
+        assert await mixed.level() == NEWEST_LEVEL - 1
+        await mixed.finalize()
+        await replace_and_finish_tasks(new, 2)
+        assert sorted(done) == list(range(15))
         await work.check()
 
     await mixed.stop(1)
