@@ -54,6 +54,7 @@ from kraft.server.readiness import Readiness
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.audit import AuditLog
 from kraft.server.security.expiry import ExpiryWarnings
+from kraft.server.security.open_listeners import warn_if_reachable, without_login
 from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.security.tls.settings import TlsError
@@ -182,6 +183,7 @@ class Node:
             started = self._add_joining(stack, server, member, broker)
             ports = NodePorts(config.network)
             reached = await self._listen(ports, server, broker)
+            warn_if_reachable(without_login(config, self._tls))
             self._spawn(stack, ports.check_advertised())
             self._spawn(stack, self._tls.watch())
             self._spawn(stack, self._reserve.run(keeps_ballast=member is not None))

@@ -61,7 +61,7 @@ class Admission:
             return "node.listener needs TLS. Set the client's security.protocol to SSL or SASL_SSL"
         if not caller.is_encrypted and any(each.uses_tls for each in self._protocols(image)):
             return "the brokers have TLS, and node.listener has none. Encrypt the links between nodes"
-        if self._requires_certificates(network.node_listener_name) and not caller.has_certificate:
+        if self._tls.requires_certificate(network.node_listener_name) and not caller.has_certificate:
             return "the client has no certificate, and ssl.client.auth is required"
         if caller.user is None and self.logins is None:
             key = listener_key_name(network.node_listener_name, _MECHANISMS)
@@ -85,10 +85,6 @@ class Admission:
             addresses = [Address(each.host, each.port) for broker in brokers for each in broker.endpoints]
         return bool(addresses) and all(address.is_loopback for address in addresses)
 
-    def _requires_certificates(self, listener: str) -> bool:
-        current = self._tls.current(listener)
-        return current is not None and current.settings["ssl.client.auth"].lower() == "required"
-
     def _logins(self) -> ListenerSasl | None:
         """The logins that are enabled for this port, else those of a client listener.
 
@@ -98,7 +94,7 @@ class Admission:
         own = config.static.get(listener_key_name(config.network.node_listener_name, _MECHANISMS))
         if own is None and config.is_broker:
             listeners = config.sasl.listeners.items()
-            return next((each for name, each in listeners if not self._requires_certificates(name)), None)
+            return next((each for name, each in listeners if not self._tls.requires_certificate(name)), None)
         asked = {
             each.strip() for each in (config.static.get(_MECHANISMS, "") if own is None else own).split(",")
         }

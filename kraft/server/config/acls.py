@@ -17,6 +17,7 @@ from metadata.configs.types import ConfigValue
 _AUTHORIZER: Final = "authorizer.class.name"
 _SUPER_USERS: Final = "super.users"
 _ALLOW_EVERYONE: Final = "allow.everyone.if.no.acl.found"
+_KEYWORDS: Final = frozenset({"CN", "C", "L", "ST", "STREET", "O", "OU", "UID", "DC"})
 
 
 def check_acls(reader: SettingsReader, values: Mapping[str, ConfigValue], network: NetworkConfig) -> None:
@@ -58,6 +59,24 @@ def _slip(principal: str) -> str | None:
         return f"{principal} counts as one principal. Separate principals by semicolons"
     if not principal.startswith("User:"):
         return f"no client will be {principal}. Begin the principal with User:"
+    return (
+        _slip_in_name(principal)
+        if re.match(r"User:(CN|OU?|C|L|ST?|DC|UID|E\w*|SERIALNUMBER) ?=", principal)
+        else None
+    )
+
+
+def _slip_in_name(principal: str) -> str | None:
+    """The same for a distinguished name. keytool and OpenSSL print names in other forms than RFC 2253."""
+    bare = re.sub(r"\\.", "x", principal.removeprefix("User:"))
+    if re.search(r"[,+=]\s|\s[,+=]", bare):
+        return f"no certificate will be {principal}. Remove the blanks around commas and equals signs"
+    for keyword in re.findall(r"(?:^|[,+])([A-Za-z][\w.]*)=", bare):
+        if keyword not in _KEYWORDS:
+            return (
+                f"no certificate will be {principal}: a principal has {keyword} as numbers. "
+                "Copy the principal from the client's audit.login line"
+            )
     return None
 
 

@@ -49,7 +49,7 @@ def member_config(start: Start, membership: Membership) -> NodeConfig:
     plain = [name for name, protocol in config.network.protocols.items() if not protocol.uses_tls]
     if membership.is_secure and plain:
         raise start.mistake("listeners", f"{plain[0]} has no TLS, and the cluster is secure. Use SASL_SSL")
-    return msgspec.structs.replace(config, is_member=True)
+    return msgspec.structs.replace(config, is_member=True, requires_tls=membership.is_secure)
 
 
 def _identity(start: Start, membership: Membership) -> dict[str, str]:

@@ -126,6 +126,7 @@ async def test_users_share_neither_samples_nor_plans(api: ApiClient, secured, na
         listed = await guest.get("topics")
         assert [each["name"] for each in listed["topics"]] == [f"{name}-own"]
         assert "topics on which you lack DESCRIBE are left out" in listed["gaps"]
+        assert (await guest.get("transactions/hanging"))["gaps"][0].startswith("topics on which you lack")
         assert len((await guest.get("cluster"))["overview"]["hidden"]) == 2
         assert "secret" not in str(await guest.get("doctor"))
         await guest.apply(preview, 404)

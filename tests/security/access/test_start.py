@@ -95,6 +95,12 @@ def warnings_of(*lines: str) -> list[str]:
         ([ON, *SASL, "listeners=A://:1", "super.users=User:a,User:b"], "Separate principals by semicolons"),
         ([ON, *SASL, "listeners=A://:1", "super.users=user:a"], "Begin the principal with User:"),
         ([ON, *SASL, "listeners=A://:1", "super.users=User:*"], "no wildcard"),
+        ([ON, *SASL, "listeners=A://:1", "super.users=User:CN=a, O=b"], "Remove the blanks"),
+        ([ON, *SASL, "listeners=A://:1", "super.users=User:CN = a"], "Remove the blanks"),
+        (
+            [ON, *SASL, "listeners=A://:1", "super.users=User:EMAILADDRESS=a@b,CN=a"],
+            "EMAILADDRESS as numbers",
+        ),
     ],
 )
 def test_a_setting_that_only_looks_secure_is_named(lines: list[str], warning: str) -> None:
@@ -108,6 +114,7 @@ def test_a_setting_that_only_looks_secure_is_named(lines: list[str], warning: st
         ["allow.everyone.if.no.acl.found=true"],
         ["authorizer.class.name=", "super.users="],
         [ON, *SASL, "listeners=A://:1,B://:2", "super.users=User:CN=a,OU=b; User:c;"],
+        [ON, *SASL, "listeners=A://:1", r"super.users=User:CN=Ann Lee,O=Acme\, Inc.,2.5.4.5=#1301;User:a, b"],
         ["authorizer.class.name=kafka.security.authorizer.AclAuthorizer", *SASL, "listeners=A://:1"],
     ],
 )

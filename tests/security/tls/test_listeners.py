@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 from cryptography.hazmat.primitives import serialization
+from msgspec.structs import replace
 
 from kafkawire.apis import ApiKey
 from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
@@ -19,7 +20,9 @@ from kraft.launch.local_cluster import HOST, reserve_port
 from kraft.process import line_budget
 from kraft.process.certificates import Validity
 from kraft.server.node import NodeFailureError
+from kraft.server.security.open_listeners import warn_if_reachable, without_login
 from kraft.server.security.tls import clients
+from kraft.server.security.tls.node_tls import NodeTls
 from tests.security.sasl.logins import PLAIN_MODULE, Client, RunningNode, frame, running
 from tests.security.tls.conftest import Log
 from tests.security.tls.support import (
@@ -221,6 +224,40 @@ async def test_an_added_listener_serves_its_protocol_or_nothing(tmp_path: Path, 
     async with running(config):
         assert "own.pem" in (await log.until("listener.failed"))[0]["reason"]
         assert not await is_served(port, None)
+
+
+async def test_a_secure_cluster_gets_no_plain_listener_by_a_dynamic_config(tmp_path: Path, log: Log) -> None:
+    config, port = tls_config(tmp_path, settings()), reserve_port(HOST)
+    added = {"listeners": f"PLAINTEXT://{HOST}:{port}"}
+    async with running(replace(config, requires_tls=True)) as node:
+        assert "PLAINTEXT has no TLS, and the cluster is secure" in await alter(node, added)
+    async with running(config) as node:  # as an earlier release has stored it
+        assert not await alter(node, added)
+        await log.until("listener.added")
+    async with running(replace(config, requires_tls=True)):
+        await log.until("listener.added", 2)
+        assert await is_served(port, None)
+
+
+@pytest.mark.parametrize(
+    ("given", "named"),
+    [
+        ({"listeners": "PLAINTEXT://:1", "node.listener": ":2"}, ["PLAINTEXT://0.0.0.0:1,NODE://0.0.0.0:2"]),
+        ({"listeners": "PLAINTEXT://localhost:1"}, []),
+        ({"listeners": "SSL://192.0.2.1:1"}, ["SSL://192.0.2.1:1"]),
+        ({"listeners": "SSL://:1", "node.listener": ":2", "ssl.client.auth": "required"}, []),
+        (
+            {"listeners": "SASL_SSL://:1,SSL://:3", "sasl.enabled.mechanisms": "SCRAM-SHA-512"},
+            ["SSL://0.0.0.0:3"],
+        ),
+    ],
+)
+async def test_one_line_names_the_listeners_that_are_open_to_other_machines(
+    tmp_path: Path, log: Log, given: dict[str, str], named: list[str]
+) -> None:
+    config = tls_config(tmp_path, given)
+    warn_if_reachable(without_login(config, NodeTls(config)))
+    assert [each["listeners"] for each in log.of("listener.open")] == named
 
 
 async def test_required_certificates_are_never_waived(tmp_path: Path, log: Log) -> None:

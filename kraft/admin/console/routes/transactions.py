@@ -14,7 +14,7 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.transactions.aborting import apply_abort, plan_abort
 from kraft.admin.operations.transactions.hanging import DEFAULT_AGE_MS, PartitionTransactions, find_hanging
 from kraft.admin.operations.transactions.listing import TransactionDetails, TransactionList, list_transactions
-from kraft.admin.operations.visibility import hidden_transactions
+from kraft.admin.operations.visibility import hidden_topics, hidden_transactions
 from kraft.process.clock import SystemClock
 
 
@@ -55,7 +55,9 @@ async def get_transactions(call: ApiCall, given: _Transactions) -> TransactionsP
 async def get_hanging_transactions(call: ApiCall, given: _Hanging) -> PartitionTransactions:
     """Find the transactions that are open in a partition, and that no coordinator will end."""
     with call.console.examinations:
-        return await find_hanging(call.target, given.older_than_ms)
+        found = await find_hanging(call.target, given.older_than_ms)
+    gaps = await hidden_topics(call.target) + visible_gaps(call, found.gaps)
+    return PartitionTransactions(found.transactions, gaps)
 
 
 async def preview_abort(call: ApiCall, given: _OneTransaction) -> PlanPreview[TransactionDetails]:

@@ -25,6 +25,8 @@ from kraft.server.config.values import (
     parse_protocols,
     protocol_of,
 )
+from kraft.server.security.open_listeners import warn_if_reachable
+from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.security.tls.settings import TlsError
 from kraft.server.transport.binding import bind_host, start_listening
 from metadata.configs.keys import BROKER_KEYS, ConfigLayers, resolve
@@ -87,7 +89,7 @@ def added_tls_listeners(layers: ConfigLayers) -> set[str]:
     return {each.name for each in _added(layers) if each.protocol is SecurityProtocol.SSL}
 
 
-async def check_listener_change(before: ConfigLayers, after: ConfigLayers) -> None:
+async def check_listener_change(before: ConfigLayers, after: ConfigLayers, tls: NodeTls | None) -> None:
     """Raise ValueError unless the broker can serve the listeners of `after`. Tries each new port."""
     in_file = ConfigLayers(static=after.static)
     of_file, wanted = _client_listeners(in_file), _client_listeners(after)
@@ -100,11 +102,15 @@ async def check_listener_change(before: ConfigLayers, after: ConfigLayers) -> No
             raise ValueError(f"{name} serves {served}. Keep its protocol, or change the file and restart")
     if len(wanted) - len(of_file) > MAX_ADDED:
         raise ValueError(f"at most {MAX_ADDED} listeners can be added")
-    bound = {(each.name, each.address) for each in _added(before)}
+    stored = _added(before)  # by an earlier release, perhaps without TLS; their clients keep running
+    bound = {(each.name, each.address) for each in stored}
     async with contextlib.AsyncExitStack() as stack:
         for listener in sorted(_added(after), key=lambda each: each.name):
             name, address, _ = listener
-            _served_protocol(listener)
+            if not _served_protocol(listener).uses_tls and tls and tls.is_required and listener not in stored:
+                raise ValueError(
+                    f"{name} has no TLS, and the cluster is secure. Set {name}:SSL in {_PROTOCOLS}"
+                )
             if not name.isascii():
                 raise ValueError(f"{name} is not a listener name. Use ASCII characters")
             try:
@@ -156,25 +162,26 @@ async def _serve(
     listeners: Listeners, listener: _Added, configuration: BrokerConfiguration, metadata: MetadataCache
 ) -> None:
     """Serve one listener until cancelled. Retries while its address or its stores cannot be used."""
-    name, address, _ = listener
+    (name, address, _), tls = listener, configuration.tls
     while True:
         try:
             async with contextlib.AsyncExitStack() as stack:
                 protocol = listeners.protocols[name] = _served_protocol(listener)
                 if protocol.uses_tls:
-                    tls = configuration.tls
                     assert tls is not None, "a node has its TLS settings"
                     await tls.add(tls.settings(name, protocol, configuration.layers(metadata.image).broker))
                     stack.callback(tls.forget, name)
                     await apply_tls_configs(configuration, metadata)  # they may have changed meanwhile
                 sockets = await stack.enter_async_context(_listening(address))
                 _EVENTS.info("listener.added", listener=name, address=str(address))
+                if tls is None or not tls.requires_certificate(name):
+                    warn_if_reachable({name: address})
                 await listeners.serve(name, sockets)
         except (OSError, ValueError, TlsError) as error:
             _EVENTS.error(
                 "listener.failed",
                 listener=name,
-                reason=str(error) if isinstance(error, TlsError) else bind_failure(address, error),
+                reason=bind_failure(address, error) if isinstance(error, OSError) else str(error),
                 advice="Mend the cause, or change this broker's dynamic config `listeners`.",
             )
         await asyncio.sleep(_RETRY_INTERVAL)

@@ -52,6 +52,8 @@ class NodeTls:
         secrets = {name: secret.reveal().decode() for name, secret in config.secrets.items()}
         self._static = {**config.static, **secrets}
         self._has_open_links, self._has_open_pages = config.cluster.is_open, not config.needs_login
+        self.is_required = config.requires_tls
+        """Whether every listener must have TLS."""
         self._listeners: dict[str, _Watched] = {}
         self._has_listeners = asyncio.Event()
         """Set with the first TLS listener. Until then, a node is not woken to look at files."""
@@ -73,6 +75,11 @@ class NodeTls:
         """The listener's contexts, rules and certificates, or None if the listener has no TLS."""
         watched = self._listeners.get(listener)
         return None if watched is None else watched.current
+
+    def requires_certificate(self, listener: str) -> bool:
+        """Whether the listener serves only clients with a certificate."""
+        watched = self._listeners.get(listener)
+        return watched is not None and watched.settings["ssl.client.auth"].lower() == "required"
 
     def serving(self, listener: str) -> ListenerTls:
         """As `current`, for a new client. Raises RefusedClientError if less would be checked than is set."""

@@ -57,7 +57,7 @@ async def checked_listeners(
     after = before._replace(broker=values)
     try:
         if changes.keys() & LISTENER_KEYS:
-            await check_listener_change(before, after)
+            await check_listener_change(before, after, context.configuration.tls)
         if context.configuration.tls is not None:
             await _check_tls(context.configuration.tls, before, after, changes)
     except (ValueError, TlsError) as error:
