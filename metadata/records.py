@@ -319,6 +319,15 @@ class UserScramCredentialRecord(msgspec.Struct, frozen=True):
     stored_key: bytes
     server_key: bytes
     iterations: int
+    created_offset: int = -1
+    """Tells the credential from a deleted credential of the same name. A new password keeps the offset.
+
+    -1 for a credential that was created by `format`, or below `cluster.version` 7.
+    """
+
+    def replaces(self, created_offset: int) -> bool:
+        """Whether the credential with this `created_offset` has been deleted, and this one created since."""
+        return self.created_offset not in {-1, created_offset}
 
 
 class RemoveUserScramCredentialRecord(msgspec.Struct, frozen=True):

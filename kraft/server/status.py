@@ -13,7 +13,7 @@ from aiohttp.typedefs import Handler
 
 from kraft.process.clock import Clock
 from kraft.server.broker.broker import BrokerServer
-from kraft.server.config import NodeConfig, SecurityProtocol
+from kraft.server.config import NodeConfig
 from kraft.server.controller.quorum_member import QuorumMember
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.audit import AuditLog
@@ -47,10 +47,7 @@ def operators_permission(
         return RoutePermission("anybody, since this node does not tell callers apart")
     from kraft.server.security.http_logins import HttpLogins
 
-    network = config.network
-    # As on a client listener, a certificate is no login under SASL_SSL.
-    certificates = tls if network.node_protocol is SecurityProtocol.SSL else None
-    logins = HttpLogins(network.node_listener_name, authenticator, control, image, certificates, clock)
+    logins = HttpLogins(config.network.node_listener_name, authenticator, control, image, tls, clock)
     return RoutePermission("users with DESCRIBE on the cluster", logins.may_describe_cluster)
 
 

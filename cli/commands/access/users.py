@@ -99,7 +99,10 @@ async def set_password(
     "delete", task="delete user {user!r}", changes=True, examples=[_SET_EXAMPLE, "kraft users delete shop"]
 )
 async def delete(session: Invocation, user: _UserPattern, mechanisms: _Mechanisms = None) -> None:
-    """Delete a user's passwords. The user's ACLs and quotas stay."""
+    """Delete a user's passwords. The user's ACLs and quotas stay.
+
+    On kraft-node, the user's connections end, and with the last password so do its delegation tokens.
+    """
     plan = await users.plan_user_deletion(session.target, user, mechanisms or ())
     if user == session.target.user_name:
         session.warn(f"this command has logged in as {user}, and deletes a password of that user")

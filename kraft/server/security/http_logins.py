@@ -18,6 +18,7 @@ from aiohttp import web
 
 from kafkawire.access.acls import CLUSTER_NAME, AclOperation, ResourceType
 from kraft.process.clock import Clock
+from kraft.server.config import SecurityProtocol
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.audit import Action, Caller
 from kraft.server.security.sasl.authenticator import Authenticator
@@ -50,7 +51,7 @@ class _Remembered(NamedTuple):
 
 
 class HttpLogins:
-    """The logins on one node's `listener`. Certificates count as logins if `tls` is given."""
+    """The logins on one node's `listener`. As on a client listener, a certificate is no login with SASL."""
 
     def __init__(
         self,
@@ -58,7 +59,7 @@ class HttpLogins:
         authenticator: Authenticator,
         control: AccessControl,
         image: Callable[[], MetadataImage],
-        tls: NodeTls | None,
+        tls: NodeTls,
         clock: Clock,
     ) -> None:
         self._listener = listener
@@ -92,13 +93,14 @@ class HttpLogins:
         except RefusedClientError as error:  # without a delay, since a certificate cannot be guessed
             self._control.audit.login_failed(address, self._listener, _CERTIFICATE, str(error))
             raise web.HTTPUnauthorized(text=_LOG_IN, headers=_CHALLENGE) from None
-        digest = hmac.digest(self._key, f"{scheme} ".encode() + proof, "sha256")
+        closed = self._closed_listeners(request)
+        digest = hmac.digest(self._key, f"{scheme} {closed} ".encode() + proof, "sha256")
         if (known := self._recall(digest)) is not None:
             return known
         refuse_at = self._now() + self._authenticator.config.failure_delay
         self._by_address[address[0]] += 1
         try:
-            verdict = await self._check_if_room(scheme, proof)
+            verdict = await self._check_if_room(scheme, proof, closed)
             if isinstance(verdict, Identity):
                 self._remember(digest, verdict)
                 self._control.audit.logged_in(verdict.principal, address, self._listener, scheme)
@@ -110,6 +112,12 @@ class HttpLogins:
             self._by_address -= Counter(address[:1])
         raise _busy() if verdict is None else web.HTTPUnauthorized(text=_LOG_IN, headers=_CHALLENGE)
 
+    def _closed_listeners(self, request: web.Request) -> list[str]:
+        """The listeners that would need a certificate beside the caller's login. They lend no login."""
+        if request.get_extra_info("peercert"):
+            return []
+        return list(filter(self._tls.requires_certificate, self._authenticator.config.listeners))
+
     def _proof(self, request: web.Request) -> tuple[str, bytes]:
         """The kind of the caller's proof, and the proof. The header wins over a certificate.
 
@@ -120,7 +128,8 @@ class HttpLogins:
             known = scheme.lower() in {"basic", "bearer"}  # any other word may be a bare secret
             return scheme.title() if known else "unknown", proof.strip().encode(errors="replace")
         connection = request.get_extra_info("ssl_object")
-        user = self._tls and connection and certificate_user(connection, self._tls.serving(self._listener))
+        is_login = self._tls.of_file.get(self._listener) is SecurityProtocol.SSL
+        user = is_login and connection and certificate_user(connection, self._tls.serving(self._listener))
         return (_CERTIFICATE, user.encode()) if user else ("none", b"")
 
     def _recall(self, digest: bytes) -> Identity | None:
@@ -137,20 +146,20 @@ class HttpLogins:
         if len(self._remembered) > MAX_REMEMBERED:
             del self._remembered[next(iter(self._remembered))]
 
-    async def _check_if_room(self, scheme: str, proof: bytes) -> Identity | Refused | None:
+    async def _check_if_room(self, scheme: str, proof: bytes, closed: list[str]) -> Identity | Refused | None:
         if self._checks >= MAX_CHECKS:
             return None
         self._checks += 1
         try:
-            return await self._check(scheme, proof)
+            return await self._check(scheme, proof, closed)
         except TooManyLoginsError:
             return None
         finally:
             self._checks -= 1
 
-    async def _check(self, scheme: str, proof: bytes) -> Identity | Refused:
+    async def _check(self, scheme: str, proof: bytes, closed: list[str]) -> Identity | Refused:
         if scheme == "Bearer":
-            return await self._authenticator.check_bearer(proof.decode())
+            return await self._authenticator.check_bearer(proof.decode(), closed)
         if scheme == _CERTIFICATE:
             return Identity(f"User:{proof.decode()}")
         if scheme != "Basic":
@@ -159,7 +168,7 @@ class HttpLogins:
             user, password = base64.b64decode(proof, validate=True).decode().split(":", 1)
         except ValueError:
             return Refused("the header is not user:password in UTF-8 and base64")
-        return await self._authenticator.check_password(user, password)
+        return await self._authenticator.check_password(user, password, closed)
 
 
 def _busy() -> web.HTTPError:

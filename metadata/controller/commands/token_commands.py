@@ -22,6 +22,8 @@ class CreateDelegationToken(msgspec.Struct, frozen=True):
     requester: str
     renewers: tuple[str, ...] = ()
     max_lifetime_ms: int = -1
+    requester_credentials: tuple[int, ...] = ()
+    """The `created_offset` of each SCRAM credential of the requester, as a broker that may lag knows them."""
 
 
 class RenewDelegationToken(msgspec.Struct, frozen=True):

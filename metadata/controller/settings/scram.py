@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Sequence
 
 from kafkawire.access.scram_keys import MAX_ITERATIONS, MIN_ITERATIONS, keys_of
 from kafkawire.errors import ErrorCode, KafkaError
@@ -15,7 +16,14 @@ from metadata.controller.commands.client_commands import (
 )
 from metadata.controller.decision import Decision, DecisionSteps, View, step_is_full
 from metadata.image import MetadataImage, ScramKey
-from metadata.records import RemoveUserScramCredentialRecord, ScramMechanism, UserScramCredentialRecord
+from metadata.levels import Level, allows
+from metadata.records import (
+    MetadataRecord,
+    RemoveDelegationTokenRecord,
+    RemoveUserScramCredentialRecord,
+    ScramMechanism,
+    UserScramCredentialRecord,
+)
 
 
 def alter_credentials(
@@ -28,7 +36,7 @@ def alter_credentials(
     results: dict[str, ScramResult] = {}
     for number, change in enumerate(changes):
         if step_is_full(number):
-            view = yield records
+            view = yield _with_tokens(view.image, records)
             records = []
         if change.user in results:  # the first entry has decided
             continue
@@ -39,8 +47,28 @@ def alter_credentials(
             results[change.user] = ScramResult(change.user)
         except KafkaError as error:
             results[change.user] = ScramResult(change.user, error.code, error.message)
-    offset = view.image.offset + len(records)
-    return Decision(records, AlterUserScramCredentialsReply(tuple(results.values()), offset))
+    last = _with_tokens(view.image, records)
+    offset = view.image.offset + len(last)
+    return Decision(last, AlterUserScramCredentialsReply(tuple(results.values()), offset))
+
+
+def _with_tokens(
+    image: MetadataImage, records: Sequence[UserScramCredentialRecord | RemoveUserScramCredentialRecord]
+) -> list[MetadataRecord]:
+    """Add the removal of each token that a user owns or has requested, who loses the last credential."""
+    deleted = {
+        f"User:{each.name}"
+        for each in records
+        if isinstance(each, RemoveUserScramCredentialRecord) and len(credentials_of(image, each.name)) == 1
+    }
+    tokens = image.delegation_tokens.values() if deleted else ()
+    ended = (each.token_id for each in tokens if each.owner in deleted or each.requester in deleted)
+    return [*records, *map(RemoveDelegationTokenRecord, ended)]
+
+
+def credentials_of(image: MetadataImage, user: str) -> list[UserScramCredentialRecord]:
+    """The user's credential for each mechanism that has one."""
+    return [found for each in ScramMechanism if (found := image.scram_credentials.get(ScramKey(user, each)))]
 
 
 def _check_once(count: int) -> None:
@@ -69,4 +97,8 @@ def _record(
     if change.iterations > MAX_ITERATIONS:
         raise KafkaError(ErrorCode.UNACCEPTABLE_CREDENTIAL, "Too many iterations")
     keys = keys_of(mechanism.label, change.salted_password)
-    return UserScramCredentialRecord(change.user, mechanism, change.salt, *keys, change.iterations)
+    earlier = image.scram_credentials.get(ScramKey(change.user, mechanism))
+    created = image.next_offset if allows(image, Level.BEST_COPY) else -1
+    if earlier is not None:
+        created = earlier.created_offset
+    return UserScramCredentialRecord(change.user, mechanism, change.salt, *keys, change.iterations, created)

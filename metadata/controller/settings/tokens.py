@@ -20,6 +20,7 @@ from metadata.controller.commands.token_commands import (
 )
 from metadata.controller.decision import ControllerConfig, Decision
 from metadata.controller.settings.cluster_version import require_security_records
+from metadata.controller.settings.scram import credentials_of
 from metadata.image import MetadataImage
 from metadata.records import DelegationTokenRecord, MetadataRecord, RemoveDelegationTokenRecord
 
@@ -84,6 +85,7 @@ class Tokens:
     ) -> Decision[DelegationTokenReply]:
         if existing := image.delegation_tokens.get(command.token_id):  # the broker has sent it again
             return _decision(image, [], existing)
+        _check_not_deleted(image, command)
         alive = [each.requester for each in image.delegation_tokens.values() if each.expiry_ms >= now_ms]
         if len(alive) >= MAX_TOKENS or alive.count(command.requester) >= MAX_TOKENS_OF_REQUESTER:
             raise KafkaError(ErrorCode.POLICY_VIOLATION, "There are too many delegation tokens.")
@@ -123,6 +125,14 @@ def _find(image: MetadataImage, fingerprint: bytes) -> DelegationTokenRecord:
         if token.fingerprint == fingerprint:
             return token
     raise KafkaError(ErrorCode.DELEGATION_TOKEN_NOT_FOUND)
+
+
+def _check_not_deleted(image: MetadataImage, command: CreateDelegationToken) -> None:
+    """A deleted user may still be connected to a broker that lags. That user's token would outlive it."""
+    stored = credentials_of(image, command.requester.removeprefix("User:"))
+    known = command.requester_credentials
+    if known and all(each.replaces(offset) for each in stored for offset in known):
+        raise KafkaError(ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, "The user has been deleted.")
 
 
 def _check_alive(token: DelegationTokenRecord, now_ms: int) -> None:

@@ -198,6 +198,28 @@ async def test_a_controller_takes_stored_users_and_certificates(start: Start, tm
     assert await get(node, basic("ann", "a")) == 426
 
 
+async def test_a_listener_that_needs_a_certificate_lends_no_login_without_one(
+    start: Start, tmp_path: Path
+) -> None:
+    write_initial_users(tmp_path, [initial_user("eve", "e")])
+    key = jwt.algorithms.ECAlgorithm.to_jwk(NODE.key.public_key(), as_dict=True)
+    (tmp_path / "keys.json").write_text(json.dumps({"keys": [key]}))
+    own = {
+        "listener.security.protocol.map": "LOGIN:SASL_SSL,OPEN:PLAINTEXT,NODE:SSL",
+        "listener.name.login.ssl.client.auth": "required",
+        "listener.name.node.ssl.client.auth": "requested",
+        "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-512,OAUTHBEARER",
+        "sasl.oauthbearer.jwks.endpoint.url": f"file:{tmp_path}/keys.json",
+        "sasl.oauthbearer.expected.issuer": "issuer",
+        "sasl.oauthbearer.expected.audience": "kafka",
+    }
+    node = await start(STORES | own)
+    now = node.clock.wall_ms() // 1000
+    claims = {"sub": "bob", "iss": "issuer", "aud": "kafka", "iat": now, "exp": now + 600}
+    for header in (basic("ann", "a"), basic("eve", "e"), f"Bearer {jwt.encode(claims, NODE.key, 'ES256')}"):
+        assert [await get(node, header, tls=caller(tmp_path, name)) for name in ("x", None)] == [200, 401]
+
+
 async def test_a_new_mapping_rule_ends_a_certificates_login(start: Start, tmp_path: Path) -> None:
     own = {
         "listener.security.protocol.map": "LOGIN:PLAINTEXT,OPEN:PLAINTEXT,NODE:SSL",

@@ -186,6 +186,22 @@ async def test_tokens_of_others_need_acls(start: Any) -> None:
     assert (await create(ann, "User:" + "x" * 5000)).error_code == ErrorCode.POLICY_VIOLATION
 
 
+async def test_a_users_tokens_end_with_its_last_password(start: Any) -> None:
+    node = await start(ENABLED)
+    for mechanism in (SHA_256, SHA_512):
+        await node.set_password(mechanism, "joe", "j")
+    joe, ann = await node.logged_in(SHA_512, "joe", "j"), await user(node, "ann")
+    tokens = [await create(joe), await create(ann, owner="User:joe"), await create(joe, owner="User:ann")]
+    kept = await create(ann, "User:joe")
+    jobs = [await with_token(node, each) for each in tokens]
+    await node.set_password(SHA_256, "joe", None)
+    await node.set_password(SHA_512, "joe", "new")
+    assert all([await each.is_served() for each in jobs])
+    await node.set_password(SHA_512, "joe", None)
+    assert [await each.rest() for each in jobs] == [b""] * 3
+    assert [each.token_id for each in (await describe(ann)).tokens] == [kept.token_id]
+
+
 def test_tokens_are_limited_and_expired_tokens_make_room(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(controller_tokens, "MAX_TOKENS", 3)
     monkeypatch.setattr(controller_tokens, "MAX_TOKENS_OF_REQUESTER", 2)

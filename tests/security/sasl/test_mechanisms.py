@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import hmac
 from base64 import b64decode, b64encode
+from collections import Counter
 from functools import partial
 
 import pytest
@@ -19,8 +20,9 @@ from kraft.server.security.sasl.plain import Plain
 from kraft.server.security.sasl.scram import Scram
 from kraft.server.security.sasl.scram_messages import MAX_MESSAGE, parse_first
 from kraft.server.security.sasl.steps import Accepted, Challenge, Refused, Step, Verify
-from metadata.image import MetadataImage, ScramKey
+from metadata.image import EMPTY_IMAGE, MetadataImage, ScramKey
 from metadata.records import ScramMechanism, UserScramCredentialRecord
+from metadata.replay import replay
 from tests.example_counts import scaled
 
 SEEDED = settings(max_examples=scaled(100), derandomize=True)
@@ -88,7 +90,8 @@ def test_a_recorded_login_cannot_be_replayed() -> None:
         (b"n,a=user," + FIRST[3:], b"c=%s,r=%s" % (b64encode(b"n,a=user,"), NONCE), None),
         (b"n,a=admin," + FIRST[3:], b"", "authorization id"),
         (FIRST, b"c=eSws,r=" + NONCE, "another channel binding"),
-        (b"y" + FIRST[1:], b"", "channel binding is not supported"),
+        (b"y" + FIRST[1:], b"c=eSws,r=" + NONCE, None),
+        (b"y" + FIRST[1:], b"c=biws,r=" + NONCE, "another channel binding"),
         (b"p=tls-unique" + FIRST[1:], b"", "channel binding is not supported"),
         (b"n,,m=x," + FIRST[3:], b"", "malformed"),
         (b"n,,n=us=er,r=x", b"", "malformed"),
@@ -108,6 +111,30 @@ def test_an_unknown_user_looks_like_a_known_user_on_every_node() -> None:
     )
     assert here.salt == there.salt != other.salt
     assert (len(here.salt), here.salt.isalnum(), here.iterations) == (26, True, 8192)
+
+
+def test_no_user_stands_out_among_unknown_names() -> None:
+    shapes = [(bytes(32), 4096)] * 17 + [(bytes(64), 4096), (b"a" * 26, 4096), (bytes(32), 8192)]
+    mechanism, accounts = ScramMechanism.SHA_256, Accounts(b"seed", None)
+    users = [
+        UserScramCredentialRecord(f"user{number}", mechanism, salt, b"", b"", iterations)
+        for number, (salt, iterations) in enumerate(shapes)
+    ]
+
+    def shown(image: MetadataImage, names: list[str]) -> list[tuple[int, bool, int]]:
+        found = (accounts.of_user(image, mechanism, name) for name in names)
+        return [(len(each.salt), each.salt.isalnum(), each.iterations) for each in found]
+
+    image, unknown = replay(EMPTY_IMAGE, users, 0), [f"unknown{number}" for number in range(2000)]
+    before = shown(image, unknown)
+    shares = {shape: round(count / 100) for shape, count in Counter(before).items()}
+    assert shares == Counter(shown(image, [each.name for each in users]))
+    after = shown(replay(EMPTY_IMAGE, users[1:], 0), unknown)
+    assert sum(a != b for a, b in zip(before, after, strict=True)) < 100
+
+
+def test_oauthbearer_takes_the_flag_y_and_empty_extensions() -> None:
+    assert parse_initial(b"y,,\1auth=Bearer a.b\1empty=\1\1") == ("", "a.b")
 
 
 @pytest.mark.parametrize(

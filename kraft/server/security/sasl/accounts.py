@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import hashlib
 from base64 import b64encode
+from collections.abc import Mapping
 from functools import lru_cache, partial
-from itertools import islice
-from typing import Final
+from typing import Final, NamedTuple
 
 from kafkawire.access.scram_keys import DIGESTS, MIN_ITERATIONS, SALT_BYTES, ScramKeys, derive_keys
 from kraft.server.config.values import Secret
@@ -14,13 +14,25 @@ from kraft.server.security.sasl.delegation import stored_hmac
 from kraft.server.security.sasl.scram import Account
 from kraft.server.security.sasl.steps import Identity, Refused
 from metadata.image import MetadataImage, ScramKey
-from metadata.records import ScramMechanism
+from metadata.records import ScramMechanism, UserScramCredentialRecord
 
 CACHED_TOKENS: Final = 4096
-_MODELS: Final = 16
-"""Credentials among which a made-up account looks for a model."""
 _BASE_36: Final = (b"0123456789abcdefghijklmnopqrstuvwxyz" * 8)[:256]
 """Translates bytes to the characters of the salts that Kafka's tools make."""
+
+
+class _Shape(NamedTuple):
+    """What a challenge shows of a credential, beside the salt itself."""
+
+    iterations: int
+    salt_bytes: int
+    is_alphanumeric: bool
+
+
+def identity_of(stored: UserScramCredentialRecord) -> Identity:
+    """The identity of whoever has logged in with this credential."""
+    key = ScramKey(stored.name, stored.mechanism)
+    return Identity(f"User:{stored.name}", credential=key, created_offset=stored.created_offset)
 
 
 class Accounts:
@@ -30,18 +42,19 @@ class Accounts:
         self._token_key = token_key
         self._token_keys = lru_cache(CACHED_TOKENS)(derive_keys)
         self._seed = hashlib.sha256(b"kraft made-up salts" + seed).digest()
+        self._shaped: Mapping[ScramKey, UserScramCredentialRecord] | None = None
+        self._shapes: dict[ScramMechanism, list[_Shape]] = {}
 
     def of_user(self, image: MetadataImage, mechanism: ScramMechanism, user: str) -> Account:
         """The user's account. Known and unknown users cost the same."""
         made_up = self._made_up(
             image, mechanism, Refused(f"unknown user, or no {mechanism.label} password", user)
         )
-        key = ScramKey(user, mechanism)
-        stored = image.scram_credentials.get(key)
+        stored = image.scram_credentials.get(ScramKey(user, mechanism))
         if stored is None:
             return made_up
         keys = ScramKeys(stored.stored_key, stored.server_key)
-        return Account(Identity(f"User:{user}", credential=key), stored.salt, stored.iterations, lambda: keys)
+        return Account(identity_of(stored), stored.salt, stored.iterations, lambda: keys)
 
     def of_token(
         self, image: MetadataImage, mechanism: ScramMechanism, token_id: str, now_ms: int
@@ -65,14 +78,30 @@ class Accounts:
 
     def _made_up(self, image: MetadataImage, mechanism: ScramMechanism, refusal: Refused) -> Account:
         """An account that looks like those of the real users, and that no password fits."""
-        models = islice(image.scram_credentials.values(), _MODELS)
-        model = next((each for each in models if each.mechanism == mechanism), None)
-        salt = self._salt(mechanism, refusal.user, len(model.salt) if model else SALT_BYTES)
-        if model is not None and model.salt.isalnum():
+        shape = self._shape(image, mechanism, refusal.user)
+        salt = self._salt(mechanism, refusal.user, shape.salt_bytes)
+        if shape.is_alphanumeric:
             salt = salt.translate(_BASE_36)
         nothing = bytes(hashlib.new(DIGESTS[mechanism.label]).digest_size)
         keys = ScramKeys(nothing, nothing)
-        return Account(refusal, salt, model.iterations if model else MIN_ITERATIONS, lambda: keys)
+        return Account(refusal, salt, shape.iterations, lambda: keys)
+
+    def _shape(self, image: MetadataImage, mechanism: ScramMechanism, name: str) -> _Shape:
+        """The shape of a real credential, chosen by the name. So each shape is as common as among the users.
+
+        The shapes are sorted, so that a new user changes the shape of few names.
+        """
+        if image.scram_credentials is not self._shaped:
+            self._shaped = image.scram_credentials
+            self._shapes = {each: [] for each in ScramMechanism}
+            for stored in self._shaped.values():
+                shape = _Shape(stored.iterations, len(stored.salt), stored.salt.isalnum())
+                self._shapes[stored.mechanism].append(shape)
+            for shapes in self._shapes.values():
+                shapes.sort()
+        shapes = self._shapes[mechanism] or [_Shape(MIN_ITERATIONS, SALT_BYTES, False)]
+        choice = hashlib.shake_256(self._seed + b"\xff" + name.encode(errors="replace")).digest(8)
+        return shapes[int.from_bytes(choice) * len(shapes) >> 64]
 
     def _salt(self, mechanism: ScramMechanism, name: str, size: int) -> bytes:
         return hashlib.shake_256(self._seed + bytes([mechanism]) + name.encode(errors="replace")).digest(size)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import hmac
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -13,7 +13,7 @@ from kafkawire.access.scram_keys import DIGESTS, derive_keys
 from kraft.process.clock import Clock
 from kraft.server.config.sasl_model import OAUTHBEARER, PLAIN, ListenerSasl, OAuthConfig, SaslConfig
 from kraft.server.config.values import Secret
-from kraft.server.security.sasl.accounts import Accounts
+from kraft.server.security.sasl.accounts import Accounts, identity_of
 from kraft.server.security.sasl.derivations import Derivations
 from kraft.server.security.sasl.oauthbearer import OAuthBearer
 from kraft.server.security.sasl.plain import Plain, check_plain
@@ -37,10 +37,8 @@ class Authenticator:
         self._clock = clock
         self._accounts = Accounts(secret.reveal(), config.token_key)
         self._derivations = Derivations()
-        self._all = (config.http, *config.listeners.values())
-        self._oauth = [each.oauth for each in self._all if each.oauth is not None]
         self._providers: list[ProviderKeys] = []
-        for oauth in self._oauth:
+        for oauth in self._oauth_without(()):
             from kraft.server.security.sasl import provider_keys  # loads PyJWT and cryptography
 
             if all(each.source != oauth.keys for each in self._providers):
@@ -67,44 +65,64 @@ class Authenticator:
         if identity.token_id is not None:
             token = self._image().delegation_tokens.get(identity.token_id)
             return token is None or token.expiry_ms < (identity.expires_ms or 0)
-        return identity.credential is not None and identity.credential not in self._image().scram_credentials
+        if identity.credential is None:
+            return False
+        stored = self._image().scram_credentials.get(identity.credential)
+        return stored is None or stored.replaces(identity.created_offset)
+
+    def _without(self, closed: Collection[str]) -> list[ListenerSasl]:
+        listeners = self.config.listeners
+        return [self.config.http, *(each for name, each in listeners.items() if name not in closed)]
+
+    def _oauth_without(self, closed: Collection[str]) -> list[OAuthConfig]:
+        return [each.oauth for each in self._without(closed) if each.oauth is not None]
 
     # -- HTTP -------------------------------------------------------------------------------------
 
-    async def check_password(self, user: str, password: str) -> Identity | Refused:
+    async def check_password(
+        self, user: str, password: str, closed: Collection[str] = ()
+    ) -> Identity | Refused:
         """Check a password against the PLAIN users of all listeners, then against the SCRAM credentials.
+
+        The `closed` listeners do not count, nor does SCRAM if only they have it.
 
         Raises TooManyLoginsError. The caller delays a refusal until `config.failure_delay` after the start,
         which also hides whether the user has one credential or two.
         """
         given = password.encode(errors="replace")
         refusal = Refused("unknown user", user)
-        for listener in self._all:
+        for listener in self._without(closed):
             if user in listener.plain_users:
                 if isinstance(verdict := check_plain(listener.plain_users, user, given), Identity):
                     return verdict
                 refusal = Refused(verdict.reason, user)
+        with_scram = {
+            name for name, each in self.config.listeners.items() if DIGESTS.keys() & each.mechanisms
+        }
+        if with_scram and with_scram.issubset(closed):
+            return Refused("the SCRAM listeners need a client certificate, and the caller shows none", user)
         for mechanism in ScramMechanism:
             account = self._find(mechanism, user, False)
             work = partial(derive_keys, mechanism.label, given, account.salt, account.iterations)
             keys = await self._derivations.run(work)
-            if (key := ScramKey(user, mechanism)) in (stored := self._image().scram_credentials):
-                if hmac.compare_digest(keys.stored_key, stored[key].stored_key):
-                    return Identity(f"User:{user}", credential=key)
+            if stored := self._image().scram_credentials.get(ScramKey(user, mechanism)):
+                if hmac.compare_digest(keys.stored_key, stored.stored_key):
+                    return identity_of(stored)
                 refusal = Refused("wrong password", user)
         return refusal
 
-    async def check_bearer(self, token: str) -> Identity | Refused:
-        """Check an OAuth token against the providers of all listeners."""
-        if isinstance(verdict := self._best_verdict(token), Identity):
+    async def check_bearer(self, token: str, closed: Collection[str] = ()) -> Identity | Refused:
+        """Check an OAuth token against the providers of all listeners but the `closed` listeners."""
+        configs = self._oauth_without(closed)
+        if not configs:
+            return Refused("OAuth is not configured, or only where a client certificate is needed")
+        if isinstance(verdict := self._best_verdict(token, configs), Identity):
             return verdict
-        await asyncio.gather(*(each.prepare(token) for each in self._providers))
-        return self._best_verdict(token)
+        await asyncio.gather(*(self._provider(each).prepare(token) for each in configs))
+        return self._best_verdict(token, configs)
 
-    def _best_verdict(self, token: str) -> Identity | Refused:
-        verdicts = [self._verify(oauth, token) for oauth in self._oauth] or [
-            Refused("OAuth is not configured")
-        ]
+    def _best_verdict(self, token: str, configs: list[OAuthConfig]) -> Identity | Refused:
+        verdicts = [self._verify(oauth, token) for oauth in configs]
         return next((each for each in verdicts if isinstance(each, Identity)), verdicts[0])
 
     def _verify(self, oauth: OAuthConfig, token: str) -> Identity | Refused:

@@ -12,7 +12,7 @@ from kraft.server.security.sasl.steps import Accepted, Challenge, Identity, Outc
 MAX_MESSAGE: Final = 65_536
 """Bytes of the message, and so of a token."""
 
-_PAIRS: Final = re.compile(rb"\x01((?:[A-Za-z]++=[\x20-\x7e\t\r\n]++\x01)*+)\x01")
+_PAIRS: Final = re.compile(rb"\x01((?:[A-Za-z]++=[\x20-\x7e\t\r\n]*+\x01)*+)\x01")
 _BEARER: Final = re.compile(rb"(?i:bearer) ++([-\w~+/.]++=*+)")
 _INVALID: Final = '{"status":"invalid_token"}'
 

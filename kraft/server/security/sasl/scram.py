@@ -68,7 +68,7 @@ class Scram:
         # puts its own nonce in front once more.
         if final.nonce not in {challenged.nonce, first.nonce + challenged.nonce}:
             return Refused("the final message has another nonce", first.user)
-        if final.binding not in {first.header, b"n,,"}:
+        if final.binding not in {first.header, first.header[:1] + b",,"}:
             return Refused("the final message has another channel binding", first.user)
         account = self._find(first.user, first.has_token)
         verify = partial(self._verify, challenged, final)

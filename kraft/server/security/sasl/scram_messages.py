@@ -17,7 +17,8 @@ _NONCE: Final = rb"[\x21-\x2b\x2d-\x7e]++"
 _BASE64: Final = rb"(?:[A-Za-z0-9+/]{4})*+(?:[A-Za-z0-9+/]{3}=|[A-Za-z0-9+/]{2}==)?"
 # The repeated group is atomic, because Python 3.11.2 (Debian 12) keeps a part of a failed repetition.
 _EXTENSIONS: Final = rb"(?>,[A-Za-z]++=[^\x00,]++)*+"
-_HEADER: Final = re.compile(rb"n,(?:a=(%s))?," % _NAME)
+# With `y`, a client says that it could bind the channel if the server could.
+_HEADER: Final = re.compile(rb"[ny],(?:a=(%s))?," % _NAME)
 _FIRST: Final = re.compile(rb"n=(%s),r=(%s)(%s)" % (_NAME, _NONCE, _EXTENSIONS))
 _FINAL: Final = re.compile(rb"c=(%s),r=(%s)%s" % (_BASE64, _NONCE, _EXTENSIONS))
 _PROOF: Final = re.compile(_BASE64)
@@ -48,7 +49,7 @@ def split_header(message: bytes) -> tuple[bytes, str]:
     """The GS2 header at the start of the message, and its authorization id."""
     found = _HEADER.match(message)
     if found is None:
-        is_binding = message.startswith((b"p=", b"y,"))
+        is_binding = message.startswith(b"p=")
         raise ValueError("channel binding is not supported" if is_binding else "malformed first message")
     return found[0], _name(found[1] or b"")
 

@@ -24,6 +24,8 @@ class Identity(msgspec.Struct, frozen=True):
     credential: ScramKey | None = None
     token_id: str | None = None
     """The id of a delegation token."""
+    created_offset: int = -1
+    """When `credential` was created."""
 
 
 class Challenge(msgspec.Struct, frozen=True):

@@ -39,6 +39,7 @@ from metadata.controller.commands.token_commands import (
     ExpireDelegationToken,
     RenewDelegationToken,
 )
+from metadata.controller.settings.scram import credentials_of
 from metadata.records import DelegationTokenRecord
 
 TIMEOUT: Final = 30.0
@@ -71,8 +72,15 @@ class DelegationTokenHandlers:
             renewers = self._check_creation(request, message, f"{kind}:{name}")
             token_id = _new_token_id()
             hmac = token_hmac(self._key(), token_id)
+            credentials = credentials_of(self._context.metadata.image, _parts(requester)[1])
             command = CreateDelegationToken(
-                token_id, fingerprint(hmac), f"{kind}:{name}", requester, renewers, message.max_lifetime_ms
+                token_id,
+                fingerprint(hmac),
+                f"{kind}:{name}",
+                requester,
+                renewers,
+                message.max_lifetime_ms,
+                tuple(each.created_offset for each in credentials),
             )
             token = await self._change(request, command, "create")
         except KafkaError as error:
