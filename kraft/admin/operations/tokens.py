@@ -33,6 +33,7 @@ _CLIENT_ID: Final = "sasl.oauthbearer.client.id"
 CLIENT_SECRET: Final = "sasl.oauthbearer.client.secret"
 _SCOPE: Final = "sasl.oauthbearer.scope"
 _EXTENSIONS: Final = "sasl.oauthbearer.extensions"
+_URL_ENCODE: Final = "sasl.oauthbearer.header.urlencode"
 SYNONYMS: Final = {
     "sasl.oauthbearer.client.credentials.client.id": _CLIENT_ID,
     "sasl.oauthbearer.client.credentials.client.secret": CLIENT_SECRET,
@@ -51,7 +52,6 @@ _JAAS_OPTIONS: Final = {
 _IGNORED: Final = {
     "sasl.oauthbearer.method": r"(?i)oidc|default",
     "sasl.oauthbearer.grant.type": r"client_credentials",
-    "sasl.oauthbearer.header.urlencode": r".*",
     "sasl.login.callback.handler.class": r".*\.(OAuthBearerLogin|JaasClientOauthLogin)CallbackHandler",
     "sasl.oauthbearer.jwt.retriever.class": r".*\.(Default|ClientCredentials|File)JwtRetriever",
 }
@@ -66,6 +66,7 @@ _OWN: Final = (
     CLIENT_SECRET,
     _SCOPE,
     _EXTENSIONS,
+    _URL_ENCODE,
 )
 _SOURCES: Final = f"Set {ENDPOINT}, {TOKEN_FILE} or {TOKEN_COMMAND}"
 
@@ -131,17 +132,21 @@ def _function(own: Mapping[str, str], jaas: Mapping[str, str], timeout: float) -
         raise invalid(
             "the token endpoint needs a client's credentials", f"Set {_CLIENT_ID} and {CLIENT_SECRET}."
         )
-    tls: SSLContext | None = None
+    from kraft.client.security.token_endpoint import TokenEndpoint, basic_login
+
+    is_encoded = own.get(_URL_ENCODE, "").strip().lower() != "false"
+    login = basic_login(own[_CLIENT_ID], own[CLIENT_SECRET], is_encoded=is_encoded)
+    return TokenEndpoint(own[ENDPOINT], login, own.get(_SCOPE, ""), _trust(own, jaas), timeout).fetch
+
+
+def _trust(own: Mapping[str, str], jaas: Mapping[str, str]) -> SSLContext | None:
+    """The endpoint's authorities; None for those of the system."""
+    from kraft.client.security.tls import client_context, read_trust_store
+
+    authorities = jaas.get("ssl.truststore.certificates")
     if own.get(ENDPOINT_AUTHORITY, "probe") != "probe":
-        from kraft.client.security.tls import client_context, read_trust_store
-
-        store = read_trust_store(own[ENDPOINT_AUTHORITY], jaas.get("ssl.truststore.password"))
-        tls = client_context(store, check_hostname=True)
-    from kraft.client.security.token_endpoint import TokenEndpoint
-
-    return TokenEndpoint(
-        own[ENDPOINT], own[_CLIENT_ID], own[CLIENT_SECRET], own.get(_SCOPE, ""), tls, timeout
-    ).fetch
+        authorities = read_trust_store(own[ENDPOINT_AUTHORITY], jaas.get("ssl.truststore.password"))
+    return None if authorities is None else client_context(authorities, check_hostname=True)
 
 
 def _from_file(path: str) -> str:

@@ -6,10 +6,13 @@ import base64
 import codecs
 import re
 import warnings
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from kraft.client.errors import SettingsError
 from kraft.client.security import jks
+
+if TYPE_CHECKING:
+    from cryptography.x509 import Certificate
 
 _JCEKS_MAGIC: Final = b"\xce\xce\xce\xce"
 # The repeated group is atomic, because Python 3.11.2 (Debian 12) keeps a part of a failed repetition.
@@ -31,7 +34,11 @@ def pem_blocks(text: str) -> list[str]:
 def key_store_as_pem(data: bytes, name: str, password: str | None, key_password: str | None) -> str:
     """A file's certificate chain and private key; the first key of several. Raises SettingsError."""
     if not data.startswith(jks.MAGIC):
-        return _other_as_pem(data, name, password)
+        if (text := _text_of(data, name)) is not None:
+            return text
+        with warnings.catch_warnings(action="ignore"):  # about old encodings, which Java accepts
+            pem, certificates = _read_pkcs12(data, name, password, key_password)
+            return _as_pem(_own_chain(certificates)) + pem
     try:
         entries = jks.parse_jks(data, password).keys
         if not entries:
@@ -45,8 +52,10 @@ def key_store_as_pem(data: bytes, name: str, password: str | None, key_password:
 def trust_store_as_pem(data: bytes, name: str, password: str | None) -> str:
     """A file's certificates. Raises SettingsError."""
     if not data.startswith(jks.MAGIC):
-        blocks = pem_blocks(_other_as_pem(data, name, password))
-        return "".join(each for each in blocks if "PRIVATE KEY-----" not in each)
+        if (text := _text_of(data, name)) is not None:
+            return "".join(each for each in pem_blocks(text) if "PRIVATE KEY-----" not in each)
+        with warnings.catch_warnings(action="ignore"):
+            return _as_pem(_read_pkcs12(data, name, password)[1])
     try:
         store = jks.parse_jks(data, password)
     except ValueError as error:
@@ -63,7 +72,8 @@ def _pem(label: str, der: bytes) -> str:
     return f"-----BEGIN {label}-----\n{base64.encodebytes(der).decode()}-----END {label}-----\n"
 
 
-def _other_as_pem(data: bytes, name: str, password: str | None) -> str:
+def _text_of(data: bytes, name: str) -> str | None:
+    """The text of a PEM file; None for a file that may be PKCS12."""
     is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # as PowerShell writes text
     text = data.decode("utf-16" if is_utf16 else "latin-1", "replace")
     if "-----BEGIN " in text:
@@ -75,25 +85,55 @@ def _other_as_pem(data: bytes, name: str, password: str | None) -> str:
             f"{name} has the format JCEKS, which is not supported. Convert the file: "
             f"keytool -importkeystore -srckeystore {name} -destkeystore store.p12 -deststoretype PKCS12"
         )
-    try:
-        return _pkcs12_as_pem(data, password)
-    except ValueError:
-        raise SettingsError(
-            f"cannot read {name} as PEM, PKCS12 or JKS. Check the file and its password."
-        ) from None
+    return None
 
 
-def _pkcs12_as_pem(data: bytes, password: str | None) -> str:
+def _read_pkcs12(
+    data: bytes, name: str, password: str | None, key_password: str | None = None
+) -> tuple[str, list[Certificate]]:
+    """The private key as PEM text, if there is one, and all certificates. The key's certificate is first."""
     from cryptography.exceptions import InternalError, UnsupportedAlgorithm
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, pkcs12
     from cryptography.x509 import InvalidVersion
 
     try:
-        with warnings.catch_warnings(action="ignore"):  # about old encodings, which Java accepts
-            key, own, others = pkcs12.load_key_and_certificates(data, password.encode() if password else None)
-    except (InternalError, InvalidVersion, TypeError, UnsupportedAlgorithm):
-        raise ValueError from None
-    blocks = [each.public_bytes(Encoding.PEM) for each in (own, *others) if each is not None]
-    if key is not None:
-        blocks.append(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
-    return b"".join(blocks).decode()
+        key, own, others = pkcs12.load_key_and_certificates(data, password.encode() if password else None)
+    except (InternalError, InvalidVersion, TypeError, UnsupportedAlgorithm, ValueError) as error:
+        if "asn1" in str(error) and "ertificate" in str(error):
+            raise SettingsError(
+                f"cannot read {name}: the password is right, but a certificate has an unsupported form, "
+                "as keytool makes for DSA keys. Make the key with -keyalg RSA or EC."
+            ) from None
+        advice = "Check the file and its password"
+        if key_password and key_password != password:
+            advice += ". In PKCS12, the key cannot have a password of its own"
+        raise SettingsError(f"cannot read {name} as PEM, PKCS12 or JKS. {advice}.") from None
+    pem = b"" if key is None else key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    return pem.decode(), [each for each in (own, *others) if each is not None]
+
+
+def _own_chain(certificates: list[Certificate]) -> list[Certificate]:
+    """The first certificate and its issuers, in order. The file may have trusted certificates too."""
+    chain, others = certificates[:1], certificates[1:]
+    while chain and (last := chain[-1]).issuer != last.subject:
+        issuers = [each for each in others if each.subject == last.issuer and each not in chain]
+        if not issuers:
+            break
+        chain.append(next((each for each in issuers if _has_signed(each, last)), issuers[0]))
+    return chain
+
+
+def _has_signed(issuer: Certificate, certificate: Certificate) -> bool:
+    from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+
+    try:
+        certificate.verify_directly_issued_by(issuer)
+    except (InvalidSignature, TypeError, UnsupportedAlgorithm, ValueError):
+        return False
+    return True
+
+
+def _as_pem(certificates: list[Certificate]) -> str:
+    from cryptography.hazmat.primitives.serialization import Encoding
+
+    return b"".join(each.public_bytes(Encoding.PEM) for each in certificates).decode()

@@ -57,7 +57,7 @@ async def provider(secured, tmp_path) -> AsyncIterator[str]:
         return web.json_response({"access_token": secured.token("admin"), "expires_in": "3600"})
 
     async def moved(_: web.Request) -> web.Response:
-        raise web.HTTPTemporaryRedirect("/token")
+        raise web.HTTPTemporaryRedirect("https://localhost/token")
 
     authority, context = make_authority("provider", Validity.days(1)), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     for name, pem in (
@@ -96,7 +96,7 @@ async def test_a_failing_endpoint_gives_one_line(offline_cli, secured, provider,
     await imported(offline_cli, secured, provider, tmp_path, "librdkafka")
     for setting, status, reason in (
         ("sasl.oauthbearer.client.secret=hush2", 5, "refused the client: invalid_client"),
-        (f"{ENDPOINT}={provider}/moved", 5, "HTTP status 307"),
+        (f"{ENDPOINT}={provider}/moved", 5, "a redirect leads to another host"),
         (f"https.ca.location={secured.nodes.security.authority}", 5, "certificate that is not trusted"),
         (f"{ENDPOINT}=https://shop:hush@{HOST}/token", 2, "without a password"),
         (f"{TOKEN_FILE}=token", 2, "Keep one source"),

@@ -125,7 +125,7 @@ async def test_retry_after_is_waited_out_or_fails_the_calls(service: str, wait: 
     async with RawTestServer(busy.respond) as server:
         url = f"http://127.0.0.1:{server.port}"
         registry = RegistryApi(url, None, {}, None, 60)
-        login = TokenLogin(TokenEndpoint(url, "id", "secret", "", None, 60).fetch)
+        login = TokenLogin(TokenEndpoint(url, "login", "", None, 60).fetch)
         call = login.prepare if service == "issuer" else lambda: registry.by_id(1, None)
         if wait == "0.4":
             await call()

@@ -9,7 +9,7 @@ import hmac
 import json
 import ssl
 import threading
-from base64 import urlsafe_b64encode
+from base64 import b64encode, urlsafe_b64encode
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Any
@@ -111,6 +111,24 @@ def test_a_good_token_names_its_user_and_its_end() -> None:
     assert verdict(token(exp=NOW - 10)) == Identity("User:ann", (NOW + 20) * 1000)
     by_mail = OAuthConfig(CONFIG.keys, "me", ("kafka",), "email")
     assert verdict(token(email="a@b", sub=None), by_mail).principal == "User:a@b"
+
+
+@pytest.mark.parametrize("field", ["x5t", "x5t#S256"])
+@pytest.mark.parametrize("has_certificate", [False, True])
+def test_a_token_may_name_its_key_by_a_thumbprint(field: str, *, has_certificate: bool) -> None:
+    digest = hashlib.new("sha1" if field == "x5t" else "sha256", b"certificate").digest()
+    thumbprint = urlsafe_b64encode(digest).decode().rstrip("=")
+    *others, own = json.loads(key_set(*["new"] * 5, "old"))["keys"]
+    own |= {"x5c": [b64encode(b"certificate").decode()]} if has_certificate else {field: thumbprint}
+    keys = parse_key_set(json.dumps({"keys": [*(each | {field: "other"} for each in others), own]}).encode())
+
+    def verdict(header: dict[str, str]) -> Identity | Refused:
+        payload = jwt.api_jws.decode(token(), options={"verify_signature": False})
+        return verify(jwt.api_jws.encode(payload, KEYS["old"], "ES256", header), keys, CONFIG, NOW * 1000)
+
+    assert verdict({field: thumbprint}).principal == "User:ann"
+    assert verdict({field: "newer"}).reason == "the provider has no key newer"
+    assert "names none of 6 keys" in verdict({}).reason
 
 
 def test_only_strong_public_keys_for_signatures_are_kept() -> None:

@@ -9,6 +9,10 @@ import ssl
 from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
 
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec
+
 from kraft.client.security.tls import client_context, load_identity
 from kraft.launch.local_cluster import HOST, reserve_port
 from kraft.process.certificates import Identity, Validity, issue_client, issue_node, make_authority
@@ -35,6 +39,19 @@ def node_identity(
 
 def client_identity(name: str = "alice", validity: Validity = VALID, issuer: str = "ours") -> Identity:
     return issue_client(authority(issuer), name, validity)
+
+
+def signed(issuer: Identity | None, name: str, *extensions: x509.ExtensionType) -> Identity:
+    """A certificate with exactly these extensions. Without an issuer, the certificate signs itself."""
+    key, above = ec.generate_private_key(ec.SECP256R1()), (issuer or authority("ours")).certificate
+    subject = x509.Name.from_rfc4514_string(f"CN={name}")
+    times = above.not_valid_before_utc, above.not_valid_after_utc
+    builder = x509.CertificateBuilder(
+        above.subject if issuer else subject, subject, key.public_key(), 2, *times
+    )
+    for each in extensions:
+        builder = builder.add_extension(each, critical=False)
+    return Identity(builder.sign(issuer.key if issuer else key, hashes.SHA256()), key)
 
 
 def context_of(identity: Identity | None = None, trusted: str = "ours") -> ssl.SSLContext:

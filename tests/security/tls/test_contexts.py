@@ -6,13 +6,22 @@ import asyncio
 import os
 import ssl
 from datetime import UTC, datetime, timedelta
+from ipaddress import ip_address
 from pathlib import Path
 from typing import Any
 
 import pytest
-from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, PrivateFormat
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import (
+    BestAvailableEncryption,
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    pkcs12,
+)
 
-from kraft.process.certificates import Identity, Validity
+from kraft.client.security.stores import key_store_as_pem, trust_store_as_pem
+from kraft.process.certificates import Identity, Validity, issue_node, make_authority
 from kraft.sdk.settings import cluster_options, parse_settings
 from kraft.server.config.values import SecurityProtocol
 from kraft.server.security.tls import node_tls
@@ -25,11 +34,13 @@ from tests.security.tls.support import (
     JAVA,
     KEY_PASSWORD,
     STORE_PASSWORD,
+    VALID,
     authority,
     client_identity,
     context_of,
     node_identity,
     shake_hands,
+    signed,
     tls_config,
 )
 
@@ -93,6 +104,29 @@ def test_pem_text_is_read_and_no_file_has_the_key_in_the_clear(
     assert not any(secret in repr(config) for secret in ("BEGIN", "hunter2"))
 
 
+def test_only_the_keys_own_chain_leaves_a_pkcs12_store() -> None:
+    root, namesake = authority("ours"), make_authority("ours", VALID)
+    issuing = signed(root, "issuing", x509.BasicConstraints(ca=True, path_length=None))
+    own = issue_node(issuing, "node", ["127.0.0.1"], VALID)
+    others = [each.certificate for each in (authority("partner"), namesake, root, issuing, root)]
+    store = pkcs12.serialize_key_and_certificates(b"a", own.key, own.certificate, others, NoEncryption())
+    chain = x509.load_pem_x509_certificates(key_store_as_pem(store, "store", None, None).encode())
+    assert chain == [each.certificate for each in (own, issuing, root)]
+    assert authority("partner").certificate_pem in trust_store_as_pem(store, "store", None)
+
+
+def test_an_extension_that_java_accepts_does_not_stop_a_node(tmp_path: Path) -> None:
+    no_authority_with_a_path_length = x509.UnrecognizedExtension(
+        x509.OID_BASIC_CONSTRAINTS, bytes.fromhex("3003020100")
+    )
+    names = x509.SubjectAlternativeName([x509.DNSName("a.example"), x509.IPAddress(ip_address("127.0.0.1"))])
+    own = signed(authority("ours"), "node", no_authority_with_a_path_length, names)
+    (tmp_path / "node.pem").write_text(own.pem)
+    served = NodeTls(tls_config(tmp_path, {})).serving("SSL")
+    assert served.certificates[0].hosts == {"a.example", "127.0.0.1"}
+    assert shake_hands(context_of(), served.server).version() == "TLSv1.3"
+
+
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("line_end", ["\n", "\r\n"])
 def test_a_pem_file_may_be_saved_in_any_way(tmp_path: Path, encoding: str, line_end: str) -> None:
@@ -111,6 +145,9 @@ def test_a_pem_file_may_be_saved_in_any_way(tmp_path: Path, encoding: str, line_
         ({**JKS, "ssl.keystore.location": JAVA / "trust.jks"}, "has no private key"),
         ({**PKCS12, "ssl.keystore.location": JAVA / "trust.p12"}, "has no private key"),
         ({**PKCS12, "ssl.keystore.password": "hunter2"}, "its password"),
+        ({**PKCS12, "ssl.keystore.password": "hunter2", "ssl.key.password": "x"}, "a password of its own"),
+        ({**PKCS12, "ssl.keystore.location": JAVA / "dsa.p12"}, "DSA keys.* -keyalg RSA"),
+        ({**JKS, "ssl.keystore.location": JAVA / "dsa.jks"}, "DSA keys.* -keyalg RSA"),
         ({**INLINE, "ssl.keystore.key": LOCKED}, "Check ssl.key.password"),
         ({**INLINE, "ssl.keystore.key": client_identity().key_pem}, "does not fit"),
         ({"ssl.keystore.key": NODE.key_pem}, "as a file and as text"),

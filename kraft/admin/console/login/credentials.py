@@ -11,7 +11,8 @@ import msgspec
 from kraft.admin.console.guard import ApiError
 
 MAX_PASSWORD: Final = 4096
-MAX_TOKEN: Final = 32_000
+MAX_TOKEN: Final = 65_536
+"""As on a SASL listener."""
 _MAX_NAME: Final = 1000
 
 

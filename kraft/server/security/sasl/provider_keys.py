@@ -8,14 +8,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import ssl
-from typing import Final
+from typing import Any, Final
 from urllib.parse import unquote, urlsplit
 
 import aiohttp
 
 from kafkawire.codec.properties import decode_text
-from kraft.client.security.tls import read_trust_store
+from kraft.client.security.proxies import Proxy, proxy_for
+from kraft.client.security.redirects import MAX_REDIRECTS, REDIRECTS, redirected
+from kraft.client.security.tls import client_context, read_trust_store
 from kraft.process.events import Events
 from kraft.server.config.sasl_model import KeySource, OAuthConfig
 from kraft.server.security.sasl.signed_tokens import PublicKey, lacks_key, parse_key_set, verify
@@ -29,6 +32,7 @@ MAX_WAIT: Final = 5.0
 """Seconds for which a login waits for new keys."""
 _LONGEST_WAIT: Final = 365 * 86_400.0
 _NOT_READ: Final = "not read yet"
+_FAILURES: Final = (OSError, ValueError, aiohttp.ClientError)
 
 _EVENTS = Events("logins")
 
@@ -84,13 +88,12 @@ class ProviderKeys:
     async def _refresh(self) -> None:
         url = self.source.url
         try:
-            async with asyncio.timeout(READ_TIMEOUT):
-                data = await (asyncio.to_thread(_read_file, url) if _is_file(url) else self._download())
+            data = await self._read()
             if len(data) > MAX_BYTES:
-                raise ValueError(f"more than {MAX_BYTES} bytes")  # noqa: TRY301
+                raise ValueError(f"more than {MAX_BYTES} bytes")
             keys = await asyncio.to_thread(parse_key_set, decode_text(data).encode())
-        except (OSError, ValueError, aiohttp.ClientError) as error:
-            self._fail(str(error) or f"no response within {READ_TIMEOUT:g} s")
+        except _FAILURES as error:
+            self._fail(_reason(error))
             return
         is_new = self._failure is not None or [each.key_id for each in keys] != [
             each.key_id for each in self._keys
@@ -109,19 +112,61 @@ class ProviderKeys:
             _EVENTS.warning("oauth.keys_failed", url=self.source.url, reason=reason, keys=len(self._keys))
         self._failure = reason
 
-    async def _download(self) -> bytes:
-        is_encrypted = urlsplit(self.source.url).scheme == "https"
-        trust = await asyncio.to_thread(_trust, self.source) if is_encrypted else True
-        async with (
-            aiohttp.ClientSession() as session,
-            session.get(self.source.url, ssl=trust, allow_redirects=False) as response,
-        ):
-            if response.status != 200:
-                raise ValueError(f"HTTP status {response.status}")
-            data = bytearray()
-            while len(data) <= MAX_BYTES and (chunk := await response.content.read(MAX_BYTES)):
-                data += chunk
-            return bytes(data)
+    async def _read(self) -> bytes:
+        url = self.source.url
+        if _is_file(url):
+            async with asyncio.timeout(READ_TIMEOUT):
+                return await asyncio.to_thread(_read_file, url)
+        for _ in range(1 + MAX_REDIRECTS):
+            found = await self._get(url)
+            if isinstance(found, bytes):
+                return found
+            url = redirected(url, found, has_secret=False)
+        raise ValueError(f"more than {MAX_REDIRECTS} redirects")
+
+    async def _get(self, url: str) -> bytes | str:
+        """The body, or the location of a redirect.
+
+        A machine's proxy may be meant for other programs, so its failure leads to a direct connection.
+        """
+        trust = await asyncio.to_thread(_trust, self.source) if urlsplit(url).scheme == "https" else True
+        proxy, of_proxy = None, ""
+        try:
+            if proxy := proxy_for(url, os.environ):
+                return await _download(url, trust, proxy)
+        except _FAILURES as error:
+            of_proxy = f"; by the proxy{f' {proxy.address}' if proxy else ''}: {_reason(error)}"
+        try:
+            return await _download(url, trust, None)
+        except _FAILURES as error:
+            raise ValueError(_reason(error) + of_proxy) from None
+
+
+async def _download(url: str, trust: ssl.SSLContext | bool, proxy: Proxy | None) -> bytes | str:
+    route: dict[str, Any] = {}
+    if proxy is not None:  # only the proxy may see its login
+        is_tunnel = urlsplit(url).scheme == "https"
+        route = {
+            "proxy": f"http://{proxy.address}",
+            "proxy_headers" if is_tunnel else "headers": proxy.headers,
+        }
+    async with (
+        asyncio.timeout(READ_TIMEOUT),
+        aiohttp.ClientSession() as session,
+        session.get(url, ssl=trust, allow_redirects=False, **route) as response,
+    ):
+        if response.status in REDIRECTS and "Location" in response.headers:
+            return response.headers["Location"]
+        if response.status != 200:
+            raise ValueError(f"HTTP status {response.status}")
+        data = bytearray()
+        while len(data) <= MAX_BYTES and (chunk := await response.content.read(MAX_BYTES)):
+            data += chunk
+        return bytes(data)
+
+
+def _reason(error: Exception) -> str:
+    return str(error) or f"no response within {READ_TIMEOUT:g} s"
 
 
 def _is_file(url: str) -> bool:
@@ -138,4 +183,4 @@ def _trust(source: KeySource) -> ssl.SSLContext:
     authorities = source.trusted_certificates
     if source.trust_store:
         authorities = read_trust_store(source.trust_store, source.trust_password.reveal().decode() or None)
-    return ssl.create_default_context(cadata=authorities or None)
+    return client_context(authorities or None, check_hostname=True)

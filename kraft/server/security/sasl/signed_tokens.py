@@ -6,8 +6,10 @@ The key decides the algorithm, never the token. Only algorithms with public keys
 
 from __future__ import annotations
 
-from base64 import urlsafe_b64decode
+import hashlib
+from base64 import b64decode, urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 import jwt
@@ -34,6 +36,7 @@ _ALGORITHMS: Final = {
 """The algorithms of each key type or curve."""
 _ACCEPTED: Final = frozenset(each for algorithms in _ALGORITHMS.values() for each in algorithms)
 _PUBLIC_FIELDS: Final = ("kty", "crv", "n", "e", "x", "y")
+_DIGESTS: Final = ("sha1", "sha256")
 _LAST_SECOND: Final = 2**40
 
 
@@ -43,12 +46,16 @@ class PublicKey(NamedTuple):
     key_id: str | None
     algorithms: tuple[str, ...]
     key: Any
+    thumbprints: frozenset[str] = frozenset()
+    """Of the key's certificate: `x5t` and `x5t#S256`, without padding."""
 
 
 class _Header(msgspec.Struct):
     alg: str
     kid: str | None = None
     crit: object = None
+    x5t: str | None = None
+    x5t_s256: str | None = msgspec.field(default=None, name="x5t#S256")
 
 
 class _KeySet(msgspec.Struct):
@@ -77,7 +84,17 @@ def _public_key(described: dict[str, Any]) -> PublicKey | None:
         ).key
     except (jwt.PyJWTError, ValueError, TypeError, KeyError):
         return None
-    return None if kind == "RSA" and key.key_size < MIN_RSA_BITS else PublicKey(key_id, algorithms, key)
+    if kind == "RSA" and key.key_size < MIN_RSA_BITS:
+        return None
+    return PublicKey(key_id, algorithms, key, _thumbprints(described))
+
+
+def _thumbprints(described: dict[str, Any]) -> frozenset[str]:
+    found = [described.get("x5t"), described.get("x5t#S256")]
+    with suppress(LookupError, TypeError, ValueError):
+        certificate = b64decode(described["x5c"][0])
+        found += (urlsafe_b64encode(hashlib.new(each, certificate).digest()).decode() for each in _DIGESTS)
+    return frozenset(each.rstrip("=") for each in found if isinstance(each, str))
 
 
 def lacks_key(token: str, keys: Sequence[PublicKey]) -> bool:
@@ -115,14 +132,24 @@ def _header(token: str) -> _Header:
 
 
 def _named(header: _Header, keys: Sequence[PublicKey]) -> list[PublicKey]:
-    return [each for each in keys if header.kid in {None, each.key_id}]
+    """The keys that the header names. If no key has its thumbprint, those whose thumbprints are unknown."""
+    if header.kid is not None:
+        return [each for each in keys if each.key_id == header.kid]
+    given = {each.rstrip("=") for each in (header.x5t, header.x5t_s256) if each}
+    if not given:
+        return list(keys)
+    return [each for each in keys if each.thumbprints & given] or [
+        each for each in keys if not each.thumbprints
+    ]
 
 
 def _signed_claims(token: str, keys: Sequence[PublicKey]) -> dict[str, Any]:
     header = _header(token)
     named = _named(header, keys)
     if not named:
-        raise ValueError(f"the provider has no key {header.kid or '':.80}".rstrip())
+        raise ValueError(
+            f"the provider has no key {header.kid or header.x5t or header.x5t_s256 or '':.80}".rstrip()
+        )
     fitting = [each for each in named if header.alg in each.algorithms]
     if not fitting:
         raise ValueError(f"the token's algorithm {header.alg} is not that of its key")
@@ -134,6 +161,10 @@ def _signed_claims(token: str, keys: Sequence[PublicKey]) -> dict[str, Any]:
             continue
         except (jwt.PyJWTError, msgspec.MsgspecError, RecursionError, ValueError):
             raise ValueError("the token is malformed") from None
+    if len(fitting) > MAX_ATTEMPTS:
+        raise ValueError(
+            f"the token names none of {len(fitting)} keys, and the first {MAX_ATTEMPTS} do not fit"
+        )
     raise ValueError("the token's signature is wrong")
 
 

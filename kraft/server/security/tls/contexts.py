@@ -14,7 +14,7 @@ from kraft.client.security.stores import key_store_as_pem, pem_blocks, trust_sto
 from kraft.client.security.tls import load_identity, trust
 from kraft.client.setting_files import read_setting_file
 from kraft.server.security.tls.mapping_rules import MappingRules
-from kraft.server.security.tls.names import subject_of
+from kraft.server.security.tls.names import has_dsa_key, hosts_of, subject_of
 from kraft.server.security.tls.settings import TlsSettings
 from kraft.server.security.tls.suites import restrict
 
@@ -145,18 +145,18 @@ def _described(listener: str, store: str, pem: str) -> tuple[CertificateInUse, .
     for block in pem_blocks(pem):
         if not block.startswith(ssl.PEM_HEADER):
             continue
+        problem = "a certificate is damaged. Copy the file again"
         try:
             der = ssl.PEM_cert_to_DER_cert(block)
+            if store == "keystore" and not found and has_dsa_key(der):
+                problem = "DSA keys are not supported. Make the key with -keyalg RSA or EC"
+                raise ValueError(problem)  # noqa: TRY301
             with warnings.catch_warnings(action="ignore"):  # about old authorities' serial numbers
                 certificate = x509.load_der_x509_certificate(der)
-                extensions = [each.value for each in certificate.extensions] if store == "keystore" else []
-            names = [
-                name for each in extensions if isinstance(each, x509.SubjectAlternativeName) for name in each
-            ]
             times = certificate.not_valid_before_utc, certificate.not_valid_after_utc
-            hosts = frozenset(str(name.value) for name in names)
+            hosts = hosts_of(der) if store == "keystore" else frozenset()
             found.append(CertificateInUse(listener, store, subject_of(der), *times, hosts, der))
-        except (ValueError, x509.InvalidVersion, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
+        except (ValueError, x509.InvalidVersion):
             if store == "keystore":  # OpenSSL has accepted the trust store, and is less strict
-                raise ValueError("a certificate is damaged. Copy the file again") from None
+                raise ValueError(problem) from None
     return tuple(found)

@@ -1,4 +1,4 @@
-"""Prints a certificate's distinguished name as Java's `X500Principal.getName` does (RFC 2253).
+"""Reads a certificate's names. The subject is printed as Java's `X500Principal.getName` does (RFC 2253).
 
 ACLs and `super.users` of a Kafka cluster hold these exact texts.
 """
@@ -6,6 +6,7 @@ ACLs and `super.users` of a Kafka cluster hold these exact texts.
 from __future__ import annotations
 
 import re
+from ipaddress import ip_address
 from typing import Final
 
 from kraft.client.security.der import Element, elements, only_element
@@ -26,16 +27,50 @@ _ENCODINGS: Final = {12: "utf-8", 19: "latin-1", 20: "latin-1", 22: "latin-1", 2
 _ESCAPES: Final = str.maketrans({**{each: f"\\{each}" for each in ',=+<>#;"\\'}, "\0": "\\00"})
 _BMP_STRING: Final = 30
 _VERSION_TAG: Final = 0xA0
+_EXTENSIONS_TAG: Final = 0xA3
+_ADDRESS_TAG: Final = 0x87
+_NAME_TAGS: Final = (0x81, 0x82, 0x86, _ADDRESS_TAG)
+"""An e-mail address, a host name, a URI and an IP address."""
+_ALTERNATIVE_NAMES: Final = "2.5.29.17"
+_DSA: Final = "1.2.840.10040.4.1"
 _SUBJECT: Final = 4
 """The subject follows the serial number, the algorithm, the issuer and the validity."""
 
 
 def subject_of(certificate: bytes) -> str:
     """The subject of a certificate in DER. Raises ValueError."""
-    signed, *_ = elements(only_element(certificate).content)
-    subject, *_ = [each for each in elements(signed.content) if each.tag != _VERSION_TAG][_SUBJECT:]
+    subject, *_ = _fields(certificate)[_SUBJECT:]
     parts = ["+".join(map(_attribute, elements(part.content))) for part in elements(subject.content)]
     return ",".join(reversed(parts))
+
+
+def hosts_of(certificate: bytes) -> frozenset[str]:
+    """The alternative names of a certificate in DER. Raises ValueError.
+
+    The other extensions stay unread: Java and OpenSSL accept forms of them that `cryptography` refuses.
+    """
+    lists = (only_element(each.content) for each in _fields(certificate) if each.tag == _EXTENSIONS_TAG)
+    extensions = (elements(each.content) for listed in lists for each in elements(listed.content))
+    values = (value.content for kind, *_, value in extensions if _dotted(kind.content) == _ALTERNATIVE_NAMES)
+    return frozenset(
+        str(ip_address(name.content)) if name.tag == _ADDRESS_TAG else name.content.decode("latin-1")
+        for value in values
+        for name in elements(only_element(value).content)
+        if name.tag in _NAME_TAGS
+    )
+
+
+def has_dsa_key(certificate: bytes) -> bool:
+    """Whether a certificate in DER is for a DSA key. Raises ValueError."""
+    _, key, *_ = _fields(certificate)[_SUBJECT:]
+    algorithm, _ = elements(key.content)
+    kind, *_ = elements(algorithm.content)
+    return _dotted(kind.content) == _DSA
+
+
+def _fields(certificate: bytes) -> list[Element]:
+    signed, *_ = elements(only_element(certificate).content)
+    return [each for each in elements(signed.content) if each.tag != _VERSION_TAG]
 
 
 def _attribute(attribute: Element) -> str:

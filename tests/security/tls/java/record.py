@@ -112,6 +112,10 @@ def record_stores() -> None:
         keytool(store, "-importcert", *key, given=reply)
         keytool(store.replace("node", "trust"), "-importcert", "-alias", "authority", given=authority)
     (HERE / "ca.p12").unlink()
+    for store in ("dsa.jks", "dsa.p12"):
+        keytool(
+            store, "-genkeypair", "-keyalg", "DSA", "-keypass", KEY_PASSWORD, "-dname", "CN=node", *lasting
+        )
 
 
 if __name__ == "__main__":
