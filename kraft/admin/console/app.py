@@ -72,7 +72,7 @@ def _guarding(access: AccessRules | None) -> Middleware:
 @asynccontextmanager
 async def running(app: web.Application) -> AsyncIterator[HttpPort]:
     """Run the application without a listener. A caller that disconnects cancels its request."""
-    port = HttpPort(app, lambda: MAX_CONNECTIONS, shutdown_seconds=0.1, cancels=True)
+    port = HttpPort(app, lambda: MAX_CONNECTIONS, silent_seconds=60.0, shutdown_seconds=0.1, cancels=True)
     await port.start()
     try:
         yield port
