@@ -11,6 +11,7 @@ from rich.console import Console
 from chaos.judge.anomalies import Judgement, check
 from chaos.judge.history_file import HistoryFileError, read_history
 from kraft.process.complaints import MISUSE, complain
+from kraft.process.printable import printable
 
 
 def check_history(
@@ -25,7 +26,7 @@ def check_history(
     except (HistoryFileError, ValueError, OverflowError) as error:
         _refuse(f"{file}: {error}")
     for line in judgement_lines(judgement):
-        console.print(line, markup=False, soft_wrap=True)
+        console.print(printable(line), markup=False, soft_wrap=True)
     raise typer.Exit(0 if judgement.held else 1)
 
 

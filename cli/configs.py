@@ -11,6 +11,7 @@ from cli.output import announce
 from kafkawire.errors import KafkaError
 from kraft.admin.operations.safe_text import counted
 from kraft.process.complaints import MISUSE, complain
+from kraft.process.printable import printable
 from kraft.server.config import ConfigError, ListenerAddress, NodeConfig, Setting, build_config
 from kraft.server.config.machine import MachineDefaults
 from kraft.server.config.reader import SettingsReader
@@ -82,7 +83,7 @@ def report_mistakes(error: ConfigError) -> int:
 
 def _warn(warnings: Iterable[str]) -> None:
     for warning in warnings:
-        print(f"warning: {warning}", file=sys.stderr)
+        print(printable(f"warning: {warning}"), file=sys.stderr)
 
 
 def _settings(options: ConfigsOptions) -> dict[str, Setting]:

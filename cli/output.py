@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import sys
 
+from kraft.process.printable import printable
+
 
 def discard_output() -> None:
     """Send further output nowhere, including the buffer that Python flushes at exit."""
@@ -14,6 +16,6 @@ def discard_output() -> None:
 def announce(line: str) -> None:
     """Print a line at once, and carry on if stdout is closed."""
     try:
-        print(line, flush=True)
+        print(printable(line, keep="\n"), flush=True)
     except OSError:
         discard_output()

@@ -24,6 +24,7 @@ from chaos.judge.anomalies import Judgement, check
 from chaos.judge.history import Event
 from chaos.judge.history_file import HistoryWriter
 from chaos.report.writing import require_drawing, write_report
+from kraft.process.printable import printable
 
 HELD, FAILED, INTERRUPTED = 0, 1, 130
 
@@ -56,7 +57,7 @@ def _tried(run: Run, interruptions: Interruptions) -> int:
         run.failure, status, judgement = "interrupted", INTERRUPTED, check(())
     html, _ = write_report(run_record(run, judgement), options.out)
     for line in [*verdict_lines(run, judgement), f"report: {html}"]:
-        run.console.print(line, highlight=False, markup=False, soft_wrap=True)
+        run.console.print(printable(line, keep="\n"), highlight=False, markup=False, soft_wrap=True)
     if status:
         return status
     if held(run, judgement):

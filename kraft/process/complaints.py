@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import sys
 
+from kraft.process.printable import printable
+
 FAILURE = 1
 """Exit status of a command that was valid and failed."""
 MISUSE = 2
@@ -16,7 +18,7 @@ def complaint(message: str, advice: str = "") -> str:
     """The line for `message` (what failed: why) and `advice` (a sentence)."""
     if advice and not message.endswith((".", "?")):
         message += "."
-    return _PREFIX + " ".join(f"{message} {advice}".split())
+    return _PREFIX + printable(" ".join(f"{message} {advice}".split()))
 
 
 def complain(message: str, status: int = FAILURE, *, advice: str = "") -> int:

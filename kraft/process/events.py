@@ -22,6 +22,8 @@ from datetime import UTC, datetime
 from enum import Enum
 from typing import TextIO
 
+from kraft.process.printable import printable, printable_json
+
 ROOT_LOGGER = "kraft"
 _FIELDS = "kraft_fields"
 _PLAIN = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.:/+,@")
@@ -83,7 +85,7 @@ def _parts(record: logging.LogRecord) -> tuple[str, str, dict[str, object]]:
 
 def _plain(value: object) -> str:
     text = str(value)
-    return text if text and _PLAIN.issuperset(text) else json.dumps(text, ensure_ascii=False)
+    return text if text and _PLAIN.issuperset(text) else printable_json(json.dumps(text, ensure_ascii=False))
 
 
 class HumanFormatter(logging.Formatter):
@@ -100,7 +102,10 @@ class HumanFormatter(logging.Formatter):
         line += f"{self._node}{source} {event}"
         line += "".join(f" {name}={_plain(value)}" for name, value in fields.items())
         if record.exc_info:
-            line += "\n" + self.formatException(record.exc_info)
+            # The indentation keeps a line break in an error's text from beginning a line like the node's own.
+            line += "".join(
+                f"\n  {printable(each)}" for each in self.formatException(record.exc_info).split("\n")
+            )
         return line
 
 
@@ -125,7 +130,7 @@ class JsonFormatter(logging.Formatter):
         line |= {f"{name}_" if name in _RESERVED else name: value for name, value in fields.items()}
         if record.exc_info:
             line["trace"] = self.formatException(record.exc_info)
-        return json.dumps(line, default=str, ensure_ascii=False)
+        return printable_json(json.dumps(line, default=str, ensure_ascii=False))
 
 
 def configure_logging(

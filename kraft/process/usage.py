@@ -2,11 +2,23 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Sequence
 
 import typer
 
 from kraft.process.complaints import MISUSE, complaint
+from kraft.process.printable import printable
+
+
+class _PrintableWarnings(logging.Formatter):
+    """Formats the warnings of the SDK and of libraries, which may quote names and records."""
+
+    def formatMessage(self, record: logging.LogRecord) -> str:  # noqa: N802 - logging calls it so
+        return printable(record.message)
+
+    def format(self, record: logging.LogRecord) -> str:
+        return printable(super().format(record), keep="\n")
 
 
 def _print_error(line: str) -> None:
@@ -17,6 +29,8 @@ def invoke(
     app: typer.Typer, program: str, arguments: Sequence[str], report: Callable[[str], None] = _print_error
 ) -> int:
     """Run the command that `arguments` name; returns the exit status."""
+    if logging.lastResort is not None:
+        logging.lastResort.setFormatter(_PrintableWarnings())
     try:
         return int(app(arguments, prog_name=program, standalone_mode=False) or 0)
     except typer.TyperException as error:

@@ -5,27 +5,12 @@ from __future__ import annotations
 import re
 from typing import Final
 
-_ACTIVE: Final = re.compile(
-    r"[\x00-\x1f\x7f-\x9f\u061c\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f\ufeff\ud800-\udfff]"
-)
-"""Control characters, marks of direction, invisible separators, and surrogates.
+from kraft.process.printable import printable, printable_json
 
-Joiners are allowed, because some writing systems need them.
-"""
+__all__ = ["counted", "key_only", "printable", "printable_json", "shortened", "spreadsheet_cell"]
+
 _FORMULA: Final = re.compile(r"[\t\r\n]|\s*[=+\-@\uff1d\uff0b\uff0d\uff20]")
 _NUMBER: Final = re.compile(r"-[0-9]+(\.[0-9]+)?")
-
-
-def printable(text: str, *, keep: str = "") -> str:
-    r"""Write active characters as escapes, such as `\x1b` and `\n`, except those in `keep`."""
-    if text.isprintable():
-        return text
-    return _ACTIVE.sub(lambda found: found[0] if found[0] in keep else ascii(found[0])[1:-1], text)
-
-
-def printable_json(document: str) -> str:
-    """Escape the active characters that JSON allows in strings. The document keeps its value."""
-    return _ACTIVE.sub(lambda found: found[0] if found[0] in "\t\n" else f"\\u{ord(found[0]):04x}", document)
 
 
 def shortened(text: str, limit: int) -> str:
