@@ -19,7 +19,7 @@ from logstore.compaction.purges import Purges
 from logstore.config import LogConfig
 from logstore.disk.storage import Storage, StorageError, StorageFullError, Syncable
 from logstore.durability import LogSyncState
-from logstore.epochs import EpochCache
+from logstore.epochs import EpochCache, EpochStart
 from logstore.invariants import violated
 from logstore.manifest import MANIFEST, NEW_LOG, Listing, write_manifest
 from logstore.producers.producers import ProducerStates
@@ -243,7 +243,9 @@ class LogContent:
             self.config, size, last.next_offset, last.largest_timestamp, self.now_ms
         )
 
-    def write_run(self, records: memoryview, run: Sequence[StampedBatch]) -> None:
+    def write_run(
+        self, records: memoryview, run: Sequence[StampedBatch], starts: Sequence[EpochStart]
+    ) -> None:
         """Append batches that lie next to each other in `records` and go into one segment, with one write."""
         first, last = run[0], run[-1]
         end = self.end_offset
@@ -254,13 +256,11 @@ class LogContent:
                 offset=first.header.base_offset,
                 end=end,
             )
-        for batch in run:
-            if batch.header.partition_leader_epoch > self.epochs.latest:
-                # Use the epoch's earliest possible start. Compaction may have removed its first records, and
-                # a replica that diverged there must truncate all of them.
-                self.assign_epoch(batch.header.partition_leader_epoch, end)
-            end = batch.next_offset
         try:
+            for batch in run:
+                if batch.header.partition_leader_epoch > self.epochs.latest:
+                    self._begin_copied_epoch(batch.header, end, starts)
+                end = batch.next_offset
             if self.must_roll(first.size, first):
                 self.roll()
             segment = self.write(records[first.position : last.position + last.size], len(run))
@@ -273,6 +273,21 @@ class LogContent:
             if batch.header.producer_id >= 0:
                 self.note_producer(batch.header, batch.control, batch.header.base_offset)
         self.end_offset, self.last_written = segment.next_offset, last.header
+
+    def _begin_copied_epoch(self, header: BatchHeader, end: int, starts: Sequence[EpochStart]) -> None:
+        """Start the epoch of a copied batch, whose predecessor ends at `end`. Raises StorageError.
+
+        Compaction keeps the last batch of each epoch, so the next epoch begins at `end`. Releases before
+        0.6.0 have removed such batches. Only the leader's `starts` show that, so they are stored at once.
+        """
+        in_gap = [each for each in starts if end <= each.start_offset <= header.base_offset]
+        if in_gap and in_gap[-1].epoch == header.partition_leader_epoch and in_gap[-1].start_offset > end:
+            for epoch, start_offset in in_gap:
+                if self.epochs.latest < epoch <= header.partition_leader_epoch:
+                    self.assign_epoch(epoch, start_offset)
+            self._save_epochs_if_room(durable=True)
+        else:
+            self.assign_epoch(header.partition_leader_epoch, end)
 
     def begin_inside_batch(self, base_offset: int) -> None:
         """Let an empty log's first segment start below the log start.

@@ -84,6 +84,12 @@ class EpochCache:
         number = bisect_right(self._starts, offset)
         return self._epochs[number - 1] if number else NO_EPOCH
 
+    def starts_within(self, start: int, end: int, most: int) -> list[EpochStart]:
+        """The first `most` epochs that begin in [start, end)."""
+        first = bisect_left(self._starts, start)
+        stop = min(bisect_left(self._starts, end), first + most)
+        return list(map(EpochStart, self._epochs[first:stop], self._starts[first:stop]))
+
     def truncate_end(self, offset: int) -> bool:
         """Forget the epochs that began at or past `offset`; True if there were any."""
         keep = bisect_left(self._starts, offset)

@@ -8,6 +8,7 @@ epochs and producer state consistent. Callers decide when to sync, retain or tru
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Sequence
 
 from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
@@ -24,7 +25,7 @@ from logstore.compaction.compaction import Compaction
 from logstore.config import LOG_APPEND_TIME, LogConfig
 from logstore.content import LogContent
 from logstore.disk.storage import Storage, StorageError, Syncable
-from logstore.epochs import EpochEnd
+from logstore.epochs import EpochEnd, EpochStart
 from logstore.invariants import violated
 from logstore.moving import LogCopy
 from logstore.preparation import LongPreparation, prepare_at_once
@@ -306,13 +307,19 @@ class Log:
         return LogAppendInfo(known.first_offset, known.last_offset, append_time, self.start_offset, True)
 
     def append_as_follower(
-        self, records: Buffer, *, gaps: bool = True, newest_epoch: int = 2**31 - 1
+        self,
+        records: Buffer,
+        *,
+        gaps: bool = True,
+        newest_epoch: int = 2**31 - 1,
+        epoch_starts: Sequence[EpochStart] = (),
     ) -> LogAppendInfo:
         """Write whole batches as the leader stamped them; a trailing partial batch is ignored.
 
         The batches must continue the log. `gaps` allows missing offsets, since the topic may once have been
-        compacted. Raises OffsetsOutOfOrder or KafkaError(CORRUPT_MESSAGE, INVALID_RECORD) before any write.
-        After a StorageError, the batches before the failed batch may be in the log.
+        compacted. `epoch_starts` are the leader's, and count where an epoch begins in a gap. Raises
+        OffsetsOutOfOrder or KafkaError(CORRUPT_MESSAGE, INVALID_RECORD) before any write. After a
+        StorageError, the batches before the failed batch may be in the log.
         """
         content = self._content
         content.check_usable()
@@ -334,11 +341,11 @@ class Log:
                 content.segments.active.size + run_size + size > content.config.segment_bytes
                 or content.must_roll(run_size + size, batch)
             ):
-                content.write_run(view, run)
+                content.write_run(view, run, epoch_starts)
                 run, run_size = [], 0
             run.append(batch)
             run_size += size
-        content.write_run(view, run)
+        content.write_run(view, run, epoch_starts)
         return LogAppendInfo(first_offset, content.end_offset - 1, -1, content.start_offset, False)
 
     def assign_epoch(self, epoch: int) -> None:
@@ -387,6 +394,10 @@ class Log:
     def epoch_at(self, offset: int) -> int:
         """The leader epoch in which `offset` was or will be written, -1 if it is not known."""
         return self._content.epochs.epoch_at(offset)
+
+    def epoch_starts(self, start: int, end: int, most: int) -> list[EpochStart]:
+        """The first `most` leader epochs that begin in [start, end)."""
+        return self._content.epochs.starts_within(start, end, most)
 
     def end_offset_for_epoch(self, epoch: int) -> EpochEnd:
         """The end of the largest epoch up to `epoch`; (-1, -1) if unknown (KIP-279)."""

@@ -6,9 +6,10 @@ Synchronous and without a clock: events carry `now` (monotonic seconds). Effects
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from kafkawire.errors import ErrorCode, KafkaError
+from logstore.epochs import EpochStart
 from logstore.invariants import violated
 from logstore.log import EMPTY_SLICE, EpochEnd, Log, LogAppendInfo, LogSlice, Origin
 from logstore.preparation import LongPreparation
@@ -570,7 +571,13 @@ class LocalReplica:
         if agreed.epoch < last_epoch or not log.start_offset <= offset <= agreed.end_offset:
             raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
-    def replicate(self, records: memoryview | bytes, leader_high_watermark: int, leader_start: int) -> None:
+    def replicate(
+        self,
+        records: memoryview | bytes,
+        leader_high_watermark: int,
+        leader_start: int,
+        epoch_starts: Sequence[EpochStart] = (),
+    ) -> None:
         """Append the leader's batches unchanged, and follow its high watermark and log start.
 
         Raises KafkaError CORRUPT_MESSAGE for corrupt batches, and StorageError.
@@ -578,7 +585,7 @@ class LocalReplica:
         if isinstance(self.role, LeaderRole):
             violated("a leader never copies records", replica=self)
         if len(records):
-            self.log.append_as_follower(records, newest_epoch=self.role.epoch)
+            self.log.append_as_follower(records, newest_epoch=self.role.epoch, epoch_starts=epoch_starts)
             if self.activity.idle_checks:  # the partition was idle, and needs its periodic checks again
                 self.activity.note_append(self)
             if self.settings.sync_before_acknowledging or self._syncs.reaches_flush_messages():

@@ -42,7 +42,7 @@ class Purges:
     def store(self, end: int) -> None:
         """Change the offset. The next sync of the directory makes the change durable. Raises StorageError."""
         path = path_of(self._directory, end, PURGED)
-        if self.end is None:
+        if self.end is None or not self._storage.exists(path_of(self._directory, self.end, PURGED)):
             self._storage.open(path, create=True).close()
         elif end != self.end:
             self._storage.rename(path_of(self._directory, self.end, PURGED), path)

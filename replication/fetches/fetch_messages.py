@@ -14,15 +14,19 @@ from struct import error as StructError  # noqa: N812 - an exception class
 from typing import Annotated, Any, Final, TypeVar
 
 import msgspec
-from msgspec.structs import astuple
+from msgspec.structs import asdict, astuple
 
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
+from logstore.epochs import EpochStart
+from logstore.log import Log
 
 NEW_SESSION = 0
 MAX_PARTITIONS_PER_FETCH = 200_000
 MAX_REPLIES: Final = 128
 """Replies that a stream may have in flight."""
+MAX_EPOCH_STARTS: Final = 1000
+"""Epoch starts in the reply for one partition."""
 
 _ASKED_IN_A_CALL: Final = 6
 _FETCHED_IN_A_CALL: Final = 8
@@ -115,6 +119,12 @@ class FetchedPartition(msgspec.Struct, frozen=True, array_like=True, forbid_unkn
         return (self.topic_id, self.partition)
 
 
+class FetchedWithEpochs(FetchedPartition, frozen=True, gc=False):
+    """A stream's entry with the epochs that begin among its offsets. Releases before 0.6.0 refuse it."""
+
+    epoch_starts: Sequence[EpochStart] = ()
+
+
 class ReplicaFetch(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     """A follower's incremental fetch request (KIP-227): `changed` and `dropped` amend the session.
 
@@ -189,10 +199,15 @@ class ReplicaFetchReply(msgspec.Struct, frozen=True, array_like=True, forbid_unk
         return decode_as(value, cls)
 
 
+class _ReplyWithEpochs(ReplicaFetchReply, frozen=True):
+    partitions: Sequence[FetchedWithEpochs]
+
+
 _encode: Final = msgspec.msgpack.Encoder().encode
 encode_fetch: Final = _encode
 _decode_fetch: Final = msgspec.msgpack.Decoder(StreamFetch).decode
 _decode_reply: Final = msgspec.msgpack.Decoder(ReplicaFetchReply).decode
+_decode_with_epochs: Final = msgspec.msgpack.Decoder(_ReplyWithEpochs).decode
 
 
 def decode_fetch(data: memoryview) -> StreamFetch:
@@ -206,6 +221,14 @@ def decode_fetch(data: memoryview) -> StreamFetch:
     return request
 
 
+def with_epoch_starts(entry: FetchedPartition, log: Log) -> FetchedPartition:
+    """Add the epochs that begin among an entry's offsets. They need the same level as a log's manifest."""
+    starts = log.epoch_starts(entry.offset, entry.next_offset, MAX_EPOCH_STARTS)
+    if not starts or not log.config.keeps_manifest:
+        return entry
+    return FetchedWithEpochs(**asdict(entry), epoch_starts=starts)
+
+
 def encode_reply(reply: ReplicaFetchReply) -> bytes:
     """The bytes of a stream's reply, up to its records."""
     head = _encode(reply)
@@ -216,6 +239,9 @@ def decode_reply(data: memoryview) -> tuple[ReplicaFetchReply, memoryview]:
     """A stream's reply and its records; raises KafkaError INVALID_REQUEST if `data` is malformed."""
     try:
         end = _HEAD_SIZE.size + _HEAD_SIZE.unpack_from(data)[0]
-        return _decode_reply(data[_HEAD_SIZE.size : end]), data[end:]
+        try:
+            return _decode_reply(data[_HEAD_SIZE.size : end]), data[end:]
+        except msgspec.ValidationError:
+            return _decode_with_epochs(data[_HEAD_SIZE.size : end]), data[end:]
     except (msgspec.DecodeError, StructError) as error:
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"malformed reply: {error}") from error

@@ -20,6 +20,7 @@ from replication.fetches.fetch_messages import (
     MAX_REPLIES,
     NEW_SESSION,
     FetchedPartition,
+    FetchedWithEpochs,
     FetchFrom,
     FetchMode,
     ReplicaFetch,
@@ -408,10 +409,11 @@ class LeaderFetcher:
         """Append the records, and have the next request acknowledge them. After a failure, retry later."""
         start_before, end_before = partition.log.start_offset, partition.log.end_offset
         purged_to = fetched.adjust_to
+        epoch_starts = fetched.epoch_starts if type(fetched) is FetchedWithEpochs else ()
         try:
             if purged_to > 0:
                 partition.log.compaction.adopt_purges(purged_to)
-            partition.replicate(records, fetched.high_watermark, fetched.log_start)
+            partition.replicate(records, fetched.high_watermark, fetched.log_start, epoch_starts)
         except StorageFullError:
             if partition.log.failed is not None:
                 raise

@@ -24,6 +24,7 @@ from replication.fetches.fetch_messages import (
     ReplicaFetch,
     ReplicaFetchReply,
     StreamFetch,
+    with_epoch_starts,
 )
 from replication.fetches.throttles import THROTTLE_PAUSE, ByteBudget
 from replication.leader import FollowerProgress, LeaderRole
@@ -398,6 +399,8 @@ class ReplicaSession:
             offset,
             records.next_offset if records.size else offset,
         )
+        if offset < leader.start_offset:  # the follower is in an earlier leader epoch
+            entry = with_epoch_starts(entry, partition.log)
         return entry, records
 
     def _has_urgent_offsets(self, read: list[tuple[_Fetching, FetchedPartition]], *, may_wait: bool) -> bool:

@@ -251,7 +251,16 @@ def test_an_empty_disk_does_not_elect_a_voter_that_is_behind(dynamic):
     assert not emptied.log.is_voter
 
 
+def shorten(node, ending, size=None):
+    """Remove the journal's files with this ending, or cut them to `size` bytes."""
+    for path in node.storage.contents(JOURNAL):
+        if path.endswith(ending):
+            node.storage.remove(path) if size is None else node.storage.open(path).truncate(size)
+
+
 DAMAGES = {
+    "no segment": lambda node: shorten(node, (".log", ".checkpoint")),
+    "empty segment": lambda node: shorten(node, (".log", ".checkpoint"), 0),
     "journal": lambda node: flip(node, ".log", 0.9),
     "vote": lambda node: flip(node, STATE_FILE, 0.08),
     "no vote": lambda node: node.storage.remove(f"{JOURNAL}/{STATE_FILE}"),

@@ -190,3 +190,10 @@ def test_the_only_voter_starts_without_its_damaged_state_file(make_cluster):
     node.start()
     cluster.commit([b"d"])
     assert node.records == [b"a", b"b", b"c", b"d"]
+
+
+def test_one_of_several_fixed_voters_does_not_start_without_its_state_file(make_cluster):
+    node = used(make_cluster, 3).node(1)
+    node.storage.remove(STATE)
+    with pytest.raises(StorageError, match=f"{STATE_FILE}: the file is missing"):
+        node.start()

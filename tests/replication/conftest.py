@@ -122,6 +122,7 @@ class Settings:
             cleanup_policy=values.get("cleanup.policy", "delete"),
             delete_retention_ms=int(values.get("delete.retention.ms", 86_400_000)),
             segment_bytes=int(values.get("segment.bytes", 1 << 30)),
+            keeps_manifest=self._broker.log_config(image, topic).keeps_manifest,
         )
 
     def replication_settings(self, image: MetadataImage, topic: str) -> ReplicationSettings:

@@ -9,6 +9,9 @@ from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode
 from metadata.image import MetadataImage, TopicImage, TopicsImage
+from metadata.levels import CLUSTER_VERSION, Level
+from metadata.records import FeatureLevelRecord
+from metadata.replay import replay
 from replication.follower import FollowerRole, OfflineRole
 from replication.leader import LeaderRole
 
@@ -201,3 +204,12 @@ def test_led_are_those_that_this_broker_leads(make_bench: Callable[..., Any]) ->
     bench = make_bench()
     bench.create((1, 2), (2, 1))
     assert [partition.index for partition in bench.brokers[1].replicas.led()] == [0]
+
+
+def test_open_logs_get_manifests_when_the_cluster_reaches_their_level(bench: Any) -> None:
+    replicas, image = bench.brokers[1].replicas, bench.image
+    for level in (Level.QUEUES, Level.BEST_COPY):
+        replicas.apply(
+            replay(image, [FeatureLevelRecord(CLUSTER_VERSION, level)], image.offset + 1), bench.now
+        )
+        assert bench.partition(1).log.config.keeps_manifest == (level == Level.BEST_COPY)

@@ -9,8 +9,10 @@ import pytest
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.records import build_batch
 from replication.fetches.fetch_messages import (
     MAX_REPLIES,
+    FetchedPartition,
     ReplicaFetchReply,
     StreamFetch,
     decode_fetch,
@@ -266,3 +268,42 @@ def test_malformed_bytes_are_refused(data: bytes) -> None:
         with pytest.raises(KafkaError) as caught:
             decode(memoryview(data))
         assert caught.value.code is ErrorCode.INVALID_REQUEST
+
+
+def line_with_epochs_in_a_gap(*, has_level: bool) -> Line:
+    """The leader's epochs 0, 1 and 2 begin at 0, 3 and 6. A release before 0.6.0 has left offsets 0 and 9."""
+    line = Line()
+    bench, log = line.bench, line.bench.partition(LEADER).log
+    for epoch in (0, 0, 0, 1, 1, 1, 2, 2, 2, 2):
+        log.append_as_leader(build_batch([(1, b"k", b"v")]), epoch, 1)
+    kept = b"".join(log.read(offset, 1, up_to=10).bytes() for offset in (0, 9))
+    log.integrity.content.segments.active.file.truncate(0)
+    log.integrity.content.segments.active.file.write_at(0, kept)
+    log.integrity.content.save_epochs(durable=True)
+    for _ in range(2):  # raises the leader epoch past 2
+        bench.fence(FOLLOWER)
+        bench.restart(LEADER, clean=True)
+    bench.restart(FOLLOWER)
+    log = bench.partition(LEADER).log
+    log.config = replace(log.config, keeps_manifest=has_level)
+    line.fetcher = bench.brokers[FOLLOWER].replicas.fetchers[LEADER]
+    line.stream = ReplyStream(bench.brokers[LEADER].sessions, bench.brokers[LEADER].replicas.up_to_date)
+    line.fetches.clear()
+    line.replies.clear()
+    line.fetch()
+    return line
+
+
+def test_a_follower_keeps_the_leaders_epoch_starts_in_a_gap() -> None:
+    line = line_with_epochs_in_a_gap(has_level=True)
+    line.round_trip(2)
+    line.bench.restart(FOLLOWER)
+    assert line.copied == [0, 9]
+    assert line.bench.partition(FOLLOWER).log.epoch_starts(0, 10, 10) == [(0, 0), (1, 3), (2, 6)]
+
+
+def test_a_cluster_with_older_releases_sends_no_epoch_starts() -> None:
+    line = line_with_epochs_in_a_gap(has_level=False)
+    line.serve()
+    entries = [each for reply in line.replies for each in decode_reply(memoryview(reply))[0].partitions]
+    assert [type(each) for each in entries] == [FetchedPartition]

@@ -14,7 +14,7 @@ from kraft.server.broker.disks.closed_logs import CLOSED_LOGS, read_closed_logs
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.log_syncs import LOGS_FOR_VOLUME_SYNC, LogSyncs
 from kraft.server.broker.disks.stalls import StallDetector
-from logstore.checkpoints import clear_clean_shutdown, mark_clean_shutdown
+from logstore.checkpoints import LOG_STARTS, RECOVERY_POINTS, clear_clean_shutdown, mark_clean_shutdown
 from logstore.config import LogConfig
 from logstore.disk.files import LOG, path_of, read_whole, write_whole
 from logstore.disk.memory import MemoryStorage
@@ -167,3 +167,42 @@ async def test_logs_on_the_real_disk_get_summaries(tmp_path: Any) -> None:
     broker = Broker(storage, 3, root)
     assert all(each.log.known_checksum(0) is not None for each in broker)
     await broker.stop()
+
+
+async def test_a_stop_without_its_recovery_points_does_not_count_as_clean(stopped: Watched) -> None:
+    stopped.remove(f"{ROOT}/{RECOVERY_POINTS}")
+    assert LogDirectories(stopped, [ROOT], SystemClock()).clean_epoch == -1
+
+
+async def three_segments(config: LogConfig) -> Watched:
+    """A stopped broker whose log has a segment for each of the offsets 0 to 2, and starts at 1."""
+    storage = Watched()
+    broker = Broker(storage, 1)
+    broker[0].log.config = config
+    broker.write().write().write()[0].log.advance_start(1)
+    await broker.stop()
+    return storage
+
+
+@pytest.mark.parametrize("keeps_manifest", [False, True])
+async def test_a_lost_first_segment_does_not_raise_the_log_start(keeps_manifest: bool) -> None:
+    storage = await three_segments(LogConfig(segment_bytes=100, keeps_manifest=keeps_manifest))
+    for base_offset in (0, 1):
+        storage.remove(path_of(f"{ROOT}/t-0", base_offset, LOG))
+    log = Broker(storage, 1)[0].log
+    assert (log.start_offset, log.integrity.damaged) == (1, {1: 1})
+
+
+async def test_the_manifest_stands_in_for_a_lost_checkpoint_of_log_starts() -> None:
+    storage = await three_segments(LogConfig(segment_bytes=100, keeps_manifest=True))
+    storage.remove(f"{ROOT}/{LOG_STARTS}")
+    log = Broker(storage, 1)[0].log
+    assert (log.start_offset, log.integrity.damaged) == (1, {})
+
+
+@pytest.mark.parametrize(("lost", "is_empty"), [((2,), False), ((0, 1, 2), True)])
+async def test_lost_last_segments_are_reported(lost: tuple[int, ...], is_empty: bool) -> None:
+    storage = await three_segments(LogConfig(segment_bytes=100, keeps_manifest=True))
+    for base_offset in lost:
+        storage.remove(path_of(f"{ROOT}/t-0", base_offset, LOG))
+    assert [each.is_empty for each in Broker(storage, 1).directories.shortened.take()] == [is_empty]

@@ -185,6 +185,14 @@ def test_a_lost_purge_mark_returns(do_all: DoAll) -> None:
     assert start().compaction.purged_to == purged_to > 0
 
 
+def test_a_purge_mark_that_an_open_log_loses_does_not_fail_the_log() -> None:
+    (replica,) = filled(LISTED_COMPACTED)
+    replica.log.compaction.adopt_purges(3)
+    replica.storage.remove(f"{DIRECTORY}/{3:020}.purged")
+    replica.log.compaction.adopt_purges(5)
+    assert replica.storage.exists(f"{DIRECTORY}/{5:020}.purged")
+
+
 def test_a_flipped_manifest_is_written_anew() -> None:
     (replica,) = filled(LISTED)
     start, manifest = stop(replica, "clean"), read_whole(replica.storage, MANIFEST_PATH) or b""

@@ -149,6 +149,7 @@ class LogDirectories:
         synced = self._checkpoints.at_start[RECOVERY_POINTS]
         known = {name for name, logs in self._found.items() for found in logs if found.ids.readable}
         has_all = all(f"{topic}-{index}" in known for (topic, index), end in synced.items() if end)
+        has_all = has_all and bool(synced or not known)  # without recovery points, a lost end would not show
         epoch = epochs.pop() if self._closed_together and has_all else None
         self.clean_epoch = -1 if epoch is None else epoch
         """The previous broker epoch if the shutdown was clean in every online directory, else -1."""

@@ -18,7 +18,7 @@ from kraft.server.quorum.raft.messages import Entry
 from kraft.server.quorum.storage.inspection import Findings, inspect
 from kraft.server.quorum.storage.journal import Append, JournalChange, QuorumIdentity, Seat, Vote
 from kraft.server.quorum.storage.snapshots import Snapshot
-from kraft.server.quorum.storage.stored import LOG_DIRECTORY, MEMBER_FILE, QuorumStore
+from kraft.server.quorum.storage.stored import LOG_DIRECTORY, MEMBER_FILE, STATE_FILE, QuorumStore
 from logstore.disk.storage import Storage, StorageError
 
 ASIDE = f"{LOG_DIRECTORY}.aside-"
@@ -61,7 +61,16 @@ def open_store(
             repair = _start_over(storage, directory, findings, seat.superseded_by, rng)
         elif findings.damage is not None:
             repair = _repair(storage, directory, findings, config.node_id, rng)
-    return QuorumStore.open(storage, directory, max_entry_bytes=config.max_entry_bytes, now_ms=now_ms), repair
+    store = QuorumStore.open(storage, directory, max_entry_bytes=config.max_entry_bytes, now_ms=now_ms)
+    appended = store.entries[0 if store.snapshot is None else len(store.snapshot.entries) :]
+    had_term = any(term for _, _, term in appended)  # a term is stored before its entries
+    state = f"{store.directory}/{STATE_FILE}"
+    if had_term and len(config.voters) > 1 and not storage.exists(state):
+        store.close()
+        raise StorageError(
+            state, "the file is missing, so this controller could vote twice. Replace its disk"
+        )
+    return store, repair
 
 
 def _new_directory_id(rng: Random) -> UUID:
