@@ -25,6 +25,7 @@ import msgspec
 
 from kraft.process.initial_users import INITIAL_USERS, parse_initial_users
 from kraft.server.config import NodeConfig, Secret
+from kraft.server.config.start import MEMBERSHIP_FILE
 from logstore.checkpoints import (
     META_PROPERTIES,
     MetaProperties,
@@ -38,6 +39,8 @@ from metadata.levels import NEWEST_LEVEL, Level, too_new
 from metadata.records import ScramMechanism, UserScramCredentialRecord
 
 LOCK_FILE = ".lock"
+SECURE_MARKS = ("certificates/ca.pem", "certificates/nodes/node.pem")
+"""The files that `--secure` leaves in the metadata directory of each node."""
 BARRED_FILE = "barred"
 """In the metadata directory of a reverted or cloned node, with the reason why the node must not start."""
 
@@ -94,6 +97,7 @@ def claim_directories(
     Raises FormatError for a directory of another node or cluster, and leaves it unchanged.
     """
     _check_not_barred(storage, config)
+    check_stays_secure(config)
     spare, failures = spare_directories(config), dict(unlocked or {})
     found: dict[str, MetaProperties | None] = {}
     for directory in directories_of(config):
@@ -113,6 +117,30 @@ def claim_directories(
     return DirectoryIds(cluster_id, ids, unusable, may_go_offline)
 
 
+def check_stays_secure(config: NodeConfig) -> None:
+    """Raise FormatError if a node without logins and TLS would serve the data of a node from `--secure`."""
+    marks = (f"{config.metadata_dir}/{each}" for each in SECURE_MARKS)
+    uses_tls = any(each.uses_tls for each in config.network.protocols.values())
+    # A plain node beside a membership goes on after an `--init --secure` that has never served.
+    has_membership = os.path.exists(f"{config.metadata_dir}/{MEMBERSHIP_FILE}")
+    if not (config.needs_login or uses_tls or has_membership) and all(map(os.path.exists, marks)):
+        raise FormatError(
+            f"{config.metadata_dir}: has the data of a secure cluster, and this node would serve them to "
+            "all. Start it with --join and a current token, or with --init --secure if it is the only node."
+        )
+
+
+def keep_private(directory: str, prefix: str) -> None:
+    """Give the mode 700 to the folders of `directory` that begin with `prefix` and are open to all accounts.
+
+    A folder that only its group may enter stays so.
+    """
+    with suppress(OSError), os.scandir(directory) as entries:  # only the owner may change a mode
+        for each in entries:
+            if each.name.startswith(prefix) and each.is_dir() and each.stat().st_mode & 0o007:
+                os.chmod(each.path, 0o700)
+
+
 def bar_directories(storage: Storage, config: NodeConfig, reason: str) -> FormatError:
     """Keep the node from starting again, since a supervisor would start it. Returns the error to raise."""
     with suppress(StorageError):  # the next start then finds the reason anew
@@ -128,10 +156,10 @@ def _check_not_barred(storage: Storage, config: NodeConfig) -> None:
 
 
 def _barred(config: NodeConfig, reason: str) -> FormatError:
-    start = "with --join and a current token" if config.is_member else "as a new node, or as a lost disk"
+    start = " with --join and a current token" if config.is_member else " with empty directories"
     return FormatError(
-        f"{reason}. Move {' and '.join(directories_of(config))} away, and start the node {start}. "
-        f"If the cluster is to go on from these files instead, stop the other node, and remove "
+        f"{reason}. Move {' and '.join(directories_of(config))} away, and start the node{start}. "
+        f"If the cluster is to go on from these files instead, stop the other nodes, and remove "
         f"{config.metadata_dir}/{BARRED_FILE}."
     )
 

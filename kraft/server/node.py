@@ -39,6 +39,7 @@ from kraft.server.data_directories import (
     claim_directories,
     directories_of,
     initial_records,
+    keep_private,
     spare_directories,
 )
 from kraft.server.discovery import check_no_original, discover_voters, first_voters, report_other_quorums
@@ -50,6 +51,7 @@ from kraft.server.ports import ListenError, NodePorts, local_address
 from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.identity import RevertedError, VotersChangedError
 from kraft.server.quorum.storage.disk import ThreadDiskWorker
+from kraft.server.quorum.storage.stored import LOG_DIRECTORY
 from kraft.server.readiness import Readiness
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.audit import AuditLog
@@ -447,7 +449,11 @@ class Node:
         )
         controller = ControllerConfig.from_settings(self._identity.cluster_id, config.static)
         controller = replace(controller, initial_records=initial_records(self._storage, config))
-        return QuorumMember(setup, controller, self._storage, self._clock, self._rng, self._peer, self._fail)
+        member = QuorumMember(
+            setup, controller, self._storage, self._clock, self._rng, self._peer, self._fail
+        )
+        keep_private(config.metadata_dir, LOG_DIRECTORY)  # the log has passwords and SCRAM keys
+        return member
 
     def _broker(self, stack: contextlib.AsyncExitStack, controllers: Addresses) -> BrokerServer:
         config = self._config

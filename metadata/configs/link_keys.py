@@ -35,6 +35,13 @@ LINKS: Final = (
         "`cluster.secret`.",
     ),
     node_setting(
+        "secure.defaults.keep",
+        ConfigType.BOOLEAN,
+        False,
+        "Ours. Whether a node of a `--secure` cluster adds `User:admin` to a given `super.users`, and SCRAM "
+        "to a given `sasl.enabled.mechanisms`. The default is true in a cluster founded before 0.6.0.",
+    ),
+    node_setting(
         "config.providers",
         ConfigType.LIST,
         (),

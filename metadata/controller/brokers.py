@@ -279,8 +279,19 @@ def check_registration(
         raise KafkaError(
             ErrorCode.DUPLICATE_BROKER_REGISTRATION,
             f"Another broker is registered with the id {command.broker_id}. If it was restarted, this "
-            "resolves itself once its session expires.",
+            f"resolves itself once its session expires.{_other_machine(existing, command)}",
         )
+
+
+def _other_machine(existing: BrokerImage, command: RegisterBroker) -> str:
+    """Advice for a node whose id has passed to another machine, as with a recycled address."""
+    held = existing.node_endpoint
+    if held == command.node_endpoint:
+        return ""
+    return (
+        f" Otherwise the node at {held.host}:{held.port} has the id now: stop that node, "
+        "or add this machine as a new node, with empty directories."
+    )
 
 
 def _check_not_cloned(sessions: Sessions, command: RegisterBroker, existing: BrokerImage, now: float) -> None:

@@ -1,11 +1,13 @@
 """Gives joining nodes their ids, and rotates the join token.
 
 A node without an id is known by its address. So a repeated request gets the same id, and so does a node that
-returns with an empty disk. The id of an unregistered broker is never given out again.
+returns with an empty disk. An IP address may have been recycled, so the id of a node with the only copy of a
+partition goes only to a node that asks for it. The id of an unregistered broker is never given out again.
 """
 
 from __future__ import annotations
 
+import ipaddress
 from itertools import count
 from typing import Final
 
@@ -19,6 +21,7 @@ from metadata.controller.commands.join_commands import (
 from metadata.controller.decision import Decision
 from metadata.image import MetadataImage
 from metadata.levels import Level, require
+from metadata.machines import machines_of
 from metadata.records import AdmitNodeRecord, JoinTokenRecord, NoOpRecord, PeerEndpoint
 
 MAX_ADMITTED: Final = 1000
@@ -48,7 +51,9 @@ def _admit(image: MetadataImage, command: AdmitNode) -> Decision[AdmitNodeReply]
     node_id = command.wanted_id
     if node_id is not None:
         _check_wanted(image, command, node_id)
-    elif (node_id := _node_at(image, command.node_endpoint)) is None:
+    elif (node_id := _node_at(image, command.node_endpoint)) is not None:
+        _check_no_only_copy(image, node_id, command.node_endpoint)
+    else:
         taken = {*image.brokers, *image.unregistered_brokers, *image.admitted_nodes, *command.voter_ids}
         node_id = next(each for each in count(1) if each not in taken)
     if node_id in image.brokers or image.admitted_nodes.get(node_id) == command.node_endpoint:
@@ -67,6 +72,24 @@ def _node_at(image: MetadataImage, endpoint: PeerEndpoint) -> int | None:
     nodes = (each for each in image.brokers.values() if each.process_of is None)
     registered = [each for each in nodes if each.node_endpoint == endpoint]
     return max(registered, key=lambda each: each.epoch).broker_id if registered else None
+
+
+def _check_no_only_copy(image: MetadataImage, node_id: int, endpoint: PeerEndpoint) -> None:
+    """Raise an error on which the applicant waits. The address is free once the node returns elsewhere."""
+    try:
+        ipaddress.ip_address(endpoint.host)
+    except ValueError:
+        return  # a name stands for one node, as in a StatefulSet
+    for topic in image.topics:
+        for index, each in enumerate(topic.partitions):
+            complete = (*each.isr, *each.elr, *each.unclean_elr) or each.last_known_elr or each.replicas
+            if machines_of(image.brokers, complete) == {node_id}:
+                raise KafkaError(
+                    ErrorCode.DUPLICATE_BROKER_REGISTRATION,
+                    f"node {node_id} had this address, and has the only complete copy of "
+                    f"{topic.name}-{index}. Start that node at any address, or give this node another "
+                    f"address. If that node's disk is lost, start this node with --node-id {node_id}.",
+                )
 
 
 def _check_wanted(image: MetadataImage, command: AdmitNode, node_id: int) -> None:

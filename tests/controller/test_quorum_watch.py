@@ -43,3 +43,9 @@ def test_a_new_reason_is_logged(caplog: pytest.LogCaptureFixture) -> None:
 def test_a_pause_of_this_process_is_no_loss(caplog: pytest.LogCaptureFixture) -> None:
     QuorumWatch(QuorumConfig(1, (1, 2, 3)), 0.0).check(QuorumSight(2, (2, 3), ()), 60.0)
     assert caplog.records == []
+
+
+@pytest.mark.parametrize(("is_dynamic", "key"), [(True, "bootstrap.servers"), (False, "voters")])
+def test_new_addresses_have_a_remedy(caplog: pytest.LogCaptureFixture, is_dynamic: bool, key: str) -> None:
+    (missing,) = logged(caplog, QuorumSight(None, (), (), is_dynamic=is_dynamic))
+    assert f"set controller.quorum.{key} to the new addresses" in missing

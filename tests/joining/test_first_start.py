@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from uuid import UUID
 
 import pytest
 from msgspec.structs import replace
@@ -14,18 +16,20 @@ from cli.plain_arguments import read_arguments
 from cli.run import gather_config, read_start
 from kraft.launch.children import reserve_port
 from kraft.process.certificate_folder import CertificateFolder
+from kraft.process.events import HumanFormatter
 from kraft.server.config import Address, ConfigError, NodeConfig, SecurityProtocol
 from kraft.server.config.start import Start
-from kraft.server.joining import applicant, entry, former_cluster
+from kraft.server.data_directories import FormatError, check_stays_secure, claim_directories
+from kraft.server.joining import applicant, entry, former_cluster, own_host
 from kraft.server.joining.calls import ask
 from kraft.server.joining.errors import JoinError
 from kraft.server.joining.exchange import Question, Waiting
 from kraft.server.joining.membership import ClusterSecrets, Membership, read_membership, write_membership
-from kraft.server.joining.own_host import choose_host, routed_interfaces
+from kraft.server.joining.own_host import choose_host, present_host, routed_interfaces
 from kraft.server.joining.secure_files import SecureFiles
 from kraft.server.joining.settings import member_config
 from kraft.server.joining.tokens import founding_token
-from kraft.server.quorum.storage.journal import QuorumIdentity, Vote
+from kraft.server.quorum.storage.journal import QuorumIdentity, Seat, Vote
 from kraft.server.quorum.storage.state_file import encode_state
 from kraft.server.transport.client.client import Peer
 from logstore.checkpoints import MetaProperties, write_meta_properties
@@ -73,14 +77,94 @@ def test_the_addresses_of_a_member(line: str, host: str, bound: tuple, advertise
 
 
 def test_the_default_host_is_on_the_way_to_the_cluster() -> None:
-    assert choose_host(None, [Address("127.0.0.1", 9093)]) == "127.0.0.1"
-    assert choose_host("localhost", []) == "localhost"
+    assert choose_host([Address("127.0.0.1", 9093)]) == "127.0.0.1"
+    assert present_host("localhost", []) == "localhost"
     table = """Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT
         docker0 000011AC 00000000 0001 0 0 0 0000FFFF 0 0 0
         wlan0 00000000 0101A8C0 0003 0 0 600 00000000 0 0 0
         eth0 00000000 0100000A 0003 0 0 100 00000000 0 0 0
         eth0 0000000A 00000000 0001 0 0 100 00FFFFFF 0 0 0"""
     assert routed_interfaces(table) == ["eth0", "wlan0", "docker0"]
+    assert routed_interfaces(table, default_only=True) == ["eth0", "wlan0"]
+
+
+def test_a_member_that_has_lost_its_address_waits_for_the_network(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The loopback interface stands for a bridge of containers, and later for the machine's network."""
+    routes, looks = Path("routes"), []
+    routes.write_text("Iface\nlo 000011AC 00000000 0001 0 0 0 0000FFFF 0 0 0")
+    monkeypatch.setattr(own_host, "_ROUTES", routes)
+    monkeypatch.setattr(own_host, "_is_routable", lambda _: True)
+    monkeypatch.setattr(own_host, "_source_towards", lambda _: None)  # the real machine's routes
+    monkeypatch.setattr(entry, "ADDRESS_POLL", 0)
+
+    def look(*arguments) -> str | None:
+        looks.append(present_host(*arguments))
+        if len(looks) == 3:
+            routes.write_text("Iface\nlo 00000000 0100000A 0003 0 0 100 00000000 0 0 0")
+        return looks[-1]
+
+    monkeypatch.setattr(entry, "present_host", look)
+    write_membership("data", replace(MEMBER, host="192.0.2.4", others=(), has_served=True))
+    assert entry.stored_config(start_of("")).network.advertised_node_listener.host == "192.0.2.4"
+    assert entry.enter(start_of("--host b")).network.advertised_node_listener.host == "b"
+    config = entry.enter(start_of(""))
+    assert config.network.advertised_node_listener.host == "127.0.0.1"
+    assert config.former_address == Address("192.0.2.4", 9093)
+    waits, changed = map(HumanFormatter().format, caplog.records)
+    assert "join.waits_for_address" in waits
+    assert "--host" in waits
+    assert "join.host_changed" in changed
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "warning"),
+    [
+        ("super.users", "User:ops", "Add User:admin"),
+        ("super.users", "User:ops;User:admin", None),
+        ("sasl.enabled.mechanisms", "SCRAM-SHA-256", "Add SCRAM-SHA-512"),
+        ("sasl.enabled.mechanisms", "SCRAM-SHA-256,SCRAM-SHA-512", None),
+    ],
+)
+def test_a_given_value_replaces_the_default_of_a_secure_node(
+    key: str, value: str, warning: str | None
+) -> None:
+    config = enter(f"--init --secure --set {key}={value}")
+    assert config.static[key] == value
+    assert [warning in each for each in config.warnings] == ([True] if warning else [])
+
+
+def test_a_cluster_of_an_earlier_release_keeps_its_admin_until_told_otherwise() -> None:
+    enter("--init --secure")
+    path = Path("data/membership.json")
+    stored = json.loads(path.read_text())
+    del stored["keeps_defaults"]
+    path.write_text(json.dumps(stored))
+    line = "--init --set super.users=User:ops --set sasl.enabled.mechanisms=SCRAM-SHA-512"
+    kept = enter(line)
+    assert kept.static["super.users"] == "User:admin;User:ops"
+    assert set(kept.static["sasl.enabled.mechanisms"].split(",")) == {"SCRAM-SHA-256", "SCRAM-SHA-512"}
+    assert ["secure.defaults.keep=false" in each for each in kept.warnings] == [True, True]
+    dropped = enter(f"{line} --set secure.defaults.keep=false").static
+    assert (dropped["super.users"], dropped["sasl.enabled.mechanisms"]) == ("User:ops", "SCRAM-SHA-512")
+
+
+def test_a_secure_directory_never_starts_open() -> None:
+    enter("--init --secure")
+    authority = Path("data/certificates/ca.pem").read_text()
+    plain = gather_config(
+        read_arguments(["--log-dirs", "data", "--node-id", "1"]), {"KRAFT_CLUSTER_SECRET": "s" * 16}
+    )
+    check_stays_secure(plain)  # the secure start has never served
+    Path("data/membership.json").unlink()
+    with pytest.raises(FormatError, match="data of a secure cluster"):
+        enter("--init")
+    with pytest.raises(FormatError, match="with --init --secure"):
+        claim_directories(LocalStorage(), plain)
+    assert read_membership("data") is None
+    assert enter("--init --secure").needs_login
+    assert Path("data/certificates/ca.pem").read_text() == authority
 
 
 def test_a_founder_keeps_its_identity_and_founds_only_while_it_is_alone() -> None:
@@ -218,6 +302,11 @@ def test_only_the_data_of_a_whole_cluster_found_one() -> None:
     state.write_text(encode_state(Vote(1, 5), QuorumIdentity((5, 6, 7), None)))
     with pytest.raises(JoinError, match="controllers 5, 6, 7"):
         enter("--init")
+    state.write_text(encode_state(Vote(1, 5), QuorumIdentity((), None, Seat(UUID(int=1)))))
+    with pytest.raises(JoinError, match="other voters"):
+        enter("--init")
+    with pytest.raises(JoinError, match="leave out --secure"):
+        enter("--init --secure", KRAFT_CLUSTER_SECRET="the secret of before")
     assert read_membership("data") is None
     state.write_text(encode_state(Vote(1, 5), None))  # as 0.1.0 has written it
     config = enter("--init", KRAFT_CLUSTER_SECRET="the secret of before")

@@ -138,6 +138,54 @@ async def test_replicas_share_one_line_and_an_empty_first_replica_returns(tmp_pa
         assert "first order" in await records(*plain(a))
 
 
+async def test_a_configured_cluster_gets_a_token(tmp_path: Path) -> None:
+    secret = {"KRAFT_CLUSTER_SECRET": "0" * 16}
+    async with machines(tmp_path, "abc") as (a, b, c):
+        voters = "--controller-quorum-voters", f"1@{a.node_listener},2@{b.node_listener}"
+        await concurrently(
+            [each.start("--node-id", n, *voters, environment=secret) for n, each in ((1, a), (2, b))]
+        )
+        await write_record(*plain(a))
+        await kraft("features", "upgrade", "kraft.version", "--execute", TIMEOUT, *plain(a))
+
+        async def are_dynamic() -> bool:
+            return all("quorum.voters" in each.log() for each in (a, b))
+
+        await until(are_dynamic)
+        await kraft("configs", "set", "--cluster", "autopilot.enable=true", "--yes", TIMEOUT, *plain(a))
+        await a.stop()
+        assert await a.start("--init", environment=secret) == 1
+        assert await c.start("--join", a.token_file) == 3
+        await voters_are(3, *plain(a))
+        await b.stop()
+        assert await b.start("--join", a.token_file) == 2
+        assert "first order" in await records(*plain(b))
+
+
+async def test_the_first_password_of_admin_leaves_the_disk(tmp_path: Path) -> None:
+    async with machines(tmp_path, "ab", "SASL_SSL") as (a, b):
+        await a.start("--init", "--secure")
+        assert (a.data / "__cluster_metadata-0").stat().st_mode & 0o777 == 0o700
+        clients = shutil.move(a.data / "clients", tmp_path / "clients")
+        await a.stop()
+        await a.start("--init", "--secure")
+        assert not (a.data / "clients").exists()
+
+        password = tmp_path / "password"
+        password.write_text("another password")
+        login = "--command-config", clients / "admin.properties"
+        await kraft("users", "set", "admin", "--password-file", password, "--yes", TIMEOUT, *login)
+
+        async def has_forgotten() -> bool:
+            return not read_membership(str(a.data)).secrets.admin_password
+
+        await until(has_forgotten)
+        await b.start("--join", a.token_file)
+        assert not (b.data / "clients").exists()
+        assert "admin=" not in b.log()
+        assert not read_membership(str(b.data)).keeps_defaults
+
+
 @pytest.mark.parametrize("secure", [False, True])
 async def test_a_single_node_becomes_a_cluster(secure: bool, tmp_path: Path) -> None:
     async with machines(tmp_path, "ab", "CLIENTS") as (a, b):

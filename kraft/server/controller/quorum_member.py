@@ -213,6 +213,7 @@ class QuorumMember:
             refused=driver.identity.refused,
             disk_stalled=driver.disk_stalled,
             voters=driver.voters.ids,
+            is_dynamic=driver.voters.is_dynamic,
         )
         self._watch.check(sight, now)
         links.heard.clear()

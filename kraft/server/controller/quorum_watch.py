@@ -26,6 +26,7 @@ class QuorumSight(NamedTuple):
     disk_stalled: bool = False
     voters: Sequence[int] | None = None
     """None stands for the configured voters."""
+    is_dynamic: bool = False
 
 
 class QuorumWatch:
@@ -62,12 +63,17 @@ class QuorumWatch:
         reason = self._reason(sight, now)
         if self._logged is None or (reason != self._logged[0] and now - self._logged[1] >= REPEAT_AFTER):
             self._logged = reason, now
+            reachable = sum(each == self._config.node_id or each in sight.connected for each in voters)
+            needed = len(voters) // 2 + 1
+            key = "controller.quorum.bootstrap.servers" if sight.is_dynamic else "controller.quorum.voters"
+            moved = f"Start the voters. If their addresses have changed, set {key} to the new addresses."
             self._events.warning(
                 "quorum.missing",
-                reachable=sum(each == self._config.node_id or each in sight.connected for each in voters),
-                needed=len(voters) // 2 + 1,
+                reachable=reachable,
+                needed=needed,
                 voters=len(voters),
                 reason=reason,
+                advice=moved if reachable < needed else "Read the logs of the other voters.",
             )
 
     def _reason(self, sight: QuorumSight, now: float) -> str:

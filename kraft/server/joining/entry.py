@@ -9,22 +9,23 @@ from __future__ import annotations
 import asyncio
 import os
 import secrets
+import time
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from kraft.process.events import configure_logging
+from kraft.process.events import Events, configure_logging
 from kraft.server.config import Address, ConfigError, NodeConfig
 from kraft.server.config.start import JOIN_VARIABLE, Start, StartFlags
 from kraft.server.config.values import parse_address
-from kraft.server.data_directories import derived_cluster_id, locked_directories
+from kraft.server.data_directories import check_stays_secure, derived_cluster_id, locked_directories
 from kraft.server.joining.applicant import Found, apply, check_ports
 from kraft.server.joining.errors import JoinError
 from kraft.server.joining.exchange import Application, Granted, fingerprints
 from kraft.server.joining.former_cluster import check_nobody_calls
-from kraft.server.joining.former_data import check_single_node, owner_of
+from kraft.server.joining.former_data import check_may_found, owner_of
 from kraft.server.joining.membership import ClusterSecrets, Membership, read_membership, write_membership
-from kraft.server.joining.own_host import choose_host
+from kraft.server.joining.own_host import choose_host, present_host
 from kraft.server.joining.settings import SECRET_KEYS, member_config
 from kraft.server.joining.tokens import (
     PREFIX,
@@ -40,6 +41,7 @@ if TYPE_CHECKING:
     from kraft.server.joining.secure_files import SecureFiles
 
 FIRST_ID: Final = 1
+ADDRESS_POLL: Final = 0.5
 _LAST_PORT: Final = 65534
 
 
@@ -51,7 +53,7 @@ def stored_config(start: Start) -> NodeConfig | None:
     stored = read_membership(start.directory)
     if stored is None or (stored.is_founder and not stored.has_served):
         return None
-    return _config_of(start, stored)
+    return _config_of(start, stored, start.host or present_host(stored.host, stored.others) or stored.host)
 
 
 def enter(start: Start) -> NodeConfig | None:
@@ -70,7 +72,7 @@ def enter(start: Start) -> NodeConfig | None:
         raise JoinError(
             f"cannot write to {start.directory}: {error.strerror}. Check its permissions and its disk."
         ) from None
-    config = _config_of(start, stored)
+    config = _config_of(start, stored, start.host or _awaited_host(stored))
     if stored.is_secure:
         _secure_files(start).provide(config)
     return config
@@ -101,8 +103,28 @@ def _check_flags(flags: StartFlags) -> None:
         )
 
 
-def _config_of(start: Start, stored: Membership) -> NodeConfig:
-    config = member_config(start, replace(stored, host=start.host or choose_host(stored.host, stored.others)))
+def _awaited_host(stored: Membership) -> str:
+    """The host of a member without `--host`. Waits while the machine has no network, as before DHCP."""
+    events, host = Events("join"), present_host(stored.host, stored.others)
+    if not stored.has_served:  # the first start goes on
+        return host or stored.host
+    if host is None:
+        events.warning(
+            "join.waits_for_address",
+            reason=f"this machine has lost the address {stored.host}, and has no route to other machines",
+            advice="Bring the network up, or give --host.",
+        )
+    while host is None:
+        time.sleep(ADDRESS_POLL)
+        host = present_host(stored.host, stored.others)
+    if host != stored.host:
+        advice = "If other machines cannot reach the new host, give --host."
+        events.warning("join.host_changed", previous=stored.host, host=host, advice=advice)
+    return host
+
+
+def _config_of(start: Start, stored: Membership, host: str) -> NodeConfig:
+    config = member_config(start, replace(stored, host=host))
     if config.node_id != stored.node_id:
         raise start.mistake("node.id", f"{start.directory} belongs to node {stored.node_id}. Remove the key")
     if config.cluster.cluster_id != stored.cluster_id:
@@ -171,14 +193,17 @@ def _first_start(start: Start) -> Membership:
         node_id=given_id if given_id is not None else owner.node_id if owner else FIRST_ID,
         cluster_id=token.cluster_id if token else owner.cluster_id if owner else new_cluster_id(),
         secrets=own,
-        host=start.host or choose_host(None, token.addresses if token else ()),
+        host=start.host or choose_host(token.addresses if token else ()),
         is_secure=start.flags.secure if token is None else token.is_secure,
         is_founder=True,
+        keeps_defaults=False,
     )
     config = member_config(start, draft)
     _check_owner(start, config, owner, token)
     if draft.is_secure:
         _secure_files(start).check_hosts(config)
+    else:
+        check_stays_secure(config)
     if token is None:
         asyncio.run(check_ports(config.network))
         return _found(start, config, draft, owner)
@@ -215,7 +240,7 @@ def _found(start: Start, config: NodeConfig, draft: Membership, owner: MetaPrope
     own = replace(draft.secrets, link_secret=config.cluster.secret.reveal().decode(), admin_password=password)
     membership = replace(draft, node_id=config.node_id, cluster_id=cluster_id, secrets=own)
     with locked_directories([start.directory]):
-        check_single_node(config)
+        check_may_found(config, has_secret=not SECRET_KEYS.isdisjoint(start.given), is_secure=draft.is_secure)
         if membership.is_secure:
             _secure_files(start).found(password)
         write_membership(start.directory, membership)
@@ -232,7 +257,12 @@ def _join(start: Start, draft: Membership, token: JoinToken, granted: Granted) -
             "Copy the file join-token from a running node again."
         )
     membership = replace(
-        draft, node_id=granted.node_id, secrets=granted.secrets, others=granted.nodes, is_founder=False
+        draft,
+        node_id=granted.node_id,
+        secrets=granted.secrets,
+        others=granted.nodes,
+        is_founder=False,
+        keeps_defaults=granted.keeps_defaults,
     )
     with locked_directories([start.directory]):
         if authority is not None:

@@ -80,6 +80,7 @@ class Granted(msgspec.Struct, frozen=True, tag=True):
     secrets: ClusterSecrets
     nodes: tuple[Address, ...]
     authority: Authority | None = None
+    keeps_defaults: bool = True
 
 
 class Refused(msgspec.Struct, frozen=True, tag=True):

@@ -13,6 +13,8 @@ from kraft.server.quorum.storage.stored import LOG_DIRECTORY, STATE_FILE
 from logstore.checkpoints import META_PROPERTIES, MetaProperties, MetaPropertiesError, read_meta_properties
 from logstore.disk.storage import LocalStorage, StorageError
 
+_MAKE_DYNAMIC = "Start the node as before, run `kraft features upgrade kraft.version`, and then use --init."
+
 
 def owner_of(log_dirs: Sequence[str], metadata_dir: str) -> MetaProperties | None:
     """The node and cluster of the first formatted directory. Raises FormatError."""
@@ -27,9 +29,14 @@ def owner_of(log_dirs: Sequence[str], metadata_dir: str) -> MetaProperties | Non
     return None
 
 
-def check_single_node(config: NodeConfig) -> None:
-    """Raise JoinError unless the directories are unused, or hold a whole cluster. Raises FormatError."""
-    advice = "--init needs an empty directory, or the data of a single node."
+def check_may_found(config: NodeConfig, *, has_secret: bool, is_secure: bool) -> None:
+    """Raise JoinError unless `--init` leaves the node's cluster whole. Raises FormatError.
+
+    A controller of a dynamic quorum stays in that quorum, if it keeps its secret and its kind of links.
+    """
+    advice = (
+        "--init needs an empty directory, the data of a single node, or a controller of a dynamic quorum."
+    )
     path = f"{config.metadata_dir}/{LOG_DIRECTORY}/{STATE_FILE}"
     try:
         text = LocalStorage().read_text(path)
@@ -38,11 +45,18 @@ def check_single_node(config: NodeConfig) -> None:
         raise FormatError(str(error)) from error
     if text is None and (used := next(filter(_has_followed, config.log_dirs), None)):
         raise JoinError(f"{used}: holds the data of a broker whose controllers are elsewhere. {advice}")
-    if identity is not None and identity.seat is not None and not identity.seat.is_only_voter:
-        raise JoinError(f"{config.metadata_dir}: belongs to a quorum with other voters. {advice}")
-    if identity is not None and set(identity.voters) - {config.node_id}:
-        voters = ", ".join(map(str, identity.voters))
-        raise JoinError(f"{config.metadata_dir}: belongs to a quorum of the controllers {voters}. {advice}")
+    if identity is None:
+        return
+    if identity.seat is None and set(identity.voters) - {config.node_id}:
+        raise JoinError(
+            f"{config.metadata_dir}: belongs to a fixed quorum of the controllers "
+            f"{', '.join(map(str, identity.voters))}. {_MAKE_DYNAMIC}"
+        )
+    if identity.seat is not None and not identity.seat.is_only_voter and (is_secure or not has_secret):
+        raise JoinError(
+            f"{config.metadata_dir}: belongs to a quorum with other voters. Start the node with --join. "
+            "If the cluster has no token yet, keep its cluster.secret, and leave out --secure."
+        )
 
 
 def _has_followed(directory: str) -> bool:

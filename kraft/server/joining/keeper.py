@@ -65,6 +65,8 @@ class Keeper:
 
             self._secure = secure_files.SecureFiles(config.metadata_dir)
         self._serving: asyncio.Future[NodeAddresses] = asyncio.get_running_loop().create_future()
+        self._owes_clients = not stored.has_served
+        self._checked_credentials: object = None
         self._problems: dict[str, str] = {}
         self._events = Events("join")
         own = config.network.advertised_node_listener
@@ -133,11 +135,13 @@ class Keeper:
 
     def _grant(self, node_id: int) -> Granted:
         authority = None if self._secure is None else self._secure.authority()
-        return Granted(node_id, self._secrets, self._addresses(self._broker.metadata.image), authority)
+        nodes = self._addresses(self._broker.metadata.image)
+        return Granted(node_id, self._secrets, nodes, authority, self._stored.keeps_defaults)
 
     # -- files: on a thread -----------------------------------------------------------------------
 
     def _write_all(self, image: MetadataImage) -> None:
+        self._forget_changed_password(image)
         jobs: dict[str, Callable[[MetadataImage], None]] = {
             "token": self._write_token,
             "membership": self._write_membership,
@@ -188,7 +192,10 @@ class Keeper:
             return
         for each in own.endpoints:
             if own.security_protocol(each.listener) == "SASL_SSL":
-                self._secure.write_clients(str(Address(each.host, each.port)), self._secrets.admin_password)
+                bootstrap = str(Address(each.host, each.port))
+                if self._owes_clients:  # only once, since an operator may take the password off the disk
+                    self._secure.write_clients(bootstrap, self._secrets.admin_password)
+                    self._owes_clients = False
                 return
 
     # -- the first user ---------------------------------------------------------------------------
@@ -211,14 +218,23 @@ class Keeper:
                 except KafkaError as error:
                     self._events.warning("broker.waits_for_controller", reason=error.message)
                 await metadata.wait_until(partial(_has_credential, key), _CONTROLLER_TIMEOUT)
-        if _has_other_admin(metadata.image, password):
+
+    def _forget_changed_password(self, image: MetadataImage) -> None:
+        """Neither store nor pass on the first password of `admin` once that user has another, or is gone."""
+        password = self._secrets.admin_password.encode()
+        if not password or image.scram_credentials is self._checked_credentials:
+            return
+        self._checked_credentials = image.scram_credentials
+        is_deleted = not self._owes_clients and all(key.user != ADMIN for key in image.scram_credentials)
+        if is_deleted or _has_other_admin(image, password):
             self._secrets = replace(self._secrets, admin_password="")
 
 
 def _outdates(written: MetadataImage, image: MetadataImage) -> bool:
     """Whether the files that were written for one image are wrong for a later image."""
     has_moved = image.brokers is not written.brokers and _nodes(image) != _nodes(written)
-    return has_moved or image.join_token != written.join_token
+    has_other_users = image.scram_credentials is not written.scram_credentials
+    return has_moved or has_other_users or image.join_token != written.join_token
 
 
 def _has_credential(key: ScramKey, image: MetadataImage) -> bool:

@@ -25,7 +25,7 @@ class ClusterSecrets(msgspec.Struct, frozen=True):
     token_key: bytes
     first_token: bytes
     admin_password: str = ""
-    """The first password of the user `admin` in a secure cluster."""
+    """The first password of the user `admin` in a secure cluster, until it changes."""
 
     def __repr__(self) -> str:
         return "<secrets of a cluster>"
@@ -54,6 +54,8 @@ class Membership(msgspec.Struct, frozen=True):
     is_secure: bool = False
     is_founder: bool = False
     has_served: bool = False
+    keeps_defaults: bool = True
+    """The default of `secure.defaults.keep`. True in a cluster that a release before 0.6.0 has founded."""
 
 
 def read_membership(directory: str) -> Membership | None:
@@ -68,7 +70,8 @@ def read_membership(directory: str) -> Membership | None:
         raise JoinError(f"cannot read {path}: {error.strerror}. Check its owner and permissions.") from None
     except (msgspec.MsgspecError, UnicodeError):
         raise JoinError(
-            f"{path}: is damaged. Remove the file, and start the node with --join and a current token."
+            f"{path}: is damaged. Remove the file, and start the node with --join and a current token. "
+            "The only node of a cluster starts with --init, and with --secure if it is secure."
         ) from None
 
 

@@ -19,20 +19,36 @@ from kraft.server.config import Address
 LOOPBACK: Final = "127.0.0.1"
 
 _ROUTES: Final = Path("/proc/net/route")
+_ANY_PORT: Final = 9
+"""Asking for a route takes a port, and sends nothing."""
 _GET_ADDRESS: Final = 0x8915
 """Linux's SIOCGIFADDR."""
 
 
-def choose_host(previous: str | None, peers: Sequence[Address]) -> str:
-    """The previous host if the machine still has it, else the address from which `peers` are reached."""
-    if previous is not None and _is_own(previous):
+def choose_host(peers: Sequence[Address]) -> str:
+    """The host of a first start: the address from which `peers` are reached, else any of the machine."""
+    return _host_towards(peers) or next(filter(_is_routable, _machine_addresses()), LOOPBACK)
+
+
+def present_host(previous: str, peers: Sequence[Address]) -> str | None:
+    """The previous host if the machine still has it, else its successor. None while the network is down.
+
+    A successor leads to `peers` or to the previous host, or has the default route. The bridge of containers
+    does none of that.
+    """
+    if _is_own(previous):
         return previous
+    nearby = _host_towards([*peers, Address(previous, _ANY_PORT)])
+    return nearby or next(filter(_is_routable, _routed_addresses(default_only=True)), None)
+
+
+def _host_towards(peers: Sequence[Address]) -> str | None:
     for peer in peers:
         host = _source_towards(peer)
         # A machine's own name often resolves to a loopback address, which says nothing about its network.
         if host is not None and (peer.is_loopback or _is_routable(host)):
             return host
-    return next(filter(_is_routable, _machine_addresses()), previous or LOOPBACK)
+    return None
 
 
 def _is_own(host: str) -> bool:
@@ -62,19 +78,29 @@ def _is_routable(host: str) -> bool:
 
 def _machine_addresses() -> Iterator[str]:
     """The IPv4 address of each interface with a route, then the addresses of the machine's name."""
-    if sys.platform == "linux":
-        with contextlib.suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-            for name in routed_interfaces(_ROUTES.read_text()):
-                with contextlib.suppress(OSError):
-                    yield socket.inet_ntoa(
-                        fcntl.ioctl(probe, _GET_ADDRESS, name.encode().ljust(40, b"\0"))[20:24]
-                    )
+    yield from _routed_addresses(default_only=False)
+    yield from _named_addresses()
+
+
+def _routed_addresses(*, default_only: bool) -> Iterator[str]:
+    if sys.platform != "linux":
+        yield from _named_addresses()
+        return
+    with contextlib.suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        for name in routed_interfaces(_ROUTES.read_text(), default_only=default_only):
+            with contextlib.suppress(OSError):
+                yield socket.inet_ntoa(
+                    fcntl.ioctl(probe, _GET_ADDRESS, name.encode().ljust(40, b"\0"))[20:24]
+                )
+
+
+def _named_addresses() -> Iterator[str]:
     with contextlib.suppress(OSError, UnicodeError):
         yield from (str(each[4][0]) for each in socket.getaddrinfo(socket.gethostname(), None))
 
 
-def routed_interfaces(table: str) -> list[str]:
+def routed_interfaces(table: str, *, default_only: bool = False) -> list[str]:
     """The interfaces in Linux's routing table. The default route with the lowest metric comes first."""
     routes = [line.split() for line in table.splitlines()[1:]]
     routes.sort(key=lambda route: (int(route[7], 16) != 0, int(route[6])))
-    return list(dict.fromkeys(route[0] for route in routes))
+    return list(dict.fromkeys(route[0] for route in routes if not (default_only and int(route[7], 16))))

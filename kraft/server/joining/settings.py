@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 import msgspec
@@ -25,8 +26,12 @@ _BOOTSTRAP: Final = "controller.quorum.bootstrap.servers"
 _STANDALONE: Final = "controller.quorum.standalone"
 _PROTOCOLS: Final = "listener.security.protocol.map"
 _CONTROLLER_NAMES: Final = "controller.listener.names"
-_LISTS: Final = {"super.users": ";", "sasl.enabled.mechanisms": ",", _PROTOCOLS: ",", _BOOTSTRAP: ","}
-"""The separator of each key whose given values are added to ours."""
+_KEEP: Final = "secure.defaults.keep"
+_ADDED: Final = {_PROTOCOLS: ",", _BOOTSTRAP: ","}
+"""The separator of each key whose given items are added to ours."""
+_OF_ADMIN: Final = {"super.users": ";", "sasl.enabled.mechanisms": ","}
+"""Further keys like those, under `secure.defaults.keep`."""
+_NO_VOTERS: Final = "Remove the key, in a running cluster after `kraft features upgrade kraft.version`"
 
 
 def member_config(start: Start, membership: Membership) -> NodeConfig:
@@ -37,11 +42,14 @@ def member_config(start: Start, membership: Membership) -> NodeConfig:
     own = _identity(start, membership) | _listeners(start, membership)
     if membership.is_secure:
         own |= _security(start, own.get("listeners", start.text("listeners")))
+        own[_KEEP] = str(membership.keeps_defaults).lower()
+    are_kept = (start.text(_KEEP) or own.get(_KEEP, "")).strip().lower() == "true"
+    added = _ADDED | _OF_ADMIN if are_kept else _ADDED
     settings = {key: Setting(text, MEMBERSHIP_FILE) for key, text in own.items()}
     for key, setting in start.given.items():
-        if key in _LISTS and key in own:
-            items = filter(None, map(str.strip, f"{own[key]}{_LISTS[key]}{setting.text}".split(_LISTS[key])))
-            settings[key] = msgspec.structs.replace(setting, text=_LISTS[key].join(dict.fromkeys(items)))
+        if key in added and key in own:
+            items = _items(added[key].join((own[key], setting.text)), added[key])
+            settings[key] = msgspec.structs.replace(setting, text=added[key].join(items))
         elif key not in {VOTERS, _STANDALONE}:
             settings[key] = setting
     machine = start.machine._replace(host_name=lambda: membership.host, node_host=membership.host)
@@ -49,7 +57,27 @@ def member_config(start: Start, membership: Membership) -> NodeConfig:
     plain = [name for name, protocol in config.network.protocols.items() if not protocol.uses_tls]
     if membership.is_secure and plain:
         raise start.mistake("listeners", f"{plain[0]} has no TLS, and the cluster is secure. Use SASL_SSL")
-    return msgspec.structs.replace(config, is_member=True, requires_tls=membership.is_secure)
+    warnings = (*config.warnings, *_omitted_defaults(start, own, are_kept=are_kept))
+    return msgspec.structs.replace(
+        config, is_member=True, requires_tls=membership.is_secure, warnings=warnings
+    )
+
+
+def _items(text: str, separator: str) -> list[str]:
+    return list(dict.fromkeys(filter(None, map(str.strip, text.split(separator)))))
+
+
+def _omitted_defaults(start: Start, own: Mapping[str, str], *, are_kept: bool) -> Iterator[str]:
+    """Warn of each given value that leaves out a part of what `admin` needs."""
+    for key, separator in _OF_ADMIN.items():
+        if key not in own or key not in start.given:
+            continue
+        given = _items(start.text(key), separator)
+        omitted = separator.join(each for each in _items(own[key], separator) if each not in given)
+        if omitted and are_kept:
+            yield f"{key} also has {omitted}. Add that to the value, or drop it with {_KEEP}=false."
+        elif omitted:
+            yield f"{key} replaces the default. Add {omitted} to the value if the user {ADMIN} is in use."
 
 
 def _identity(start: Start, membership: Membership) -> dict[str, str]:
@@ -91,7 +119,7 @@ def _single_voter(start: Start, membership: Membership) -> VoterAddress | None:
     except ValueError as error:
         raise start.mistake(VOTERS, str(error)) from None
     if any(each.node_id != membership.node_id for each in voters):
-        raise start.mistake(VOTERS, "with --init and --join, the cluster chooses its voters. Remove the key")
+        raise start.mistake(VOTERS, "with --init and --join, the cluster chooses its voters. " + _NO_VOTERS)
     return next(iter(voters), None)
 
 

@@ -57,7 +57,8 @@ class RevertedError(VotersChangedError):
     def __init__(self, peer: int, index: int) -> None:
         super().__init__(
             f"this node has run from an earlier image or a backup: controller {peer} has the committed entry "
-            f"{index} of the metadata log, which this node lacks"
+            f"{index} of the metadata log, which this node lacks. If no other voter is left, run "
+            f"`kraft-node recover` on controller {peer}"
         )
 
 

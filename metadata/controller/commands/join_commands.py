@@ -10,6 +10,8 @@ from metadata.records import PeerEndpoint
 class AdmitNode(msgspec.Struct, frozen=True):
     """Give a joining node its id. Raises INVALID_REQUEST with a line for the operator, UNSUPPORTED_VERSION.
 
+    DUPLICATE_BROKER_REGISTRATION means that the node should wait, and ask again.
+
     The sender has verified the token of `token_generation`, and that `node_endpoint` leads to the node.
     """
 

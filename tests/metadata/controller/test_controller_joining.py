@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode
 from metadata.controller import joining
@@ -44,6 +45,23 @@ def test_an_empty_disk_gets_the_id_of_its_address_unless_that_node_was_removed(t
     two.ask(UnregisterBroker(2))
     assert admit(two, address) == 3
     assert "was removed" in two.refused(AdmitNode(address, 0, wanted_id=2, has_data=True)).message
+
+
+@pytest.mark.parametrize("is_fenced", [False, True])
+def test_a_recycled_address_does_not_get_the_id_of_an_only_copy(two: Cluster, is_fenced: bool) -> None:
+    address = PeerEndpoint("10.0.0.2", 9093)
+    two.ask(replace(two.registration(2, same=True), node_endpoint=address))
+    two.create("replicated", (2, 1))
+    assert admit(two, address) == 2
+    two.create("single", (2,))
+    two.heartbeat(2, want_fence=is_fenced)
+    error = two.refused(AdmitNode(address, 0))
+    assert error.code is ErrorCode.DUPLICATE_BROKER_REGISTRATION, "the applicant waits"
+    assert "copy of single-0" in error.message
+    assert error.message.endswith("--node-id 2.")
+    assert (admit(two, address, wanted_id=2), admit(two, X)) == (2, 3)
+    two.ask(replace(two.registration(2, same=True), node_endpoint=Y))
+    assert (admit(two, address), admit(two, Y)) == (4, 2)
 
 
 def test_a_wanted_id_must_be_free_or_come_with_its_data(two: Cluster) -> None:

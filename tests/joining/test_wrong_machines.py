@@ -1,0 +1,94 @@
+"""Real nodes on machines that were reverted, cloned, or given other addresses."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+from pathlib import Path
+
+import pytest
+
+from kraft.launch.children import StartError, concurrently
+from kraft.process.complaints import complaints_in
+from tests.admin.support import until
+from tests.joining.nodes import Machine, kraft, machines
+from tests.joining.test_joining_nodes import TIMEOUT, own_home, plain, records, voters_are, write_record
+
+pytestmark = pytest.mark.cluster
+__all__ = ["own_home"]
+
+
+async def stops_for_good(machine: Machine, *flags: object) -> str:
+    """The line of a node that ends, perhaps after it has begun to serve, and then refuses to start."""
+    with contextlib.suppress(StartError):
+        await machine.start(*flags)
+
+    async def has_ended() -> bool:
+        return machine.process is not None and not machine.process.running
+
+    await until(has_ended)
+    line = machine.complaint()
+    with pytest.raises(StartError):
+        await machine.start(*flags)
+    assert complaints_in(machine.log())[-2:] == [line, line]
+    return line
+
+
+@pytest.mark.parametrize("is_voter", [True, pytest.param(False, marks=pytest.mark.long)])
+async def test_a_reverted_first_node_stops_and_joins_anew(tmp_path: Path, is_voter: bool) -> None:
+    async with machines(tmp_path, "abc") as (a, b, c):
+        await a.start("--init")
+        await a.stop()
+        image = shutil.copytree(a.data, tmp_path / "image")
+        await a.start("--init")
+        await concurrently([each.start("--join", a.token_file) for each in (b, c)])
+        await voters_are(3, *plain(b))
+        await write_record(*plain(b))
+        await a.kill()
+        if not is_voter:  # after a restart, the others have not heard of this learner
+            await kraft("quorum", "remove", 1, "--yes", TIMEOUT, *plain(b))
+            await concurrently([each.kill() for each in (b, c)])
+            await concurrently([each.start() for each in (b, c)])
+        shutil.rmtree(a.data)
+        shutil.copytree(image, a.data)
+
+        line = await stops_for_good(a, "--init")
+        assert "has run from an earlier image" in line
+        assert f"Move {a.data} away, and start the node with --join" in line
+        a.data.rename(tmp_path / "away")
+        assert await a.start("--join", b.token_file) == 1
+        assert "first order" in await records(*plain(a))
+        assert all(each.process.running for each in (b, c))
+
+
+async def test_a_clone_stops_unless_the_operator_prefers_it(tmp_path: Path) -> None:
+    async with machines(tmp_path, "ax") as (a, clone):
+        await a.start("--init")
+        await write_record(*plain(a))
+        await a.stop()
+        shutil.copytree(a.data, clone.data)
+        await a.start("--init")
+        line = await stops_for_good(clone, "--init")
+        assert f"node 1 runs at {a.node_listener}" in line
+        assert f"stop the other nodes, and remove {clone.data}/barred" in line
+        await a.stop()
+        assert await clone.refusal("--init") == line
+        (clone.data / "barred").unlink()
+        assert await clone.start("--init") == 1
+        assert "first order" in await records(*plain(clone))
+
+
+@pytest.mark.long
+async def test_all_nodes_get_new_addresses(tmp_path: Path) -> None:
+    async with machines(tmp_path, "abcxyz") as (a, b, c, *moved):
+        await a.start("--init")
+        await concurrently([each.start("--join", a.token_file) for each in (b, c)])
+        await voters_are(3, *plain(b))
+        await write_record(*plain(b))
+        await concurrently([each.kill() for each in (a, b, c)])
+        for old, new in zip((a, b, c), moved, strict=True):
+            old.data.rename(new.data)
+        servers = ",".join(each.node_listener for each in moved)
+        remedy = "--set", f"controller.quorum.bootstrap.servers={servers}"
+        assert sorted(await concurrently([each.start(*remedy) for each in moved])) == [1, 2, 3]
+        assert "first order" in await records(*plain(moved[0]))
