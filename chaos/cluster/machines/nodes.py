@@ -359,6 +359,8 @@ class NodeProcess:
             log_dirs=self.machine.log_dirs,
             metadata_dir=LOG_DIR,
             cluster=SimpleNamespace(cluster_id=CLUSTER_ID),
+            network=SimpleNamespace(protocols={}),
+            needs_login=False,
         )
         return claim_directories(self.machine.storage, cast(NodeConfig, config))
 
