@@ -258,6 +258,21 @@ def shorten(node, ending, size=None):
             node.storage.remove(path) if size is None else node.storage.open(path).truncate(size)
 
 
+@pytest.mark.parametrize("size", [None, 20])
+def test_a_leader_replaces_the_snapshot_that_it_cannot_send(make_cluster, size):
+    cluster = make_cluster(3, snapshot_interval_records=2)
+    cluster.commit([b"first"])
+    leader = cluster.leader()
+    behind = next(each for each in cluster.nodes if each is not leader)
+    behind.crash(power_lost=False)
+    for number in range(8):
+        cluster.commit([b"%d" % number])
+    cluster.run(1.0)
+    shorten(leader, ".checkpoint", size)
+    behind.start()
+    cluster.until(lambda: behind.next_offset == leader.next_offset)
+
+
 DAMAGES = {
     "no segment": lambda node: shorten(node, (".log", ".checkpoint")),
     "empty segment": lambda node: shorten(node, (".log", ".checkpoint"), 0),

@@ -14,6 +14,7 @@ from kraft.server.quorum.identity import STAMP, VotersChangedError
 from kraft.server.quorum.storage.journal import QuorumIdentity, Vote
 from kraft.server.quorum.storage.state_file import decode_state, encode_state
 from kraft.server.quorum.storage.stored import LOG_DIRECTORY, STATE_FILE
+from kraft.server.quorum.storage.synced_mark import MARK_FILE
 from logstore.disk.storage import StorageError
 
 STATE = f"{DIRECTORY}/{LOG_DIRECTORY}/{STATE_FILE}"
@@ -197,3 +198,24 @@ def test_one_of_several_fixed_voters_does_not_start_without_its_state_file(make_
     node.storage.remove(STATE)
     with pytest.raises(StorageError, match=f"{STATE_FILE}: the file is missing"):
         node.start()
+
+
+@pytest.mark.parametrize(("count", "advice"), [(1, "kraft-node recover"), (3, "Replace this controller's")])
+@pytest.mark.parametrize("how", ["flipped", "cut", "removed"])
+def test_a_fixed_voter_does_not_start_without_a_synced_entry(make_cluster, count, advice, how):
+    cluster, journal = used(make_cluster, count), f"{DIRECTORY}/{LOG_DIRECTORY}"
+    node = cluster.node(1)
+    node.storage.open(f"{journal}/{MARK_FILE}", create=True).close()  # as from cluster.version 7 on
+    for _ in range(2):
+        node.start()
+        stop(node)
+    (path,) = (each for each in node.storage.contents(journal) if each.endswith(".log"))
+    size = node.storage.open(path).size()
+    if how == "flipped":
+        node.storage.flip_bit(path, 8 * (size // 2))
+    else:
+        node.storage.remove(path) if how == "removed" else node.storage.open(path).truncate(size // 2)
+    before = node.storage.contents(journal)
+    with pytest.raises(StorageError, match=advice):
+        node.start()
+    assert node.storage.contents(journal) == before

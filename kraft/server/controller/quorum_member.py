@@ -36,6 +36,7 @@ from kraft.server.transport.server.link import Link
 from logstore.disk.storage import Storage
 from metadata.calls import QUORUM_VOTERS, WHEREABOUTS, QuorumDescription
 from metadata.controller.decision import ControllerConfig
+from metadata.levels import Level, allows
 from metadata.serde import to_wire
 
 
@@ -83,6 +84,7 @@ class QuorumMember:
         self.driver.on_reschedule = self._reschedule
         self.driver.identity.on_refusal = _log_refusal
         self.service.attach(self.driver)
+        self.service.observe(self._note_level)
         self._levels = ControllerLevels(self.service, lambda: self.driver.voters.ids)
         self.seats = QuorumSeats(self.driver, self.service, now, is_standalone=setup.entry.is_standalone)
         self.autopilot = Autopilot(self.service, self.seats, controller, clock)
@@ -107,6 +109,10 @@ class QuorumMember:
         self._timer: asyncio.TimerHandle | None = None
         self._fires_at = math.inf
         self._loop = asyncio.get_running_loop()
+
+    def _note_level(self) -> None:
+        if allows(self.service.image, Level.BEST_COPY):
+            self._store.keeps_mark = True
 
     @property
     def is_voter(self) -> bool:

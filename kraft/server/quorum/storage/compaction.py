@@ -170,6 +170,7 @@ class RaftLogCompaction:
         due = (
             self._records >= self._config.snapshot_interval_records
             or self._bytes >= self._config.snapshot_interval_bytes
+            or self.outgoing.needs_new_snapshot
         )
         last_applied = self._raft.last_applied
         if not due or last_applied <= self._journal.first_index:
@@ -191,6 +192,7 @@ class RaftLogCompaction:
     def _published(self, snapshot: SnapshotId) -> None:
         self._busy = False
         self._counters.snapshots_taken += 1
+        self.outgoing.needs_new_snapshot = False
         if self.outgoing.newest is None or snapshot > self.outgoing.newest:
             self.outgoing.newest = snapshot
             self._journal.discard_below(snapshot.last_index - 1)

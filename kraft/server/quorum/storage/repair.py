@@ -19,6 +19,7 @@ from kraft.server.quorum.storage.inspection import Findings, inspect
 from kraft.server.quorum.storage.journal import Append, JournalChange, QuorumIdentity, Seat, Vote
 from kraft.server.quorum.storage.snapshots import Snapshot
 from kraft.server.quorum.storage.stored import LOG_DIRECTORY, MEMBER_FILE, STATE_FILE, QuorumStore
+from kraft.server.quorum.storage.synced_mark import read_mark
 from logstore.disk.storage import Storage, StorageError
 
 ASIDE = f"{LOG_DIRECTORY}.aside-"
@@ -54,10 +55,13 @@ def open_store(
     """`QuorumStore.open`, after a repair if one is needed. Raises StorageError."""
     _finish_replacement(storage, directory)
     repair = None
-    if storage.exists(f"{directory}/{MEMBER_FILE}"):
+    is_member = storage.exists(f"{directory}/{MEMBER_FILE}")
+    if is_member or read_mark(storage, f"{directory}/{LOG_DIRECTORY}").last_index:
         findings = inspect(storage, directory)
         seat = None if findings.identity is None else findings.identity.seat
-        if seat is not None and seat.superseded_by:
+        if seat is None and not is_member:
+            _check_fixed_voter(directory, findings, config)
+        elif seat is not None and seat.superseded_by:
             repair = _start_over(storage, directory, findings, seat.superseded_by, rng)
         elif findings.damage is not None:
             repair = _repair(storage, directory, findings, config.node_id, rng)
@@ -71,6 +75,25 @@ def open_store(
             state, "the file is missing, so this controller could vote twice. Replace its disk"
         )
     return store, repair
+
+
+def _check_fixed_voter(directory: str, findings: Findings, config: QuorumConfig) -> None:
+    """Refuse a journal that has lost a synced entry. A fixed voter cannot return as a learner."""
+    if findings.is_complete:
+        return
+    if len(config.voters) > 1:
+        raise StorageError(
+            f"{directory}/{LOG_DIRECTORY}", f"{findings.damage}. Replace this controller's disk"
+        )
+    raise _only_voter_is_damaged(directory, findings)
+
+
+def _only_voter_is_damaged(directory: str, findings: Findings) -> StorageError:
+    return StorageError(
+        f"{directory}/{LOG_DIRECTORY}",
+        f"{findings.damage}, and this controller is the only voter. Restore a backup, or see what "
+        "`kraft-node recover` can save",
+    )
 
 
 def _new_directory_id(rng: Random) -> UUID:
@@ -91,11 +114,7 @@ def _repair(storage: Storage, directory: str, findings: Findings, node_id: int, 
     term = findings.entries[-1][2] if findings.entries else 0
     if seat is not None and seat.is_only_voter:
         if not findings.is_complete:
-            raise StorageError(
-                f"{directory}/{LOG_DIRECTORY}",
-                f"{findings.damage}, and this controller is the only voter. Restore a backup, or see what "
-                "`kraft-node recover` can save",
-            )
+            raise _only_voter_is_damaged(directory, findings)
         vote = vote or Vote(term + _SKIPPED_TERMS, node_id)
     is_stranger = seat is None or vote is None or not findings.is_complete
     if is_stranger:

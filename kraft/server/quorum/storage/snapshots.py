@@ -206,6 +206,8 @@ class OutgoingSnapshots:
         self._sent: dict[object, int] = {}
         self._next_round = -math.inf
         self.newest: SnapshotId | None = None
+        self.needs_new_snapshot = False
+        """Whether the file of the newest snapshot was found missing or corrupt."""
 
     def allow_round(self, now: float) -> None:
         """Renew each follower's allowance of pieces, if a new round is due."""
@@ -237,5 +239,8 @@ class OutgoingSnapshots:
         self._under_way.pop(node, None)
 
     def _open(self) -> tuple[SnapshotId, bytes, int] | None:
-        data = None if self.newest is None else self._reader.read_snapshot(self.newest)
-        return None if self.newest is None or data is None else (self.newest, data, 0)
+        if self.newest is None or self.needs_new_snapshot:
+            return None
+        data = self._reader.read_snapshot(self.newest)
+        self.needs_new_snapshot = data is None
+        return None if data is None else (self.newest, data, 0)

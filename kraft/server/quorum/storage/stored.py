@@ -6,6 +6,7 @@ worker, one call at a time.
 
 A member of a dynamic quorum keeps two more files: the mark of `synced_mark`, and a copy of its identity
 outside the journal's directory. With these, `inspection` tells damage from a power cut and from a new disk.
+A voter of a fixed quorum keeps only the mark, and only from `cluster.version` 7 on.
 """
 
 from __future__ import annotations
@@ -24,9 +25,9 @@ from kraft.server.quorum.storage.journal import (
     Truncate,
     Vote,
 )
-from kraft.server.quorum.storage.snapshots import Snapshot, SnapshotId
+from kraft.server.quorum.storage.snapshots import CorruptMetadataSnapshotError, Snapshot, SnapshotId
 from kraft.server.quorum.storage.state_file import decode_state, encode_state
-from kraft.server.quorum.storage.synced_mark import SyncedMark
+from kraft.server.quorum.storage.synced_mark import MARK_FILE, SyncedMark
 from logstore.config import UNLIMITED, LogConfig
 from logstore.disk.storage import Storage, StorageError
 from logstore.log import Log
@@ -48,6 +49,8 @@ class QuorumStore:
         self.directory = directory
         self._log = log
         self._mark = SyncedMark(storage, directory)
+        self.keeps_mark = storage.exists(f"{directory}/{MARK_FILE}")
+        """Whether a fixed voter keeps the mark too. Earlier releases would not. Any thread may set this."""
         self.entries: list[Entry] = []
         self.vote = Vote(0, None)
         self.identity: QuorumIdentity | None = None
@@ -78,6 +81,8 @@ class QuorumStore:
         store = cls(storage, path, log)
         store.vote, store.identity = state
         store._keep_member_file()
+        if store.keeps_mark:
+            store._mark.open()  # the recovery may lower the mark
         store.entries = store._recover(snapshot, start)
         # After a kill, the recovered bytes may exist only in the page cache.
         store._sync()
@@ -143,11 +148,13 @@ class QuorumStore:
         snapshots.publish(self._storage, self.directory, snapshot)
 
     def read_snapshot(self, snapshot: SnapshotId) -> bytes | None:
-        """Read a snapshot's bytes for sending; None if the snapshot no longer exists."""
+        """Read a snapshot's bytes for sending; None if the file is missing or corrupt."""
         try:
-            return snapshots.read(self._storage, self.directory, snapshot)
-        except FileNotFoundError:
+            data = snapshots.read(self._storage, self.directory, snapshot)
+            snapshots.decode(data)
+        except (FileNotFoundError, CorruptMetadataSnapshotError):
             return None
+        return data
 
     def _append(self, entries: Sequence[Entry]) -> None:
         batches = [
@@ -171,6 +178,8 @@ class QuorumStore:
         for file in self._log.files_to_sync():
             file.sync()
         self._log.synced_to(end)
+        if self.keeps_mark:
+            self._mark.open()
         self._mark.advance(end - 1, self._log.latest_epoch)
 
     def _write_state(self, vote: Vote, identity: QuorumIdentity | None) -> None:
