@@ -12,7 +12,7 @@ import contextlib
 from collections.abc import Callable
 from typing import NamedTuple
 
-from kafkawire.errors import KafkaError
+from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, RawRecord
 from logstore.content import LogContent
 from logstore.segments.indexes import NO_TIMESTAMP
@@ -86,6 +86,8 @@ def _first_at_or_after(segments: Segments, timestamp: int, *, start: int, up_to:
             segments.keep_warm(segment)
             if found is not None:
                 return found if found.offset < up_to else None
+        if (hole := segment.hole) is not None and segment.next_offset > start and hole.offset < up_to:
+            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the batches from offset {hole.offset} are missing")
     return None
 
 

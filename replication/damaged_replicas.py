@@ -13,7 +13,7 @@ from __future__ import annotations
 from logstore.log import Log
 from replication.fetches.fetch_messages import Health
 from replication.isr import CommittedIsr
-from replication.leader import LeaderRole
+from replication.leader import LeaderRole, ReplicaRole
 
 
 def damaged_to_drop(leader: LeaderRole, log: Log, min_isr: int) -> frozenset[int]:
@@ -40,3 +40,9 @@ def may_be_emptied(leader: LeaderRole, log: Log, follower_id: int) -> bool:
     """Whether a damaged follower is copied anew now."""
     is_electable = follower_id in leader.maximal or follower_id in leader.eligible
     return not is_electable and awaits_new_copy(leader, log, follower_id)
+
+
+def followers_without(role: ReplicaRole, offset: int) -> tuple[int, ...]:
+    """The followers whose last fetch shows that they cannot repair `offset`. Only a leader knows."""
+    followers = role.followers if isinstance(role, LeaderRole) else {}
+    return tuple(broker for broker, each in followers.items() if 0 <= each.end_offset <= offset)

@@ -295,8 +295,8 @@ class LocalReplica:
     def choose_follower(self, offset: int, is_near: Callable[[int], bool]) -> int:
         """The follower that a consumer should read `offset` from, or -1 to stay (KIP-392).
 
-        The leader chooses the near in-sync follower with the longest log. That follower gets each new high
-        watermark at once from then on.
+        The leader chooses the near, intact in-sync follower with the longest log. That follower gets each new
+        high watermark at once from then on.
         """
         leader = self.role
         if not isinstance(leader, LeaderRole):
@@ -305,6 +305,7 @@ class LocalReplica:
             (follower.end_offset, broker)
             for broker, follower in leader.followers.items()
             if broker in leader.isr.committed.members
+            and broker not in leader.damaged
             and follower.log_start <= offset <= follower.end_offset
             and leader.broker_epochs(broker) == follower.broker_epoch
             and is_near(broker)

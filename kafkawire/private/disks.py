@@ -17,12 +17,16 @@ StrayReason = Literal["topic deleted", "replica moved", "replaced", "unknown", "
 
 
 class DamagedLog(msgspec.Struct, frozen=True):
-    """A replica that cannot be read at `offset`. It has no known damage from `readable_from` on."""
+    """A replica that cannot be read at `offset`. It has no known damage from `readable_from` on.
+
+    A leader names in `lacking` the followers that have not copied `offset`.
+    """
 
     topic: str
     partition: int
     offset: int
     readable_from: int
+    lacking: tuple[int, ...] = ()
 
 
 class DirectorySpace(msgspec.Struct, frozen=True):

@@ -5,7 +5,7 @@
 | the first segments | an empty segment with a hole, so the log keeps its start |
 | a later closed segment, or the end of one | a hole in the segment before the next one |
 | the last segments | a loss that the broker reports |
-| a transaction index | a recovery of its segment |
+| a transaction index, also that of a file that has returned from a backup | a recovery of its segment |
 | the purge offset's mark | the mark again |
 
 A hole is damage, which `logstore.recovery.repair` fills from another replica. The batches decide whether
@@ -66,4 +66,8 @@ class Expected:
             headers = segment.last_headers(1, 0)
             end = max(segment.base_offset, headers[-1].next_offset) if headers else segment.base_offset
         segment.release()
+        if listed is not None and listed.is_short:
+            has_new_successor = segment.next_offset < listed.next_offset
+            if has_new_successor or end == listed.next_offset:
+                raise CorruptIndexError("missing batches have returned, perhaps without their indexes")
         return end if end < segment.next_offset > self.start else None

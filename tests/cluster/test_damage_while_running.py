@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -11,6 +12,7 @@ import pytest
 
 from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import plan_cluster
+from kraft.server.quorum.storage.synced_mark import MARK_FILE
 from tests.admin.support import PATIENCE, until
 from tests.cluster.test_cluster_rot import fill, segments
 from tests.cluster.test_full_disks import PATIENT, SETTINGS, SmallWorld
@@ -27,6 +29,19 @@ def flip(path: Path) -> None:
         file.write(b"\xff")
 
 
+async def findings(world: SmallWorld) -> list[dict[str, Any]]:
+    report = json.loads((await world.kraft("doctor --observe 0 --output json", status=None)).stdout)
+    return [each for each in report["findings"] if each["rule"].endswith("-damaged")]
+
+
+async def until_lost(world: SmallWorld) -> dict[str, Any]:
+    async def is_lost() -> bool:
+        return [each["rule"] for each in await findings(world)] == ["records-damaged"]
+
+    await until(is_lost)
+    return (await findings(world))[0]
+
+
 async def test_damage_heals_while_a_replica_is_intact_and_has_a_step_otherwise(
     tmp_path: Path, read_back: Callable[..., Any]
 ) -> None:
@@ -37,10 +52,6 @@ async def test_damage_heals_while_a_replica_is_intact_and_has_a_step_otherwise(
 
         async def values() -> list[bytes]:
             return [record.value for _, record in await read_back(world.bootstrap, TOPIC, 1)]
-
-        async def findings() -> list[dict[str, Any]]:
-            report = json.loads((await world.kraft("doctor --observe 0 --output json", status=None)).stdout)
-            return [each for each in report["findings"] if each["rule"].endswith("-damaged")]
 
         await world.kraft(f"topics create {TOPIC} -p 1 --replication-factor 2 --config segment.bytes=1048576")
         written = await fill(world, TOPIC)
@@ -60,16 +71,35 @@ async def test_damage_heals_while_a_replica_is_intact_and_has_a_step_otherwise(
 
         for path in (led[1], followed[1]):
             path.write_bytes(b"")
-
-        async def is_lost() -> bool:
-            return [each["rule"] for each in await findings()] == ["records-damaged"]
-
-        await until(is_lost)
-        (finding,) = await findings()
+        finding = await until_lost(world)
         await world.kraft(finding["command"].removeprefix("kraft ") + " --execute")
         assert await values() == written[int(led[2].stem) :]
 
         async def is_well() -> bool:
-            return not await findings()
+            return not await findings(world)
 
         await until(is_well)
+
+
+async def test_a_coordinator_without_an_intact_replica_has_a_step(tmp_path: Path) -> None:
+    plan, settings = plan_cluster(1, 1, tmp_path), SETTINGS | {"offsets.topic.num.partitions": "1"}
+    async with forked_cluster(plan, settings) as nodes, ClusterClient(plan.bootstrap, PATIENT) as client:
+        await nodes.start(PATIENCE)
+        world, (broker,) = SmallWorld(nodes, client), plan.brokers
+        commit = f"groups reset accounting --topic {TOPIC} --to beginning --execute"
+        await world.kraft(f"topics create {TOPIC} -p 1")
+        await world.kraft(commit)
+        assert list(tmp_path.rglob(MARK_FILE)), "a fixed voter could not tell a damaged journal"
+        (segment,) = segments(world, broker, "__consumer_offsets")
+        segment.write_bytes(b"")
+        assert "move the partition's directories away" in (await until_lost(world))["advice"]
+
+        await nodes.processes[broker].terminate()
+        shutil.rmtree(segment.parent)
+        await nodes.processes[broker].start()
+
+        async def commits() -> bool:
+            return (await world.kraft(commit, status=None)).status == 0
+
+        await until(commits)
+        assert not await findings(world)

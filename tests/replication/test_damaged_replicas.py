@@ -12,6 +12,7 @@ from logstore.steps import run
 from metadata.levels import CLUSTER_VERSION, Level
 from metadata.records import FeatureLevelRecord
 from metadata.replay import replay
+from replication.damaged_replicas import followers_without
 from replication.fetches.fetch_messages import Health
 
 MakeBench = Callable[..., Any]
@@ -153,3 +154,19 @@ def test_earlier_releases_hear_nothing_of_health(make_bench: MakeBench) -> None:
     bench.brokers[2].replicas.apply(older, bench.now)
     bench.brokers[2].replicas.report_health(bench.partition(2), Health.DAMAGED, bench.now)
     assert bench.partition(2).health == Health.INTACT
+
+
+def test_no_consumer_is_sent_to_a_damaged_follower(make_bench: MakeBench) -> None:
+    bench = filled(make_bench)
+    assert bench.partition(1).choose_follower(0, lambda broker: broker == 2) == 2
+    rot(bench, 2, 1)
+    settle(bench)
+    assert bench.partition(1).choose_follower(0, lambda broker: broker == 2) == -1
+
+
+def test_a_leader_names_the_followers_that_cannot_repair_an_offset(make_bench: MakeBench) -> None:
+    bench = filled(make_bench)
+    bench.produce(1)
+    bench.fetch(2, 1, times=2)
+    assert [followers_without(bench.leader(1), offset) for offset in (3, 4)] == [(), (3,)]
+    assert followers_without(bench.partition(2).role, 4) == ()

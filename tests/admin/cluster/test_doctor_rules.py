@@ -58,8 +58,11 @@ def group_with(**marks: Any) -> GroupDetails:
     return with_offsets(GROUP, [PartitionLag("orders", 0, 5, 9, 4, **marks)])
 
 
-def damaged_on(*holders: int) -> list[BrokerDirectory]:
-    damaged = (DamagedLog("orders", 0, 0, 0),)
+INTACT = [BrokerDirectory(each, "/d", 0, None, None) for each in (2, 3)]
+
+
+def damaged_on(*holders: int, lacking: tuple[int, ...] = ()) -> list[BrokerDirectory]:
+    damaged = (DamagedLog("orders", 0, 0, 0, lacking),)
     return [BrokerDirectory(each, "/d", 0, None, None, damaged=damaged) for each in holders]
 
 
@@ -96,6 +99,8 @@ CASES = [
     ),
     ("warning replica-damaged", evidence(directories=damaged_on(1, 2))),
     ("critical records-damaged", evidence(directories=damaged_on(1, 2, 3))),
+    ("critical records-damaged", evidence(directories=damaged_on(1, lacking=(2, 3)) + INTACT)),
+    ("warning replica-damaged", evidence(directories=damaged_on(1, lacking=(2, 3)) + INTACT[:1])),
     ("warning clock-skew", evidence(clock_skew_ms=-60_000)),
     ("warning certificate-expires", evidence(certificates=[BrokerCertificate(1, "CN=b1", 29 * 86_400_000)])),
     ("warning no-authorizer", evidence(authorizers={1: True, 2: False})),

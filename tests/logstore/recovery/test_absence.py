@@ -300,3 +300,32 @@ def test_a_move_copies_the_manifest_and_whatever_the_future_log_loses() -> None:
     assert MANIFEST in storage.list(future)
     for name in storage.list(DIRECTORY):
         assert read_whole(storage, f"{future}/{name}") == read_whole(storage, f"{DIRECTORY}/{name}")
+
+
+@either_policy
+@pytest.mark.parametrize("is_removed", [True, False])
+def test_a_segment_from_a_backup_gets_its_indexes_again(config: LogConfig, is_removed: bool) -> None:
+    (healthy,) = filled(config)
+    end = healthy.log.end_offset
+    for path in healthy.segments()[:-1]:
+        (harmed,) = filled(config)
+        harmed.close_cleanly()
+        harmed.storage.remove(path) if is_removed else harmed.storage.open(path).truncate(0)
+        harmed.reopen()
+        harmed.close_cleanly()
+        write_whole(harmed.storage, path, read_whole(healthy.storage, path) or b"")
+        harmed.reopen()
+        assert not harmed.log.integrity.damaged
+        assert batches_of(harmed.log) == batches_of(healthy.log)
+        assert harmed.log.aborted_transactions(0, end) == healthy.log.aborted_transactions(0, end), path
+
+
+def test_a_search_by_time_does_not_pass_over_a_hole() -> None:
+    (harmed,) = filled(LISTED)
+    end, missing = harmed.log.end_offset, bases(harmed.log)[1]
+    harmed.close_cleanly()
+    harmed.storage.remove(harmed.segments()[1])
+    harmed.reopen()
+    assert run(harmed.log.offset_for_time(NOW_MS + missing - 1, up_to=end))
+    with pytest.raises(KafkaError, match=f"from offset {missing} are missing"):
+        run(harmed.log.offset_for_time(NOW_MS + missing, up_to=end))

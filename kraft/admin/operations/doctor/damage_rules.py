@@ -4,14 +4,19 @@ from __future__ import annotations
 
 import shlex
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from kafkawire.private.disks import DamagedLog
 from kraft.admin.operations.doctor.findings import Evidence, Finding, partly_covered
 from kraft.admin.operations.safe_text import counted
+from kraft.admin.operations.topics.lookup import STATE_TOPICS
 
 _Damage = Mapping[tuple[str, int], Mapping[int, DamagedLog]]
 """By partition, and then by broker."""
+_RESTORE = (
+    "Replicas that are damaged at different offsets repair each other. If this lasts, stop the broker and "
+    "restore the segment's file from a backup."
+)
 
 
 def damaged_replicas(evidence: Evidence) -> Iterator[Finding]:
@@ -23,9 +28,14 @@ def damaged_replicas(evidence: Evidence) -> Iterator[Finding]:
     replicas = {
         (topic.name, each.index): each.replicas for topic in evidence.topics for each in topic.partitions
     }
-    lost = {key: logs for key, logs in damage.items() if key in replicas and set(replicas[key]) <= set(logs)}
-    if lost:
-        yield _without_intact_replica(lost)
+    up = {directory.broker for directory in evidence.directories}
+    lost = {
+        key: logs for key, logs in damage.items() if key in replicas and _is_lost(replicas[key], logs, up)
+    }
+    if of_users := {key: logs for key, logs in lost.items() if key[0] not in STATE_TOPICS}:
+        yield _without_intact_replica(of_users)
+    if of_coordinators := {key: logs for key, logs in lost.items() if key[0] in STATE_TOPICS}:
+        yield _without_intact_state(of_coordinators)
     if healing := {key: logs for key, logs in damage.items() if key not in lost}:
         subjects = _subjects(healing)
         summary = f"{counted(len(subjects), 'replica')} with damaged records, which another replica may have."
@@ -38,15 +48,30 @@ def damaged_replicas(evidence: Evidence) -> Iterator[Finding]:
         yield Finding("replica-damaged", "warning", summary, subjects, advice, command)
 
 
+def _is_lost(replicas: Iterable[int], logs: Mapping[int, DamagedLog], up: set[int]) -> bool:
+    """Whether each replica is damaged, or ends before the damage. A stopped follower may have copied more."""
+    lacking = {broker for log in logs.values() for broker in log.lacking}
+    return set(replicas) <= set(logs) | (lacking & up)
+
+
+def _without_intact_state(lost: _Damage) -> Finding:
+    """A coordinator loads its whole partition or nothing, and no client may truncate that partition."""
+    summary = f"{counted(len(lost), 'partition')} of coordinators without an intact replica."
+    advice = (
+        f"{_RESTORE} Or give up the partition's groups, offsets or transactions: stop the brokers of all its "
+        "replicas, move the partition's directories away, and start the brokers."
+    )
+    command = f"kraft topics describe {min(lost)[0]}"
+    return Finding("records-damaged", "critical", summary, _subjects(lost), advice, command)
+
+
 def _without_intact_replica(lost: _Damage) -> Finding:
     topic, partition = min(lost)
     offset = min(each.readable_from for each in lost[topic, partition].values())
     summary = f"{counted(len(lost), 'partition')} with damaged records, and without an intact replica."
     advice = (
-        "Replicas that are damaged at different offsets repair each other. If this lasts, stop the broker "
-        "and restore the segment's file from a backup. Or give up the damaged records and all before them, "
-        "with this command and --execute. A compacted topic needs cleanup.policy=compact,delete and "
-        "retention.ms=-1 for that."
+        f"{_RESTORE} Or give up the damaged records and all before them, with this command and --execute. "
+        "A compacted topic needs cleanup.policy=compact,delete and retention.ms=-1 for that."
     )
     command = f"kraft topics truncate {shlex.quote(topic)} --partition {partition} --before-offset {offset}"
     advice = partly_covered(advice, 1, len(lost), "partition")

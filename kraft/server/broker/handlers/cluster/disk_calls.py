@@ -27,6 +27,7 @@ from kraft.server.broker.disks.stray_census import StrayLog
 from kraft.server.broker.handlers.topics.describe_log_dirs import absolute_path
 from kraft.server.stepping.disk_threads import in_disk_thread
 from logstore.disk.storage import StorageError
+from replication.damaged_replicas import followers_without
 
 
 async def describe_space(context: BrokerContext, _: Nothing) -> DiskSpace:
@@ -51,7 +52,8 @@ async def _damaged_logs(context: BrokerContext) -> list[tuple[str | None, Damage
         with contextlib.suppress(StorageError):  # the replica has left, or the scrubber reports the failure
             if (readable_from := log.integrity.readable_from()) is not None:
                 offset = max(min(log.integrity.damaged.values()), log.start_offset)
-                damaged = DamagedLog(replica.topic, replica.index, offset, readable_from)
+                lacking = followers_without(replica.role, offset)
+                damaged = DamagedLog(replica.topic, replica.index, offset, readable_from, lacking)
                 found.append((states.path_of(log.directory), damaged))
         await asyncio.sleep(0)
     return found
