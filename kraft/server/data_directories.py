@@ -35,6 +35,7 @@ from logstore.checkpoints import (
 )
 from logstore.disk.failures import is_disk_failure
 from logstore.disk.storage import Storage, StorageError
+from metadata.calls import COPIED
 from metadata.levels import NEWEST_LEVEL, Level, too_new
 from metadata.records import ScramMechanism, UserScramCredentialRecord
 
@@ -157,9 +158,10 @@ def _check_not_barred(storage: Storage, config: NodeConfig) -> None:
 
 def _barred(config: NodeConfig, reason: str) -> FormatError:
     start = " with --join and a current token" if config.is_member else " with empty directories"
+    rivals = "that node" if reason.startswith(COPIED) else "all other nodes for good"
     return FormatError(
         f"{reason}. Move {' and '.join(directories_of(config))} away, and start the node{start}. "
-        f"If the cluster is to go on from these files instead, stop the other nodes, and remove "
+        f"If the cluster is to go on from these files instead, stop {rivals}, and remove "
         f"{config.metadata_dir}/{BARRED_FILE}."
     )
 

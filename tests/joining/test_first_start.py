@@ -28,7 +28,7 @@ from kraft.server.joining.membership import ClusterSecrets, Membership, read_mem
 from kraft.server.joining.own_host import choose_host, present_host, routed_interfaces
 from kraft.server.joining.secure_files import SecureFiles
 from kraft.server.joining.settings import member_config
-from kraft.server.joining.tokens import founding_token
+from kraft.server.joining.tokens import MAX_ADDRESSES, founding_token, naming
 from kraft.server.quorum.storage.journal import QuorumIdentity, Seat, Vote
 from kraft.server.quorum.storage.state_file import encode_state
 from kraft.server.transport.client.client import Peer
@@ -116,6 +116,21 @@ def test_a_member_that_has_lost_its_address_waits_for_the_network(
     assert "join.waits_for_address" in waits
     assert "--host" in waits
     assert "join.host_changed" in changed
+
+
+def test_a_first_node_without_a_default_route_says_that_it_guesses(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    Path("routes").write_text("Iface")
+    monkeypatch.setattr(own_host, "_ROUTES", Path("routes"))
+    entry.enter(start_of(f"--init --listeners CLIENTS://127.0.0.1:0 --node-listener :{reserve_port()}"))
+    assert caplog.messages == ["join.host_guessed"]
+
+
+def test_a_token_always_names_its_own_node() -> None:
+    nodes = [Address("a", port) for port in range(1, MAX_ADDRESSES + 2)]
+    assert naming(nodes[3], nodes) == tuple(nodes[:-1])
+    assert naming(nodes[-1], nodes) == (*nodes[:-2], nodes[-1])
 
 
 @pytest.mark.parametrize(

@@ -70,7 +70,7 @@ async def test_a_clone_stops_unless_the_operator_prefers_it(tmp_path: Path) -> N
         await a.start("--init")
         line = await stops_for_good(clone, "--init")
         assert f"node 1 runs at {a.node_listener}" in line
-        assert f"stop the other nodes, and remove {clone.data}/barred" in line
+        assert f"stop that node, and remove {clone.data}/barred" in line
         await a.stop()
         assert await clone.refusal("--init") == line
         (clone.data / "barred").unlink()

@@ -25,7 +25,7 @@ from kraft.server.joining.exchange import Application, Granted, fingerprints
 from kraft.server.joining.former_cluster import check_nobody_calls
 from kraft.server.joining.former_data import check_may_found, owner_of
 from kraft.server.joining.membership import ClusterSecrets, Membership, read_membership, write_membership
-from kraft.server.joining.own_host import choose_host, present_host
+from kraft.server.joining.own_host import choose_host, is_guess, present_host
 from kraft.server.joining.settings import SECRET_KEYS, member_config
 from kraft.server.joining.tokens import (
     PREFIX,
@@ -42,6 +42,7 @@ if TYPE_CHECKING:
 
 FIRST_ID: Final = 1
 ADDRESS_POLL: Final = 0.5
+_GIVE_HOST: Final = "If other machines cannot reach this host, restart the node with --host."
 _LAST_PORT: Final = 65534
 
 
@@ -118,8 +119,7 @@ def _awaited_host(stored: Membership) -> str:
         time.sleep(ADDRESS_POLL)
         host = present_host(stored.host, stored.others)
     if host != stored.host:
-        advice = "If other machines cannot reach the new host, give --host."
-        events.warning("join.host_changed", previous=stored.host, host=host, advice=advice)
+        events.warning("join.host_changed", previous=stored.host, host=host, advice=_GIVE_HOST)
     return host
 
 
@@ -206,7 +206,10 @@ def _first_start(start: Start) -> Membership:
         check_stays_secure(config)
     if token is None:
         asyncio.run(check_ports(config.network))
-        return _found(start, config, draft, owner)
+        founded = _found(start, config, draft, owner)
+        if start.host is None and is_guess(founded.host):
+            Events("join").warning("join.host_guessed", host=founded.host, advice=_GIVE_HOST)
+        return founded
     wanted = None if given_id is None and owner is None else config.node_id
     application = Application(
         config.network.advertised_node_listener, secrets.token_hex(16), wanted, has_data=owner is not None

@@ -29,7 +29,7 @@ from kraft.server.joining.errors import JoinError
 from kraft.server.joining.exchange import JOIN_PATH, Granted
 from kraft.server.joining.membership import read_membership, write_membership
 from kraft.server.joining.secure_layout import ADMIN, MECHANISMS, SecureLayout
-from kraft.server.joining.tokens import MAX_ADDRESSES, TOKEN_FILE, JoinToken
+from kraft.server.joining.tokens import MAX_ADDRESSES, TOKEN_FILE, JoinToken, naming
 from kraft.server.security.join_audit import JoinAudit
 from kraft.server.transport.server.routes import PROBES
 from kraft.server.transport.server.server import NodeServer
@@ -129,9 +129,7 @@ class Keeper:
         )
 
     def _addresses(self, image: MetadataImage) -> tuple[Address, ...]:
-        return tuple(dict.fromkeys(_nodes(image).values())) or (
-            self._config.network.advertised_node_listener,
-        )
+        return naming(self._config.network.advertised_node_listener, _nodes(image).values())
 
     def _grant(self, node_id: int) -> Granted:
         authority = None if self._secure is None else self._secure.authority()

@@ -42,6 +42,11 @@ def present_host(previous: str, peers: Sequence[Address]) -> str | None:
     return nearby or next(filter(_is_routable, _routed_addresses(default_only=True)), None)
 
 
+def is_guess(host: str) -> bool:
+    """Whether a first node's host lacks the default route, as before DHCP."""
+    return host not in _routed_addresses(default_only=True)
+
+
 def _host_towards(peers: Sequence[Address]) -> str | None:
     for peer in peers:
         host = _source_towards(peer)

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import re
 import secrets
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 from urllib.parse import quote, unquote
 
@@ -113,3 +113,9 @@ def read_token(path: str) -> JoinToken:
         raise JoinError(
             f"cannot read {path}: {error.strerror}. Check the path and its permissions."
         ) from None
+
+
+def naming(own: Address, nodes: Iterable[Address]) -> tuple[Address, ...]:
+    """The addresses for a token of the node at `own`, which may be the only node that admits others."""
+    addresses = tuple(dict.fromkeys(nodes))[:MAX_ADDRESSES]
+    return addresses if own in addresses else (*addresses[: MAX_ADDRESSES - 1], own)

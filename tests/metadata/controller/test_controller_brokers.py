@@ -96,6 +96,13 @@ def elsewhere(cluster, broker_id):
     return replace(cluster.registration(broker_id), node_endpoint=PeerEndpoint("clone", 9093))
 
 
+def test_a_node_whose_id_has_passed_to_another_machine_gets_a_remedy(cluster):
+    error = cluster.refused(replace(elsewhere(cluster, 1), log_dirs=()))
+    assert error.code is ErrorCode.DUPLICATE_BROKER_REGISTRATION
+    assert "the node at host1:9093 has the id now: stop that node" in error.message
+    assert "has the id now" not in cluster.refused(cluster.registration(1)).message
+
+
 def test_a_clone_is_told_to_stop_and_never_takes_the_id(cluster):
     clone = elsewhere(cluster, 1)
     for _ in range(3):
