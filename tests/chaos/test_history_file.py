@@ -193,3 +193,10 @@ def test_the_command_refuses_what_is_no_history(tmp_path: Path) -> None:
     status, output = judged(written(tmp_path / "twice", sent, sent))
     assert status == 2
     assert "record 1 of p was already sent" in output
+
+
+def test_names_in_a_history_stay_text(tmp_path: Path) -> None:
+    topic = "[/]\x1b[8m"
+    sent, settled = Sent("p", 0.0, 1, topic, 0, 7), Settled("p", 0.0, 1, Outcome.ACKNOWLEDGED, 0)
+    status, output = judged(written(tmp_path / "odd", sent, settled, ReadBack("c", 0.0, topic, 0, 1)))
+    assert (status, r"[/]\x1b[8m" in output, "\x1b" in output) == (1, True, False)

@@ -141,7 +141,7 @@ def _authorities(settings: TlsSettings, files: Mapping[str, bytes]) -> str | Non
 def _described(listener: str, store: str, pem: str) -> tuple[CertificateInUse, ...]:
     from cryptography import x509
 
-    found = []
+    found: list[CertificateInUse] = []
     for block in pem_blocks(pem):
         if not block.startswith(ssl.PEM_HEADER):
             continue
