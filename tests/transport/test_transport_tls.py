@@ -22,6 +22,7 @@ from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.transport import CallResult, Limits, PeerOptions
 from kraft.server.transport.node_security import link_security, problem_with_peers
 from kraft.server.transport.security import SECRET_ONLY, LinkSecurity
+from kraft.server.transport.server.acceptor import BREAKS_OF_A_REFUSAL
 from kraft.server.transport.server.routes import OWN_LOGIN, PROBES
 from logstore.disk.storage import LocalStorage
 from tests.transport.test_transport_bulk import Slice
@@ -170,6 +171,20 @@ async def test_a_wrong_peer_gets_one_line_on_both_sides(
     assert [client_says in each["reason"] for each in down.all] == [True], down.all
     assert [server_says in each["reason"] for each in refused.all] == [True], refused.all
     assert (server.links, loopback.bugs) == ((), [])
+
+
+async def test_a_caller_that_stops_in_its_handshake_is_not_logged(loopback: Any, watch: Any) -> None:
+    refused = watch("peer.refused")
+    _, port = await serve(loopback, security())
+    for _ in range(2):
+        for _ in range(BREAKS_OF_A_REFUSAL - 1):
+            reader, writer = await asyncio.open_connection("127.0.0.1", port)
+            writer.write(b"\x16")
+            writer.write_eof()
+            await reader.read()
+            writer.close()
+        await loopback.connect(port, dialling(security()))
+    assert refused.all == []
 
 
 async def test_names_count_unless_the_algorithm_is_empty_or_a_node_dials_itself(loopback: Any) -> None:

@@ -12,6 +12,7 @@ import asyncio
 import contextlib
 import socket
 import ssl
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from typing import Final
 
@@ -30,6 +31,9 @@ _ACCEPTS_PER_PASS: Final = 8
 _PAUSE_SECONDS: Final = 1.0
 """Time without accepting, after the process has run out of descriptors."""
 _SHUTDOWN_SECONDS: Final = 1.0
+BREAKS_OF_A_REFUSAL: Final = 8
+"""Handshakes in a row that an address breaks off in silence, before that is reported."""
+_MAX_BREAKING: Final = 1024
 
 
 class Acceptor:
@@ -54,6 +58,7 @@ class Acceptor:
         self._listening: list[socket.socket] = []
         self._arriving: dict[asyncio.Task[None], None] = {}
         """Connections before their first byte or in their TLS handshake, oldest first."""
+        self._breaks: Counter[str] = Counter()
 
     def listen(self, bound: socket.socket) -> None:
         """Accept on a listening socket, and own the socket."""
@@ -132,9 +137,18 @@ class Acceptor:
                 ssl_shutdown_timeout=_SHUTDOWN_SECONDS,
             )
         except OSError as error:
-            self._refused(_handshake_failure(error, remote), remote)
+            if isinstance(error, ssl.SSLError | ConnectionAbortedError) or self._breaks_again(remote):
+                self._refused(_handshake_failure(error, remote), remote)
         else:
+            self._breaks.pop(remote, None)
             await self._route(opening, remote)
+
+    def _breaks_again(self, remote: str) -> bool:
+        """Count a silent break. A caller that refuses the certificate comes again, and one that stops not."""
+        if len(self._breaks) >= _MAX_BREAKING:
+            self._breaks.clear()
+        self._breaks[remote] += 1
+        return self._breaks[remote] >= BREAKS_OF_A_REFUSAL
 
     async def _route(self, opening: Opening, remote: str) -> None:
         """Give the connection to the server of its protocol, or close it without a reply."""
