@@ -1,7 +1,8 @@
 """A folder with an authority and the certificates that the authority has issued.
 
     ca.pem            the certificates of the trusted authorities: everybody's trust store
-    ca.key            the key and the certificate of the authority that issues
+    ca.key            the key and the certificate of the authority that issues, and its chain up to the root
+    next-ca.key       the same of the authority that will issue, during a rollover
     nodes/NAME.pem    a node's key store
     clients/NAME.pem  a client's key store
 
@@ -21,16 +22,18 @@ from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from kafkawire.codec.properties import decode_text
 from kraft.process.certificates import (
     CLOCK_SKEW,
     Identity,
     Validity,
+    as_pem,
     hosts_of,
+    is_issued_by,
     issue_client,
     issue_node,
     make_authority,
@@ -76,8 +79,8 @@ class CertificateFolder:
         self.path = path
         self.trust_store = path / "ca.pem"
         self.authority_key = path / "ca.key"
-        self._next_key = path / "next-ca.key"
-        self._now = now
+        self.next_key = path / "next-ca.key"
+        self.now = now
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
@@ -122,7 +125,46 @@ class CertificateFolder:
 
     def issuer(self) -> x509.Certificate:
         """The certificate of the authority that issues."""
-        return self._authority().certificate
+        return self.issuing_chain()[0]
+
+    def issuing_chain(self) -> list[x509.Certificate]:
+        """The certificate of the authority that issues, and the certificates above."""
+        return _read_certificates(self._existing_key())
+
+    def next_chain(self) -> list[x509.Certificate]:
+        """The same of the authority that will issue. Empty except after the step `trust`."""
+        return _read_certificates(self.next_key) if self.next_key.exists() else []
+
+    def check_trusted(self) -> None:
+        """Raise CertificateFolderError if the trust store lacks the authority that issues."""
+        if self.issuing_chain()[-1] not in _read_certificates(self.trust_store):
+            raise CertificateFolderError(
+                f"{self.trust_store} lacks the authority of {self.authority_key.name}. "
+                "Copy both files from a node that works."
+            )
+
+    def check_files(self) -> None:
+        """Raise CertificateFolderError unless the keys are whole, and the trust store fits them."""
+        self._authority()
+        if self.next_key.exists():
+            read_identity(self.next_key)
+        self.check_trusted()
+
+    def date_problem(self) -> str | None:
+        """The reason why the authority is not valid now. The caller ends the last sentence with a remedy."""
+        validity = Validity.of(self.issuing_chain())
+        if validity.covers(self.now):
+            return None
+        is_early = self.now < validity.start
+        fact = (
+            f"is not valid before {validity.start:%Y-%m-%d %H:%M} UTC"
+            if is_early
+            else f"expired on {validity.end:%Y-%m-%d}"
+        )
+        return (
+            f"the authority in {self.path} {fact}, and this machine's date is {self.now:%Y-%m-%d}. "
+            "Correct the clock. If the clock is right"
+        )
 
     def require_no_authority(self) -> None:
         """Raise CertificateFolderError if the folder has an authority."""
@@ -132,32 +174,29 @@ class CertificateFolder:
                 "See `kraft certificates rollover --help`."
             )
 
-    def make_authority(self, days: float = AUTHORITY_DAYS) -> StoredCertificate:
-        """Make the folder's first authority."""
+    def make_authority(self, days: float = AUTHORITY_DAYS, own: Identity | None = None) -> StoredCertificate:
+        """Make the folder's first authority, or store the operator's `own`."""
         self.require_no_authority()
-        authority = self._new_authority(days)
+        authority = own or self._new_authority(days)
         replace_file(self.authority_key, authority.pem)
-        return self._trust([authority.certificate])
+        return self._trust([], authority)
 
     def issue(
-        self, kind: Kind, name: str, hosts: Sequence[str] = (), days: float = CERTIFICATE_DAYS
+        self, kind: Kind, name: str, hosts: Sequence[str] = (), days: float | Validity = CERTIFICATE_DAYS
     ) -> StoredCertificate:
         """Write a new key and certificate, and the authority if there is none. Raises ValueError for a name.
 
-        The certificate does not outlive the authority.
+        The certificate is valid only while the authority is.
         """
         path, hosts = self.key_store(kind, name), normal_hosts(hosts)
+        start, end = days if isinstance(days, Validity) else Validity.days(days, self.now)
         if not self.has_authority:
-            self.make_authority(max(days + 1, AUTHORITY_DAYS))
+            self.make_authority(max((end - self.now).days + 1, AUTHORITY_DAYS))
         authority = self._authority()
-        last = authority.certificate.not_valid_after_utc
-        if last <= self._now:
-            raise CertificateFolderError(
-                f"the authority in {self.path} expired on {last:%Y-%m-%d}. "
-                "See `kraft certificates rollover --help`."
-            )
-        start, end = Validity.days(days, self._now)
-        validity = Validity(start, min(end, last))
+        if problem := self.date_problem():
+            raise CertificateFolderError(f"{problem}, see `kraft certificates rollover --help`.")
+        first, last = Validity.of(authority.chain)
+        validity = Validity(max(start, first), min(end, last))
         if kind == "node":
             identity = issue_node(authority, name, hosts, validity)
         else:
@@ -174,66 +213,84 @@ class CertificateFolder:
 
     # -- rollover: three steps, between which the files are distributed ---------------------------
 
-    def trust_next_authority(self, days: float = AUTHORITY_DAYS) -> StoredCertificate:
-        """Step 1: add a new authority to the trust store. The present authority goes on issuing."""
+    def trust_next_authority(
+        self, days: float = AUTHORITY_DAYS, own: Identity | None = None
+    ) -> StoredCertificate:
+        """Step 1: add a new authority, or the operator's `own`, to the trust store."""
         trusted = [each.certificate for each in self.authorities()]
-        self._authority()
-        if not self._next_key.exists():
-            replace_file(self._next_key, self._new_authority(days).pem)
-        following = _read_identity(self._next_key).certificate
-        return self._trust([*(each for each in trusted if each != following), following])
+        if self._authority().certificate == (own and own.certificate):
+            raise CertificateFolderError("this authority issues the certificates already. Name another.")
+        if own or not ((chain := self.next_chain()) and Validity.of(chain).covers(self.now)):
+            replace_file(self.next_key, (own or self._new_authority(days)).pem)
+        return self._trust(trusted, read_identity(self.next_key))
 
     def issue_by_next_authority(self) -> list[StoredCertificate]:
         """Step 2: let the new authority issue every certificate again. The old key is kept."""
-        if self._next_key.exists():
-            self.trust_next_authority()
-            old = self._authority()
-            replace_file(self.path / f"old-ca-{old.certificate.serial_number:x}.key", old.pem)
-            os.replace(self._next_key, self.authority_key)
-        elif len(self.authorities()) == 1:
+        self.use_next_authority()
+        return [self.renew(each) for each in self.of_other_authorities()]
+
+    def use_next_authority(self) -> None:
+        """The first half of step 2, after which the new authority issues."""
+        if self.next_key.exists():
+            self._trust([each.certificate for each in self.authorities()], read_identity(self.next_key))
+            self.keep_old_key()
+            os.replace(self.next_key, self.authority_key)
+        elif not self._has_old_authorities():
             raise CertificateFolderError("there is no new authority. Begin with the step `trust`.")
-        return [self.renew(each) for each in self._of_other_authorities()]
+
+    def keep_old_key(self, unless: str = "") -> None:
+        """Copy the key of the authority that issues, `unless` that is the text that will replace the key."""
+        with contextlib.suppress(CertificateFolderError):  # a damaged key is of no use
+            old = self._authority()
+            if old.pem != unless:
+                replace_file(self.path / f"old-ca-{old.certificate.serial_number:x}.key", old.pem)
 
     def retire_old_authorities(self) -> StoredCertificate:
         """Step 3: trust only the authority that issues."""
-        if len(self.authorities()) == 1:
+        if not self._has_old_authorities():
             raise CertificateFolderError("there is only one authority. Begin with the step `trust`.")
-        if self._next_key.exists() or self._of_other_authorities():
+        if self.next_key.exists() or self.of_other_authorities():
             raise CertificateFolderError("the old authority is still in use. Take the step `issue` first.")
-        return self._trust([self._authority().certificate])
+        return self.trust_only_issuer()
 
-    def _of_other_authorities(self) -> list[StoredCertificate]:
-        authority = self._authority().certificate
-        return [each for each in self.issued() if not _is_issued_by(each.certificate, authority)]
+    def trust_only_issuer(self) -> StoredCertificate:
+        """Step 3 without its checks."""
+        return self._trust([], self._authority())
+
+    def of_other_authorities(self) -> list[StoredCertificate]:
+        """The certificates that are not from the authority that issues."""
+        authority = self.issuer()
+        return [each for each in self.issued() if not is_issued_by(each.certificate, authority)]
+
+    def _has_old_authorities(self) -> bool:
+        chain = self.issuing_chain()
+        return any(each.certificate not in chain for each in self.authorities())
 
     def _new_authority(self, days: float) -> Identity:
         # Two authorities of one name would confuse clients during a rollover.
-        return make_authority(f"kraft-node authority {secrets.token_hex(4)}", Validity.days(days, self._now))
+        return make_authority(f"kraft-node authority {secrets.token_hex(4)}", Validity.days(days, self.now))
 
     def _authority(self) -> Identity:
+        return read_identity(self._existing_key())
+
+    def _existing_key(self) -> Path:
         if not self.authority_key.exists():
             raise CertificateFolderError(
                 f"{self.authority_key} is missing. Use the folder that has the authority's key."
             )
-        return _read_identity(self.authority_key)
+        return self.authority_key
 
-    def _trust(self, certificates: Sequence[x509.Certificate]) -> StoredCertificate:
-        """Write the trust store, and return its last authority."""
-        text = b"".join(each.public_bytes(serialization.Encoding.PEM) for each in certificates).decode()
-        replace_file(self.trust_store, text, PUBLIC)
-        return self.authorities()[-1]
+    def _trust(self, others: Sequence[x509.Certificate], authority: Identity) -> StoredCertificate:
+        """Write the trust store with the authority's chain at its end, and return the authority."""
+        chain = authority.chain
+        replace_file(
+            self.trust_store, as_pem([*(each for each in others if each not in chain), *chain]), PUBLIC
+        )
+        return self.authorities()[-len(chain)]
 
 
 def _common_name(certificate: x509.Certificate) -> str:
     return certificate.subject.rfc4514_string().removeprefix("CN=")
-
-
-def _is_issued_by(certificate: x509.Certificate, authority: x509.Certificate) -> bool:
-    try:
-        certificate.verify_directly_issued_by(authority)
-    except (ValueError, TypeError, InvalidSignature):
-        return False
-    return True
 
 
 def _read_pem(path: Path) -> bytes:
@@ -250,14 +307,18 @@ def _read_certificates(path: Path) -> list[x509.Certificate]:
         ) from None
 
 
-def _read_identity(path: Path) -> Identity:
-    certificate = _read_certificates(path)[0]
+def read_identity(path: Path) -> Identity:
+    """The key and the certificates of a PEM file. Raises CertificateFolderError or OSError."""
+    certificate, *issuers = _read_certificates(path)
     try:
         key = serialization.load_pem_private_key(_read_pem(path), None)
     except (ValueError, TypeError, UnsupportedAlgorithm):
         key = None
-    if not isinstance(key, ec.EllipticCurvePrivateKey) or key.public_key() != certificate.public_key():
+    if (
+        not isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey)
+        or key.public_key() != certificate.public_key()
+    ):
         raise CertificateFolderError(
-            f"{path} lacks the unencrypted EC key of its certificate. Restore the file."
+            f"{path} lacks the unencrypted EC key or RSA key of its first certificate. Restore the file."
         )
-    return Identity(certificate, key)
+    return Identity(certificate, key, tuple(issuers))

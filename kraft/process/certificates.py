@@ -1,4 +1,4 @@
-"""Makes an authority, and the certificates that it issues to nodes and clients. Keys are EC P-256.
+"""Makes an authority, and the certificates that it issues to nodes and clients. New keys are EC P-256.
 
 The extensions satisfy the strict checks of OpenSSL (Python 3.13), Java and Go. This module loads
 `cryptography`, so import it only where security is configured.
@@ -13,8 +13,9 @@ from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple, Self
 
 from cryptography import x509
+from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
@@ -39,16 +40,32 @@ class Validity(NamedTuple):
         now = now or datetime.now(UTC)
         return cls(now - CLOCK_SKEW, now + timedelta(days=days))
 
+    @classmethod
+    def of(cls, chain: Sequence[x509.Certificate]) -> Self:
+        """The time in which all certificates of a chain are valid."""
+        return cls(
+            max(each.not_valid_before_utc for each in chain), min(each.not_valid_after_utc for each in chain)
+        )
+
+    def covers(self, moment: datetime) -> bool:
+        return self.start <= moment < self.end
+
 
 class Identity(NamedTuple):
     """A certificate and its private key."""
 
     certificate: x509.Certificate
-    key: ec.EllipticCurvePrivateKey
+    key: ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
+    issuers: tuple[x509.Certificate, ...] = ()
+    """The authorities above the certificate, the nearest first."""
+
+    @property
+    def chain(self) -> tuple[x509.Certificate, ...]:
+        return (self.certificate, *self.issuers)
 
     @property
     def certificate_pem(self) -> str:
-        return self.certificate.public_bytes(serialization.Encoding.PEM).decode()
+        return as_pem([self.certificate])
 
     @property
     def key_pem(self) -> str:
@@ -59,8 +76,22 @@ class Identity(NamedTuple):
 
     @property
     def pem(self) -> str:
-        """The key, then the certificate: a key store of the type PEM."""
-        return self.key_pem + self.certificate_pem
+        """The key, then the certificates: a key store of the type PEM."""
+        return self.key_pem + as_pem(self.chain)
+
+
+def as_pem(certificates: Iterable[x509.Certificate]) -> str:
+    """The text of a file with these certificates."""
+    return b"".join(each.public_bytes(serialization.Encoding.PEM) for each in certificates).decode()
+
+
+def is_issued_by(certificate: x509.Certificate, authority: x509.Certificate) -> bool:
+    """Whether the authority's key has signed the certificate."""
+    try:
+        certificate.verify_directly_issued_by(authority)
+    except (ValueError, TypeError, InvalidSignature):
+        return False
+    return True
 
 
 def make_authority(name: str, validity: Validity) -> Identity:
@@ -106,12 +137,22 @@ def _issue(authority: Identity, name: str, hosts: Sequence[str], validity: Valid
     builder = (
         _builder(name, key, validity, authority=False)
         .issuer_name(authority.certificate.subject)
-        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(authority.key.public_key()), False)
+        .add_extension(_key_identifier(authority), False)
         .add_extension(x509.ExtendedKeyUsage([*uses, ExtendedKeyUsageOID.CLIENT_AUTH]), False)
     )
     if hosts:
         builder = builder.add_extension(x509.SubjectAlternativeName(_alternative_names(hosts)), False)
-    return Identity(builder.sign(authority.key, hashes.SHA256()), key)
+    intermediates = authority.chain[:-1]  # for clients that trust only the root
+    return Identity(builder.sign(authority.key, hashes.SHA256()), key, intermediates)
+
+
+def _key_identifier(authority: Identity) -> x509.AuthorityKeyIdentifier:
+    """The identifier that the authority has given itself. Other tools derive it in other ways."""
+    try:
+        own = authority.certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
+    except x509.ExtensionNotFound:
+        return x509.AuthorityKeyIdentifier.from_issuer_public_key(authority.key.public_key())
+    return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(own)
 
 
 def _builder(

@@ -18,6 +18,9 @@ from kraft.client.security.tls import client_context
 PROTOCOL: Final = "SASL_SSL"
 MECHANISM: Final = "SCRAM-SHA-512"
 
+_ADDRESS: Final = r'[^\s",]+'
+_CERTIFICATES: Final = r"(?s)-----BEGIN CERTIFICATE-----.*-----END CERTIFICATE-----"
+
 _AIOKAFKA: Final = '''\
 """AIOKafkaProducer(**SETTINGS), AIOKafkaConsumer("orders", **SETTINGS)"""
 
@@ -102,6 +105,18 @@ class ClientLogin(msgspec.Struct, frozen=True):
             f"{self.user}.kafkajs.json": self._kafkajs_json(),
             f"{self.user}.franz-go.go": self._franz_go_source(),
         }
+
+    def outdated_files(self, present: Mapping[str, str]) -> dict[str, str]:
+        """The new text of each `present` file that differs only in its one address or in the authority."""
+        return {
+            name: text
+            for name, text in self.files().items()
+            if present.get(name, text) != text and self._is_same_but_for_place(present[name], text)
+        }
+
+    def _is_same_but_for_place(self, old: str, new: str) -> bool:
+        old, new = (re.sub(_CERTIFICATES, "", each) for each in (old, new))
+        return bool(re.fullmatch(_ADDRESS.join(map(re.escape, new.split(self.bootstrap))), old))
 
     def _common(self) -> dict[str, str]:
         return {

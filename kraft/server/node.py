@@ -52,7 +52,7 @@ from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.identity import RevertedError, VotersChangedError
 from kraft.server.quorum.storage.disk import ThreadDiskWorker
 from kraft.server.quorum.storage.stored import LOG_DIRECTORY
-from kraft.server.readiness import Readiness
+from kraft.server.readiness import Phases, Readiness
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.audit import AuditLog
 from kraft.server.security.expiry import ExpiryWarnings
@@ -60,7 +60,7 @@ from kraft.server.security.open_listeners import warn_if_reachable, without_logi
 from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.security.tls.settings import TlsError
-from kraft.server.status import add_metrics_route, add_status_routes, operators_permission
+from kraft.server.status import add_health_route, add_metrics_route, add_status_routes, operators_permission
 from kraft.server.system.loop_watch import LoopWatch
 from kraft.server.transport.client.client import Peer, PeerOptions
 from kraft.server.transport.node_security import link_security
@@ -334,9 +334,8 @@ class Node:
         """Serve `/ready`, systemd and admin clients. Their parts are built at the first call."""
         config = self._config
         channel = cache(partial(self._channel, stack, member, broker))
-        readiness = Readiness(
-            config.node_id, member, broker, channel, self._started, self._stopping, self._further
-        )
+        phases = Phases(self._started, self._stopping)
+        readiness = Readiness(config.node_id, member, broker, channel, phases, self._tls, self._further)
         server.routes.add("GET", "/ready", readiness.respond, PROBES)
         if config.process.notify_socket:
             self._spawn(stack, readiness.tell_systemd(config.process.notify_socket))
@@ -386,6 +385,10 @@ class Node:
         except JoinError as error:
             raise NodeFailureError(str(error)) from None
         self._spawn(stack, keeper.run(self._ready))
+        if keeper.membership.is_secure:
+            from kraft.server.joining.certificate_wiring import keep_certificates
+
+            self._spawn(stack, keep_certificates(self._config, keeper.membership, member, broker, server))
         return keeper.broker_started
 
     def _authenticator(
@@ -414,6 +417,7 @@ class Node:
         else:
             control = broker.context.rights.control
         permission = operators_permission(config, authenticator, self._tls, image, control, self._clock)
+        add_health_route(server.routes, config, broker, self._tls, self._further)
         add_status_routes(
             server.routes, permission, config.node_id, cluster_id, member, broker, watch, self._further
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from itertools import chain, islice
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from aiohttp import web
 
@@ -14,6 +14,7 @@ from kraft.process.systemd import notify_systemd
 from kraft.server.broker.broker import BrokerServer
 from kraft.server.broker.peers.controller_channel import ControllerChannel
 from kraft.server.controller.quorum_member import QuorumMember
+from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.stepping.budgets import DEADLINES_PER_STEP
 from metadata.calls import QuorumDescription
 from metadata.image import TopicsImage
@@ -30,6 +31,13 @@ SYSTEMD_INTERVAL: Final = 0.25
 _SCOPES: Final = ("cluster", "node")
 
 
+class Phases(NamedTuple):
+    """The events of a node's life."""
+
+    started: asyncio.Event
+    stopping: asyncio.Event
+
+
 class Readiness:
     """The checks of one node. `channel` returns its way to the active controller.
 
@@ -42,8 +50,8 @@ class Readiness:
         member: QuorumMember | None,
         broker: BrokerServer | None,
         channel: Callable[[], ControllerChannel],
-        started: asyncio.Event,
-        stopping: asyncio.Event,
+        phases: Phases,
+        tls: NodeTls,
         further: FurtherProcesses | None = None,
     ) -> None:
         self._further = further
@@ -51,8 +59,8 @@ class Readiness:
         self._member = member
         self._broker = broker
         self._channel = channel
-        self._started = started
-        self._stopping = stopping
+        self._started, self._stopping = phases
+        self._tls = tls
         self._checking = asyncio.Lock()
         self._checks = 0
         self._quorum: QuorumDescription | None = None
@@ -86,6 +94,8 @@ class Readiness:
         own, quorum = self._node_id, self._quorum
         if self._stopping.is_set():
             return [f"node {own} is stopping"]
+        if self._tls.out_of_date():
+            return [f"a certificate of node {own} is not valid at the node's date. See the node's log"]
         if quorum is None:
             return ["no controller is active, or none is reachable"]
         if not self._started.is_set():

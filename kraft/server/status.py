@@ -51,6 +51,24 @@ def operators_permission(
     return RoutePermission("users with DESCRIBE on the cluster", logins.may_describe_cluster)
 
 
+def add_health_route(
+    routes: Routes,
+    config: NodeConfig,
+    broker: BrokerServer | None,
+    tls: NodeTls,
+    further: FurtherProcesses | None,
+) -> None:
+    """Add `/health`. A broker does not serve if clients refuse the certificate of each of its listeners."""
+    listeners = {name for name, _ in config.network.advertised_listeners}
+
+    async def health(_: web.Request) -> web.Response:
+        serving = broker is None or (broker.serving and not listeners <= tls.out_of_date())
+        serving = serving and (further is None or not further.not_serving())
+        return web.json_response({"serving": serving}, status=200 if serving else 503)
+
+    routes.add("GET", "/health", health, PROBES)
+
+
 def add_status_routes(
     routes: Routes,
     permission: RoutePermission,
@@ -61,11 +79,7 @@ def add_status_routes(
     watch: LoopWatch,
     further: FurtherProcesses | None = None,
 ) -> None:
-    """Add the routes; a node has one role or both."""
-
-    async def health(_: web.Request) -> web.Response:
-        serving = (broker is None or broker.serving) and (further is None or not further.not_serving())
-        return web.json_response({"serving": serving}, status=200 if serving else 503)
+    """Add `/status`; a node has one role or both."""
 
     async def status(_: web.Request) -> web.Response:
         shown: dict[str, Any] = {
@@ -83,7 +97,6 @@ def add_status_routes(
         # msgspec blocks the event loop for a sixth of the standard library's time.
         return web.Response(text=msgspec.json.encode(shown).decode(), content_type="application/json")
 
-    routes.add("GET", "/health", health, PROBES)
     routes.add("GET", "/status", status, permission)
 
 

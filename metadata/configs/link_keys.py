@@ -28,6 +28,13 @@ LINKS: Final = (
         "rolling restart that turns TLS on or off.",
     ),
     node_setting(
+        "node.certificate.hosts",
+        ConfigType.LIST,
+        (),
+        "Ours. Further names and addresses for the certificate that a node of a `--secure` cluster issues to "
+        "itself, such as a load balancer's.",
+    ),
+    node_setting(
         "cluster.secret.previous",
         ConfigType.PASSWORD,
         None,

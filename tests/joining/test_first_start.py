@@ -266,7 +266,7 @@ def test_a_secure_node_renews_its_certificate_alone() -> None:
         True,
         False,
     ]
-    assert files.renew(config, now), "the certificate is not valid yet"
+    assert not files.renew(config, now), "a certificate from a clock that was ahead is valid too"
     assert [files.renew(config, now + timedelta(days)) for days in (3600, 3601)] == [True, False]
     folder = CertificateFolder(Path("data/certificates"), now)
     enter("--init --advertised-listeners CLIENTS://moved.example:1")

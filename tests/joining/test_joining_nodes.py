@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 import shutil
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 
+import aiohttp
 import pytest
 from msgspec.structs import replace
 
@@ -16,6 +18,7 @@ from kraft.process.certificate_folder import CertificateFolder
 from kraft.process.certificates import LOOPBACK
 from kraft.server.joining.membership import read_membership
 from tests.admin.support import PATIENCE, isolate, until
+from tests.deploy.probes import until_ready
 from tests.joining.nodes import HOST, Machine, ask, kraft, machines
 
 pytestmark = pytest.mark.cluster
@@ -216,8 +219,8 @@ async def test_a_secure_cluster_issues_certificates_without_its_first_node(tmp_p
         shutil.rmtree(a.data)
         assert await d.start("--join", c.token_file) == 4
         await d.stop()
-        expired = CertificateFolder(d.data / "certificates", datetime.now(UTC) - timedelta(days=400))
-        expired.issue("node", "node", [HOST])
+        expired = CertificateFolder(d.data / "certificates", datetime.now(UTC) - timedelta(minutes=9))
+        expired.issue("node", "node", [HOST], days=0)
         assert await d.start("--join", "gone") == 4
 
         running = CertificateFolder(c.data / "certificates", datetime.now(UTC))
@@ -234,3 +237,54 @@ async def test_a_secure_cluster_issues_certificates_without_its_first_node(tmp_p
         logs = "".join(each.log() for each in (a, b, c, d))
         for secret in (stored.link_secret, stored.admin_password, stored.first_token.hex(), key):
             assert secret not in logs
+
+
+async def test_the_doctors_advice_replaces_an_ending_authority_also_on_a_node_that_was_off(
+    tmp_path: Path,
+) -> None:
+    async with machines(tmp_path, "ab", "SASL_SSL") as (a, b):
+        old = CertificateFolder(a.data / "certificates", datetime.now(UTC)).make_authority(days=20)
+        await a.start("--init", "--secure")
+        await b.start("--join", a.token_file)
+        await b.stop()
+
+        async def advice() -> list[str]:
+            findings = (await ask("doctor", "--observe=0", *as_admin(a)))["findings"]
+            return [each["advice"] for each in findings if each["rule"] == "certificate-expires"]
+
+        (text,) = await advice()
+        _, *command = text.split("`")[1].replace("DATA", str(a.data)).split()
+        await kraft(*command, "--wait=0", "--yes")
+
+        async def has_retired() -> bool:
+            return "next=none" in a.log()
+
+        await until(has_retired)
+        assert await advice() == []
+        b.bootstrap = f"{HOST}:{reserve_port()}"
+        await b.start("--join", a.token_file)
+        assert f"={b.bootstrap}" in (b.data / "clients/admin.properties").read_text()
+        await kraft("users", "list", TIMEOUT, *as_admin(b))
+        assert old.certificate not in CertificateFolder(b.data / "certificates", old.expires).issuing_chain()
+        key = (a.data / "certificates/ca.key").read_bytes().splitlines()[1]
+        assert {path.name for each in (a, b) for path, data in each.files().items() if key in data} == {
+            "ca.key"
+        }
+
+
+async def test_a_node_whose_authority_has_ended_fails_its_probes_until_the_rollover(tmp_path: Path) -> None:
+    async with machines(tmp_path, "a", "SASL_SSL") as (a,):
+        past = CertificateFolder(a.data / "certificates", datetime.now(UTC) - timedelta(days=9))
+        past.make_authority(days=1)
+        past.issue("node", "node", [HOST])
+        starting = asyncio.create_task(a.start("--init", "--secure"))
+        port = int(a.node_listener.rpartition(":")[2])
+        await until_ready(
+            port, expect=["a certificate of node 1 is not valid at the node's date. See the node's log"]
+        )
+        async with aiohttp.ClientSession() as http, http.get(f"http://{a.node_listener}/health") as health:
+            assert health.status == 503
+        await kraft("certificates", "rollover", "start", "--yes", "--dir", past.path)
+        await starting
+        await until_ready(port)
+        await kraft("users", "list", TIMEOUT, *as_admin(a))

@@ -18,7 +18,7 @@ from cli.frame.nouns import Noun
 from cli.terminal.tables import Block, Styled, Table
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid, not_found
 from kraft.admin.operations.name_patterns import matching
-from kraft.admin.operations.units import parse_duration_ms
+from kraft.admin.operations.units import format_duration, parse_duration_ms
 from kraft.process.certificate_expiry import WARNING_PERIOD
 from kraft.process.certificate_folder import (
     AUTHORITY_DAYS,
@@ -28,7 +28,10 @@ from kraft.process.certificate_folder import (
     Kind,
     StoredCertificate,
 )
+from kraft.process.certificates import Identity, Validity
 from kraft.process.client_forms import java_properties
+from kraft.process.own_authority import read_own_authority
+from kraft.process.shared_authority import Progress, SharedAuthority
 
 noun = Noun()
 
@@ -36,9 +39,16 @@ _FOLDER: Final = Path("certificates")
 _MAX_DAYS: Final = 36500
 _NODE: Final = "kraft certificates node broker-1 kafka1.example.com 10.0.0.1"
 _RELOAD: Final = "Copy each file to its machine. Running nodes load a replaced file without a restart."
+_MS: Final = timedelta(milliseconds=1)
+_WAIT: Final = timedelta(days=7)
+_SPREADS: Final = "The nodes take this step from this node within seconds, and log `rollover.step`."
 
 Folder = Annotated[Path, typer.Option("--dir", metavar="FOLDER", help="The folder of the authority")]
 Days = Annotated[int, typer.Option(metavar="DAYS", min=1, max=_MAX_DAYS, help="How long it is valid")]
+OwnAuthority = Annotated[
+    Path | None,
+    typer.Option("--from", metavar="FILE", help="Use your own authority: its key and its chain, as PEM"),
+]
 
 
 class ShownCertificate(msgspec.Struct, frozen=True):
@@ -79,8 +89,9 @@ class _Made(NamedTuple):
 
 
 class RolloverStep(StrEnum):
-    """The steps of a rollover, in their order."""
+    """The steps of a rollover, in their order. `START` lets the nodes of a secure cluster take all three."""
 
+    START = "start"
     TRUST = "trust"
     ISSUE = "issue"
     RETIRE = "retire"
@@ -153,21 +164,29 @@ async def client(
 @noun.local(
     "authority", task="make an authority", changes=True, examples=["kraft certificates authority --days 7300"]
 )
-async def authority(session: Invocation, days: Days = AUTHORITY_DAYS, folder: Folder = _FOLDER) -> None:
+async def authority(
+    session: Invocation, days: Days = AUTHORITY_DAYS, own: OwnAuthority = None, folder: Folder = _FOLDER
+) -> None:
     """Make the authority of a folder. An existing authority is never overwritten."""
     with _opened(folder, must_exist=False, is_preview=session.is_preview) as opened:
         opened.require_no_authority()
+        given = read_own_authority(own, opened.now) if own else None
         if not session.proceeds(f"make an authority in {opened.path}", Impact.ADDS):
             return
-        made = opened.make_authority(days)
-    _show(session, [made], [_key_advice(opened)])
+        made = opened.make_authority(days, given)
+    usage = f"A node that founds a cluster with --secure in {opened.path.parent} uses this authority."
+    _show(session, [made], [usage if own and opened.path.name == "certificates" else _key_advice(opened)])
 
 
 @noun.local("list", task="list the certificates", examples=[_NODE, "kraft certificates list"])
 async def list_(session: Invocation, folder: Folder = _FOLDER) -> None:
     """List the authority and its certificates, with their dates of expiry."""
     with _opened(folder) as opened:
-        _show(session, [*opened.authorities(), *opened.issued()])
+        problem = opened.date_problem() if opened.authority_key.exists() else None
+        if problem:
+            session.warn(f"{problem}, see `kraft certificates rollover --help`.")
+        plan = _plan(SharedAuthority(opened).progress())
+        _show(session, [*opened.authorities(), *opened.issued()], plan)
 
 
 @noun.local(
@@ -218,34 +237,114 @@ async def renew(
     "rollover",
     task="roll the authority over",
     changes=True,
-    examples=[_NODE, *(f"kraft certificates rollover {step}" for step in RolloverStep)],
+    examples=[_NODE, *(f"kraft certificates rollover {step}" for step in ("trust", "issue", "retire"))],
 )
 async def rollover(
     session: Invocation,
-    step: Annotated[RolloverStep, typer.Argument(help="The next of the three steps")],
+    step: Annotated[RolloverStep, typer.Argument(help="`start`, or the next of the three steps")],
+    wait: Annotated[
+        str | None,
+        typer.Option(
+            metavar="DURATION",
+            help="With `start`: the clients' time before each further step "
+            "(default: 7d, or half of what the old authority has left)",
+        ),
+    ] = None,
+    own: OwnAuthority = None,
     folder: Folder = _FOLDER,
 ) -> None:
-    """Replace the authority in three steps, while the cluster runs. Distribute the files after each step.
+    """Replace the authority, while the cluster runs.
+
+    In a cluster made with --secure, run `start` on one node, with --dir DATA/certificates. The nodes take
+    the three steps by themselves. Elsewhere, distribute the files after each step.
 
     `trust` adds a new authority to ca.pem. `issue` renews all certificates by the new authority. `retire`
     removes the old authority from ca.pem.
     """
+    if wait is not None and step is not RolloverStep.START:
+        raise invalid("--wait belongs to `start`", "Remove the flag.")
+    if own is not None and step not in {RolloverStep.START, RolloverStep.TRUST}:
+        raise invalid("--from belongs to `start` and `trust`", "Remove the flag.")
     with _opened(folder) as opened:
-        impact = Impact.DESTROYS if step is RolloverStep.RETIRE else Impact.ALTERS
-        if not session.proceeds(f"take the step `{step}` in {opened.path}", impact):
+        given = read_own_authority(own, opened.now) if own else None
+        pause = _pause(opened, wait) if step is RolloverStep.START else None
+        is_abrupt = step is RolloverStep.RETIRE or pause == timedelta(0)
+        task = f"take the step `{step}` in {opened.path}"
+        if pause is not None:
+            when = f"after {format_duration(pause // _MS)}" if pause else "at once"
+            task = f"replace the cluster's authority {when}"
+        if not session.proceeds(task, Impact.DESTROYS if is_abrupt else Impact.ALTERS):
             return
-        everywhere = f"Copy {opened.trust_store} to every node and client"
-        match step:
-            case RolloverStep.TRUST:
-                changed = [opened.trust_next_authority()]
-                advice = [f"{everywhere}, and restart the clients.", "Then take the step `issue`."]
-            case RolloverStep.ISSUE:
-                changed = opened.issue_by_next_authority()
-                advice = [_RELOAD, "When all have their new files, take the step `retire`."]
-            case RolloverStep.RETIRE:
-                changed = [opened.retire_old_authorities()]
-                advice = [f"{everywhere}. They then refuse the certificates of the old authority."]
+        taken = RolloverStep.TRUST if step is RolloverStep.START else step
+        changed = _take(taken, opened, given)
+        if _is_of_node(opened):
+            advice = _advice_in_cluster(taken, opened, SharedAuthority(opened).note_command(taken, pause))
+        else:
+            advice = _advice(taken, opened)
     _show(session, changed, advice, "all certificates are from the new authority")
+
+
+def _is_of_node(folder: CertificateFolder) -> bool:
+    """Whether a node of a cluster made with --secure keeps the folder."""
+    from kraft.server.config.start import MEMBERSHIP_FILE
+
+    return any((each.parent / MEMBERSHIP_FILE).exists() for each in (folder.path, folder.path.resolve()))
+
+
+def _pause(folder: CertificateFolder, wait: str | None) -> timedelta:
+    """The time between the steps that the nodes take. No client works with an invalid authority anyway."""
+    if not _is_of_node(folder):
+        raise invalid(
+            f"{folder.path} is not the folder of a node that was started with --secure",
+            "Give --dir DATA/certificates on such a node, or take the steps `trust`, `issue` and `retire`.",
+        )
+    validity = Validity.of(folder.issuing_chain())
+    left = validity.end - folder.now if validity.covers(folder.now) else timedelta(0)
+    if wait is None:
+        return min(_WAIT, left / 2)
+    if (wait_ms := parse_duration_ms(wait)) > left // _MS:
+        raise invalid(f"--wait {wait}: the present authority is not valid for so long", "Wait less.")
+    return wait_ms * _MS
+
+
+def _take(step: RolloverStep, folder: CertificateFolder, own: Identity | None) -> list[StoredCertificate]:
+    if step is RolloverStep.TRUST:
+        return [folder.trust_next_authority(own=own)]
+    return (
+        folder.issue_by_next_authority() if step is RolloverStep.ISSUE else [folder.retire_old_authorities()]
+    )
+
+
+def _advice(step: RolloverStep, folder: CertificateFolder) -> list[str]:
+    everywhere = f"Copy {folder.trust_store} to every node and client"
+    if step is RolloverStep.TRUST:
+        return [f"{everywhere}, and restart the clients.", "Then take the step `issue`."]
+    if step is RolloverStep.ISSUE:
+        return [_RELOAD, "When all have their new files, take the step `retire`."]
+    return [f"{everywhere}. They then refuse the certificates of the old authority."]
+
+
+def _advice_in_cluster(step: RolloverStep, folder: CertificateFolder, progress: Progress) -> list[str]:
+    copy = f"Copy {folder.trust_store} to every client"
+    if step is RolloverStep.TRUST:
+        rest = _plan(progress) or ["Then take the step `issue`."]
+        return [_SPREADS, f"{copy}, and restart the clients.", *rest]
+    if step is RolloverStep.ISSUE:
+        return [_SPREADS, *(_plan(progress) or ["Then take the step `retire`."])]
+    return [_SPREADS, f"{copy}, so that the clients refuse the old authority."]
+
+
+def _plan(progress: Progress) -> list[str]:
+    """The steps that the nodes will take by themselves."""
+    first, second = (
+        f"{datetime.fromtimestamp(each, UTC):%Y-%m-%d %H:%M} UTC"
+        for each in (progress.due, progress.due + progress.wait)
+    )
+    retire = "the nodes trust only the new authority. Copy their join-token again then."
+    if progress.next_step == "issue":
+        issue = f"From {first}, the nodes show certificates of the new authority, which clients must trust."
+        return [issue, f"From {second}, {retire}"]
+    return [f"From {first}, {retire}"] if progress.next_step else []
 
 
 @contextlib.contextmanager
@@ -313,15 +412,24 @@ def _show(
         for each in stored
     ]
     rows = (
-        (each.name, each.kind, each.expires[:10], _days_cell(each), ",".join(each.hosts) or None, each.file)
-        for each in shown
+        (
+            each.name,
+            each.kind,
+            each.expires[:10],
+            _days_cell(each, source),
+            ",".join(each.hosts) or None,
+            each.file,
+        )
+        for each, source in zip(shown, stored, strict=True)
     )
     blocks: list[Block] = [Table(("name", "kind", "expires", "days left", "hosts", "file"), rows, empty)]
     blocks += ["", *advice] if advice else []
     session.show({"certificates": shown}, lambda: blocks, (each.name for each in shown))
 
 
-def _days_cell(shown: ShownCertificate) -> Styled:
+def _days_cell(shown: ShownCertificate, stored: StoredCertificate) -> Styled:
+    if stored.certificate.not_valid_before_utc > datetime.now(UTC):
+        return Styled("not valid yet", "bold red", is_quantity=True)
     if shown.days_left < 0:
         return Styled("expired", "bold red", is_quantity=True)
     style = "yellow" if shown.days_left < WARNING_PERIOD.days else ""

@@ -33,14 +33,16 @@ from kraft.server.transport.limits import DEFAULT_LIMITS
 CONNECT_TIMEOUT: Final = 5.0
 
 
-async def ask(address: Address, token: JoinToken, question: Question, timeout: float) -> Answer:
+async def ask(
+    address: Address, token: JoinToken, question: Question, timeout: float, path: str = JOIN_PATH
+) -> Answer:
     """The answer of the node at `address`. Raises PeerUnavailable, whose text is a short reason."""
     asking = Asking(token, question)
     connector = aiohttp.TCPConnector(resolver=SharedLookupResolver(), force_close=True)
     limits = aiohttp.ClientTimeout(total=timeout, connect=CONNECT_TIMEOUT)
     try:
         async with aiohttp.ClientSession(connector=connector, timeout=limits, auto_decompress=False) as http:
-            url = URL.build(scheme="http", host=address.host, port=address.port, path=JOIN_PATH)
+            url = URL.build(scheme="http", host=address.host, port=address.port, path=path)
             async with http.post(url, data=asking.request, allow_redirects=False) as response:
                 body = await read_at_most(response.content, MAX_ANSWER_BYTES)
         match response.status:

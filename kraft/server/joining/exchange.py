@@ -26,6 +26,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
 from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
+from kraft.process.shared_authority import Authority, Version
 from kraft.server.config import Address
 from kraft.server.joining.membership import ClusterSecrets
 from kraft.server.joining.tokens import JoinToken
@@ -36,6 +37,8 @@ from kraft.server.transport.messages import decode_value
 _T = TypeVar("_T")
 
 JOIN_PATH: Final = "/kraft/join"
+AUTHORITY_PATH: Final = "/kraft/authority"
+"""Where members compare their authorities. S is then a secret that only members have."""
 VERSION: Final = 1
 MAX_QUESTION_BYTES: Final = 4096
 MAX_ANSWER_BYTES: Final = 1 << 18
@@ -51,26 +54,24 @@ class Application(msgspec.Struct, frozen=True):
     has_data: bool = False
 
 
+class Comparison(msgspec.Struct, frozen=True):
+    """A member at `address` names the version of its authority, and asks for another member's."""
+
+    address: Address
+    version: Version
+
+
 class Question(msgspec.Struct, frozen=True):
     """An application. Without one, the question only asks who listens."""
 
     application: Application | None = None
+    comparison: Comparison | None = None
 
 
 def fingerprints(trusted: str) -> list[str]:
     """The SHA-256 of each certificate in a trust store. Raises ValueError."""
     blocks = re.findall(f"{ssl.PEM_HEADER}.*?{ssl.PEM_FOOTER}", trusted, re.DOTALL)
     return [hashlib.sha256(ssl.PEM_cert_to_DER_cert(each)).hexdigest() for each in blocks]
-
-
-class Authority(msgspec.Struct, frozen=True):
-    """The texts of `ca.pem` and `ca.key`."""
-
-    trusted: str
-    key: str
-
-    def __repr__(self) -> str:
-        return "<authority>"
 
 
 class Granted(msgspec.Struct, frozen=True, tag=True):
@@ -103,7 +104,19 @@ class Waiting(msgspec.Struct, frozen=True, tag=True):
     attempt: str
 
 
-Answer = Granted | Refused | Deferred | Waiting
+class Standing(msgspec.Struct, frozen=True, tag=True):
+    """A member's answer to a `Comparison`."""
+
+    version: Version
+    obstacle: str = ""
+    """The reason why the next step of a rollover would cut this member off."""
+    is_due: bool = False
+    """Whether the time of the next step has come, by this member's clock."""
+    authority: Authority | None = None
+    """Only for a member with an earlier version."""
+
+
+Answer = Granted | Refused | Deferred | Waiting | Standing
 
 
 class _Reply(msgspec.Struct, frozen=True):

@@ -1,4 +1,4 @@
-"""Keeps the files of a running member current: the join token, the membership and the certificate.
+"""Keeps the files of a running member current: the join token, the membership and the admin's files.
 
 A file that cannot be written is logged and tried again. It never stops the node.
 """
@@ -27,7 +27,7 @@ from kraft.server.controller.quorum_member import QuorumMember
 from kraft.server.joining.door import Door
 from kraft.server.joining.errors import JoinError
 from kraft.server.joining.exchange import JOIN_PATH, Granted
-from kraft.server.joining.membership import read_membership, write_membership
+from kraft.server.joining.membership import Membership, read_membership, write_membership
 from kraft.server.joining.secure_layout import ADMIN, MECHANISMS, SecureLayout
 from kraft.server.joining.tokens import MAX_ADDRESSES, TOKEN_FILE, JoinToken, naming
 from kraft.server.security.join_audit import JoinAudit
@@ -79,6 +79,10 @@ class Keeper:
             f"{' and '.join(dict.fromkeys((config.metadata_dir, *config.log_dirs)))}, "
             "and start it with --join."
         )
+
+    @property
+    def membership(self) -> Membership:
+        return self._stored
 
     def broker_started(self, addresses: NodeAddresses) -> None:
         """Note that the broker serves, and so has caught up with the metadata."""
@@ -145,7 +149,7 @@ class Keeper:
             "membership": self._write_membership,
         }
         if self._secure is not None:
-            jobs |= {"certificate": self._renew_certificate, "clients": self._write_clients}
+            jobs["clients"] = self._write_clients
         for name, job in jobs.items():
             try:
                 job(image)
@@ -179,10 +183,6 @@ class Keeper:
             write_membership(self._config.metadata_dir, wanted)
             self._stored = wanted
 
-    def _renew_certificate(self, _image: MetadataImage) -> None:
-        assert self._secure is not None
-        self._secure.renew(self._config)
-
     def _write_clients(self, image: MetadataImage) -> None:
         assert self._secure is not None
         own = image.brokers.get(self._config.node_id)
@@ -194,6 +194,7 @@ class Keeper:
                 if self._owes_clients:  # only once, since an operator may take the password off the disk
                     self._secure.write_clients(bootstrap, self._secrets.admin_password)
                     self._owes_clients = False
+                self._secure.update_clients(bootstrap, self._secrets.admin_password)
                 return
 
     # -- the first user ---------------------------------------------------------------------------

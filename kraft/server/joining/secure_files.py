@@ -2,18 +2,24 @@
 
 Each node has the authority's key, and issues its own certificate. So renewal needs no other node, and works
 after any downtime. The key gives a node no new power: the cluster's secret already opens every link.
+
+The clock may be wrong, so a renewal only widens: the new certificate is good wherever the old one was.
 """
 
 from __future__ import annotations
 
 import socket
-from collections.abc import Collection
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Final
 
-from kraft.process.certificate_folder import CertificateFolder, CertificateFolderError
-from kraft.process.certificates import LOOPBACK, normal_hosts
+from kraft.process.certificate_folder import (
+    CERTIFICATE_DAYS,
+    CertificateFolder,
+    CertificateFolderError,
+    StoredCertificate,
+)
+from kraft.process.certificates import CLOCK_SKEW, LOOPBACK, Validity, is_issued_by, normal_hosts
 from kraft.process.client_forms import ClientLogin
 from kraft.process.events import Events
 from kraft.process.initial_users import (
@@ -22,21 +28,27 @@ from kraft.process.initial_users import (
     parse_initial_users,
     write_initial_users,
 )
-from kraft.process.private_files import PUBLIC, replace_file
+from kraft.process.private_files import replace_file
+from kraft.process.shared_authority import Authority, SharedAuthority
 from kraft.server.config import NodeConfig
 from kraft.server.joining.errors import JoinError
-from kraft.server.joining.exchange import Authority, fingerprints
+from kraft.server.joining.exchange import fingerprints
 from kraft.server.joining.secure_layout import ADMIN, MECHANISMS, NODE_NAME, SecureLayout
 
 RENEW_WITHIN: Final = timedelta(days=120)
+MAX_KEPT_HOSTS: Final = 100
+"""Names that a renewal takes over from the old certificate. Those of the oldest addresses go first."""
+FURTHER_HOSTS: Final = "node.certificate.hosts"
 
 
 def _hosts(config: NodeConfig) -> tuple[str, ...]:
     """The hosts for which a node's certificate must be valid. Raises JoinError."""
     network = config.network
     advertised = (network.advertised_node_listener, *(each.address for each in network.advertised_listeners))
+    further = config.settings[FURTHER_HOSTS]
+    assert isinstance(further, tuple)
     try:
-        return normal_hosts([*(each.host for each in advertised), *LOOPBACK])
+        return normal_hosts([*(each.host for each in advertised), *further, *LOOPBACK])
     except ValueError as error:
         raise JoinError(str(error)) from None
 
@@ -50,7 +62,7 @@ class SecureFiles:
 
     def found(self, admin_password: str) -> None:
         """Make the authority, and let an empty metadata log begin with the user `admin`."""
-        folder = self._folder()
+        folder = self.folder()
         if not folder.trust_store.exists():
             folder.authority_key.unlink(missing_ok=True)  # of a first start that was interrupted
             folder.make_authority()
@@ -65,8 +77,9 @@ class SecureFiles:
 
     def authority(self) -> Authority:
         """The authority, for a joining node."""
-        folder = self._folder()
-        return Authority(folder.trust_store.read_text("utf-8"), folder.authority_key.read_text("utf-8"))
+        folder = self.folder()
+        with folder.locked():
+            return SharedAuthority(folder).export()
 
     def fingerprint(self) -> str:
         """The fingerprint that the join token pins."""
@@ -77,9 +90,7 @@ class SecureFiles:
 
     def adopt(self, authority: Authority) -> None:
         """Store the authority of the cluster that this node joins."""
-        folder = self._folder()
-        replace_file(folder.authority_key, authority.key)
-        replace_file(folder.trust_store, authority.trusted, PUBLIC)
+        SharedAuthority(self.folder()).adopt(authority)
 
     @staticmethod
     def check_hosts(config: NodeConfig) -> None:
@@ -98,32 +109,31 @@ class SecureFiles:
     def renew(self, config: NodeConfig, now: datetime | None = None) -> bool:
         """Issue the node's certificate, unless the present one serves. Returns whether there is a new one."""
         hosts, now = _hosts(config), now or datetime.now(UTC)
-        folder = self._folder(now)
+        folder = self.folder(now)
         try:
-            if self._serves(folder, hosts, now):
+            if not self._is_due(folder, hosts):
                 return False
             with folder.locked():
-                issued = folder.issue("node", NODE_NAME, [*hosts, *_machine_name()])
-        except CertificateFolderError as error:
+                if not self._is_due(folder, hosts):  # a command has come in between
+                    return False
+                old = _own_certificate(folder)
+                names = [*hosts, *_machine_name(), *(() if old is None else old.hosts[:MAX_KEPT_HOSTS])]
+                issued = folder.issue("node", NODE_NAME, names, _validity(old, now))
+        except (CertificateFolderError, ValueError) as error:
             raise JoinError(str(error)) from None
         Events("join").info(
             "certificate.issued", hosts=",".join(issued.hosts), expires=issued.expires.isoformat()
         )
         return True
 
-    def _serves(self, folder: CertificateFolder, hosts: Collection[str], now: datetime) -> bool:
-        try:
-            own = folder.read("node", NODE_NAME)
-        except (FileNotFoundError, CertificateFolderError):
-            return False
-        issuer = folder.issuer()
-        needed_until = min(now + RENEW_WITHIN, issuer.not_valid_after_utc)
-        return (
-            own.certificate.issuer == issuer.subject
-            and own.certificate.not_valid_before_utc <= now
-            and own.expires >= needed_until
-            and set(own.hosts) >= set(hosts)
-        )
+    @staticmethod
+    def _is_due(folder: CertificateFolder, hosts: tuple[str, ...]) -> bool:
+        """Whether the node needs a new certificate. Raises an error if nobody would accept one now."""
+        folder.check_trusted()
+        if problem := folder.date_problem():
+            raise JoinError(f"{problem}, run `kraft certificates rollover start --dir {folder.path}`.")
+        own = _own_certificate(folder)
+        return own is None or not _serves(folder, own, hosts)
 
     def write_clients(self, bootstrap: str, admin_password: str) -> None:
         """Write each of the admin's client files that is missing."""
@@ -132,8 +142,43 @@ class SecureFiles:
             if not (self._layout.clients / name).exists():
                 replace_file(self._layout.clients / name, text)
 
-    def _folder(self, now: datetime | None = None) -> CertificateFolder:
+    def update_clients(self, bootstrap: str, admin_password: str) -> None:
+        """Give the admin's files the present address and authority. Deleted and edited files stay so."""
+        clients = self._layout.clients
+        present = {each.name: each.read_text("utf-8", "replace") for each in clients.glob(f"{ADMIN}[._]*")}
+        login = ClientLogin(bootstrap, ADMIN, admin_password, self._layout.trust_store)
+        for name, text in login.outdated_files(present).items():
+            replace_file(clients / name, text)
+
+    def folder(self, now: datetime | None = None) -> CertificateFolder:
+        """The folder of the certificates."""
         return CertificateFolder(self._layout.certificates, now or datetime.now(UTC))
+
+
+def _own_certificate(folder: CertificateFolder) -> StoredCertificate | None:
+    try:
+        return folder.read("node", NODE_NAME)
+    except (FileNotFoundError, CertificateFolderError):
+        return None
+
+
+def _serves(folder: CertificateFolder, own: StoredCertificate, hosts: tuple[str, ...]) -> bool:
+    chain = folder.issuing_chain()
+    return (
+        is_issued_by(own.certificate, chain[0])
+        and own.certificate.not_valid_before_utc <= folder.now
+        and own.expires >= min(folder.now + RENEW_WITHIN, Validity.of(chain).end)
+        and set(own.hosts) >= set(hosts)
+    )
+
+
+def _validity(old: StoredCertificate | None, now: datetime) -> Validity:
+    """A year from now, and the last year of the old certificate, in which the true time probably lies."""
+    start, end = Validity.days(CERTIFICATE_DAYS, now)
+    if old is None:
+        return Validity(start, end)
+    last_year = old.expires - timedelta(days=CERTIFICATE_DAYS) - CLOCK_SKEW
+    return Validity(min(start, last_year), max(end, old.expires))
 
 
 def _machine_name() -> tuple[str, ...]:

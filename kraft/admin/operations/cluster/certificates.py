@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import ssl
+from typing import Any
+
 import msgspec
 
 from kraft.admin.operations.target import Target
@@ -13,6 +16,8 @@ class BrokerCertificate(msgspec.Struct, frozen=True):
     broker: int
     subject: str
     expires_ms: int
+    authority_expires_ms: int | None = None
+    """The end of the authority that has issued the certificate, if this client's trust store has it."""
 
 
 async def read_certificate(target: Target, broker: int) -> BrokerCertificate | None:
@@ -32,4 +37,17 @@ async def read_certificate(target: Target, broker: int) -> BrokerCertificate | N
         subject = certificate.subject.rfc4514_string()
     except (ValueError, x509.InvalidVersion):
         raise ConnectionError(f"the certificate of broker {broker} is malformed") from None
-    return BrokerCertificate(broker, subject, int(certificate.not_valid_after_utc.timestamp() * 1000))
+    expires_ms = int(certificate.not_valid_after_utc.timestamp() * 1000)
+    issuer = sorted(str(each.value) for each in certificate.issuer)
+    return BrokerCertificate(broker, subject, expires_ms, _end_of(issuer, cluster.options.security.tls))
+
+
+def _end_of(issuer: list[str], context: ssl.SSLContext) -> int | None:
+    """The latest end of the trusted authorities whose names have the sorted parts `issuer`."""
+    trusted: list[dict[str, Any]] = context.get_ca_certs()
+    ends = (
+        ssl.cert_time_to_seconds(each["notAfter"]) * 1000
+        for each in trusted
+        if sorted(value for part in each["subject"] for _, value in part) == issuer
+    )
+    return max(ends, default=None)

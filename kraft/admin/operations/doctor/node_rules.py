@@ -214,13 +214,25 @@ def certificates(evidence: Evidence) -> Iterator[Finding]:
             f"broker {each.broker} ({each.subject}, until {format_time(each.expires_ms, UTC)[:10]})"
             for each in due
         )
-        advice = (
-            "Renew each certificate: clients cannot connect after its end. "
-            "`kraft certificates renew` renews those of its own authority."
-        )
-        yield Finding(
-            "certificate-expires", "warning", summary, subjects, advice, "kraft certificates renew --help"
-        )
+        if any((each.authority_expires_ms or deadline) < deadline for each in due):
+            verb, advice = (
+                "rollover",
+                (
+                    "The authority ends too, so a renewal does not help. Replace the authority. After "
+                    "--secure, run `kraft certificates rollover start --dir DATA/certificates` on one node, "
+                    "and give the clients its ca.pem."
+                ),
+            )
+        else:
+            verb, advice = (
+                "renew",
+                (
+                    "Renew each certificate: clients cannot connect after its end. "
+                    "`kraft certificates renew` renews those of its own authority."
+                ),
+            )
+        command = f"kraft certificates {verb} --help"
+        yield Finding("certificate-expires", "warning", summary, subjects, advice, command)
 
 
 def authorizers(evidence: Evidence) -> Iterator[Finding]:

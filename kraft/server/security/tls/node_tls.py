@@ -101,6 +101,11 @@ class NodeTls:
         """The certificates of all key stores and trust stores in use."""
         return [each for watched in self._listeners.values() for each in watched.current.certificates]
 
+    def out_of_date(self) -> set[str]:
+        """The listeners whose own certificate is not valid now, so that callers refuse them."""
+        now, owns = datetime.now(UTC), (each.current.certificates[0] for each in self._listeners.values())
+        return {own.listener for own in owns if not own.not_before <= now <= own.not_after}
+
     def check_node_is_secured(self, settings: TlsSettings) -> None:
         """Raise TlsError if node.listener would be a way around a listener with these dynamic settings."""
         if self._has_open_links:

@@ -1,0 +1,101 @@
+"""Connects the `CertificateKeeper` of a secure member with the node and with the other members."""
+
+from __future__ import annotations
+
+from collections.abc import Coroutine
+from typing import Any, Final
+
+from aiohttp import web
+
+from kraft.process.clock import SystemClock
+from kraft.process.shared_authority import Version
+from kraft.server.broker.broker import BrokerServer
+from kraft.server.config import Address, NodeConfig
+from kraft.server.controller.quorum_member import QuorumMember
+from kraft.server.joining.calls import ask, respond
+from kraft.server.joining.certificate_keeper import CertificateKeeper
+from kraft.server.joining.exchange import AUTHORITY_PATH, Answer, Comparison, Deferred, Question, Standing
+from kraft.server.joining.membership import Membership
+from kraft.server.joining.tokens import JoinToken
+from kraft.server.transport.errors import PeerUnavailable
+from kraft.server.transport.handshake import mac
+from kraft.server.transport.server.routes import PROBES
+from kraft.server.transport.server.server import NodeServer
+from metadata.levels import CLUSTER_VERSION, FIRST_RELEASES, Level
+
+ANSWER_TIMEOUT: Final = 5.0
+
+
+def keep_certificates(
+    config: NodeConfig, stored: Membership, member: QuorumMember, broker: BrokerServer, server: NodeServer
+) -> Coroutine[Any, Any, None]:
+    """Add the route for other members, and return the keeper's work."""
+    # A node with only the links' secret is no member, and a former member lacks the present secret.
+    secret = mac(stored.secrets.token_key, "authority", config.cluster.secret.reveal())
+    token = JoinToken((), stored.cluster_id, secret)
+    keeper = CertificateKeeper(config, _Members(config, stored, token, member, broker), SystemClock())
+
+    async def answer(question: Question) -> Answer:
+        comparison = question.comparison
+        return Deferred("only compares") if comparison is None else await keeper.answer(comparison)
+
+    async def handle(request: web.Request) -> web.Response:
+        return await respond(request, token, answer)
+
+    server.routes.add("POST", AUTHORITY_PATH, handle, PROBES)  # the exchange has its own encryption
+    return keeper.run()
+
+
+class _Members:
+    """The `Members` of a running node."""
+
+    def __init__(
+        self,
+        config: NodeConfig,
+        stored: Membership,
+        token: JoinToken,
+        member: QuorumMember,
+        broker: BrokerServer,
+    ) -> None:
+        self._config = config
+        self._own = config.network.advertised_node_listener
+        self._stored = stored
+        self._token = token
+        self._member = member
+        self._broker = broker
+
+    @property
+    def is_served(self) -> bool:
+        return self._broker.serving
+
+    @property
+    def voters(self) -> int:
+        return len(self._member.driver.voters.ids)
+
+    def others(self) -> set[Address]:
+        known = set(self._registered())
+        if not self.is_served:  # the metadata may be missing or old
+            known.update(self._stored.others, self._config.cluster.bootstrap_servers)
+        return known - {self._own}
+
+    async def compare(self, address: Address, version: Version) -> Standing | None:
+        if self.is_served and self._registered().get(address, Level.BEST_COPY) < Level.BEST_COPY:
+            return Standing(Version(), f"is older than {FIRST_RELEASES[Level.BEST_COPY]}. Upgrade that node.")
+        question = Question(comparison=Comparison(self._own, version))
+        try:
+            answer = await ask(address, self._token, question, ANSWER_TIMEOUT, AUTHORITY_PATH)
+        except PeerUnavailable:
+            return None
+        if isinstance(answer, Standing):
+            return answer
+        return Standing(Version(), "has another cluster.secret. Correct the secret, or stop that node.")
+
+    def _registered(self) -> dict[Address, int]:
+        """The highest level that each registered node supports."""
+        return {
+            Address(*broker.node_endpoint): max(
+                (each.max_version for each in broker.features if each.name == CLUSTER_VERSION), default=0
+            )
+            for broker in self._broker.metadata.image.brokers.values()
+            if broker.process_of is None
+        }
