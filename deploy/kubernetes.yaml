@@ -65,10 +65,18 @@ spec:
         # Otherwise each mount would make the node's secrets readable for the group.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
+      # Two pods on one machine would lose the majority together. A pod without a machine stays Pending.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app.kubernetes.io/name: kraft}
+      # Only a preference, because machines may have no zone. With three zones, use DoNotSchedule.
       topologySpreadConstraints:
         - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: DoNotSchedule
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app.kubernetes.io/name: kraft}
       containers:
@@ -88,6 +96,17 @@ spec:
             - name: POD_NAMESPACE
               valueFrom:
                 fieldRef: {fieldPath: metadata.namespace}
+            # Kubernetes copies the machine's zone to the pod from 1.35 on. An empty value is no rack.
+            - name: KRAFT_BROKER_RACK
+              valueFrom:
+                fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
+            # For a secure cluster: the names of the bootstrap service. Add those of a load balancer.
+            - name: KRAFT_NODE_CERTIFICATE_HOSTS
+              value: >-
+                kraft-bootstrap,
+                kraft-bootstrap.$(POD_NAMESPACE),
+                kraft-bootstrap.$(POD_NAMESPACE).svc,
+                kraft-bootstrap.$(POD_NAMESPACE).svc.cluster.local
             - name: KRAFT_JOIN
               valueFrom:
                 secretKeyRef: {name: kraft-join-token, key: join-token}

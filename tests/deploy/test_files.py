@@ -20,9 +20,13 @@ import pytest
 import yaml
 
 from cli.plain_arguments import read_arguments
+from cli.run import read_start
 from kraft.client.cluster import ClusterClient
 from kraft.launch.children import reserve_port
 from kraft.server.config.network import DEFAULT_KAFKA_PORT, DEFAULT_NODE_PORT
+from kraft.server.joining.membership import ClusterSecrets, Membership
+from kraft.server.joining.secure_files import SecureFiles
+from kraft.server.joining.settings import member_config
 from tests.deploy.probes import OWN, PATIENT, TIMEOUT, until_ready
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -70,6 +74,44 @@ def test_no_pod_waits_for_the_readiness_of_another() -> None:
     assert CONTAINER["readinessProbe"]["httpGet"] == {"path": OWN, "port": "node"}
     assert IMAGE["USER"].startswith(f"{STATEFUL_SET['template']['spec']['securityContext']['runAsUser']}:")
     assert [[*SERVICES[name]["depends_on"]] for name in NODES] == [["token"]] * 3
+
+
+def test_the_unit_follows_the_clock_and_not_the_target_that_wants_it() -> None:
+    """With the target before the unit, systemd would drop each service that is ordered after the unit."""
+    after = " ".join(
+        re.findall(r"(?m)^After=(.*)$", (ROOT / "deploy/kraft-node.service").read_text())
+    ).split()
+    assert "time-sync.target" in after
+    assert UNIT["WantedBy"] not in after
+    assert (UNIT["DefaultDependencies"], UNIT["Conflicts"]) == ("no", "shutdown.target")
+
+
+def test_no_two_pods_share_a_machine() -> None:
+    pod = STATEFUL_SET["template"]
+    (rule,) = pod["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+    assert rule == {
+        "topologyKey": "kubernetes.io/hostname",
+        "labelSelector": {"matchLabels": pod["metadata"]["labels"]},
+    }
+
+
+@pytest.mark.parametrize("zone", ["", "eu-1a"])
+def test_a_pod_has_its_zone_as_rack_and_the_bootstrap_name_in_its_certificate(
+    zone: str, tmp_path: Path
+) -> None:
+    (spread,) = STATEFUL_SET["template"]["spec"]["topologySpreadConstraints"]
+    of_zone = {"fieldRef": {"fieldPath": f"metadata.labels['{spread['topologyKey']}']"}}
+    variables = {each["name"]: zone for each in CONTAINER["env"] if each.get("valueFrom") == of_zone}
+    variables |= {each["name"]: each["value"] for each in CONTAINER["env"] if "value" in each}
+    own = {"$(POD_NAME)": "kraft-0", "$(POD_NAMESPACE)": "shop", "/var/lib/kraft": tmp_path}
+    variables = dict(zip(variables, replaced([*variables.values()], own), strict=True))
+    start = read_start(read_arguments(replaced(CONTAINER["args"][1:], own)), variables)
+    config = member_config(start, Membership(1, "c", ClusterSecrets("s" * 16, b"", b""), "a", is_secure=True))
+    assert config.rack == (zone or None)
+    files = SecureFiles(start.directory)
+    files.found("password")
+    files.renew(config)
+    assert {"kraft-bootstrap", "kraft-bootstrap.shop.svc"} <= set(files.folder().read("node", "node").hosts)
 
 
 class Machine:
@@ -169,7 +211,7 @@ async def test_the_pods_become_ready_at_the_first_start_and_after_an_outage(mach
     ports = [reserve_port() for _ in range(STATEFUL_SET["replicas"])]
     create = [*KRAFT, "join-token", "create", *(f"127.0.0.1:{port}" for port in ports)]
     token = subprocess.run(create, env=machine.environment, check=True, capture_output=True, text=True).stdout
-    (variable,) = [each["name"] for each in CONTAINER["env"] if "secretKeyRef" in each["valueFrom"]]
+    (variable,) = [each["name"] for each in CONTAINER["env"] if "secretKeyRef" in each.get("valueFrom", ())]
     host = f"$(POD_NAME).{STATEFUL_SET['serviceName']}.$(POD_NAMESPACE).svc"
     lines = {}
     for port in ports:
