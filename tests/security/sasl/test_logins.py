@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import gc
+import weakref
 from base64 import b64encode
 from functools import partial
 from typing import Any
@@ -250,6 +252,22 @@ async def test_slow_strangers_give_way_and_members_stay(
     assert [each["reason"] for each in logged(FAILED)] == ["the login is too slow while other clients wait"]
     await strangers[1].exchange(b"\0ann\0a")
     assert await member.is_served()
+
+
+async def test_the_buffers_of_a_closed_stranger_need_no_garbage_collector(
+    start: Any, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
+) -> None:
+    node, connections, opened = await start(), weakref.WeakSet(), login.Login.opened
+    monkeypatch.setattr(login.Login, "opened", lambda gate, each: (connections.add(each), opened(gate, each)))
+    gc.disable()
+    request.addfinalizer(gc.enable)
+    stranger = await node.connect()
+    await stranger.handshake("PLAIN")
+    assert len(connections) == 1
+    stranger.writer.write(b"\x7f\xff\xff\xff")
+    assert await stranger.rest() == b""
+    assert await (await node.connect("OPEN")).is_served()
+    assert not connections
 
 
 async def test_a_removed_user_is_disconnected_but_a_new_password_is_not(start: Any, logged: Any) -> None:

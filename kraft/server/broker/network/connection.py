@@ -68,6 +68,10 @@ class LoginGate(Dispatch, Protocol):
         """Report a frame of an invalid size, or return False to leave that to the connection."""
 
 
+def _ignore(connection: ClientConnection, frame: memoryview) -> None:
+    """The dispatcher of a connection that is gone."""
+
+
 class ClientConnection(asyncio.BufferedProtocol):
     """The protocol of one accepted socket."""
 
@@ -156,6 +160,8 @@ class ClientConnection(asyncio.BufferedProtocol):
                 return
         self._frames.leave()
         self._shared.open.pop(self, None)
+        # The gate refers to this connection. In that cycle, the buffers would wait for the garbage collector.
+        self._gate, self._dispatch = None, _ignore
 
     def get_buffer(self, sizehint: int) -> memoryview:
         return self._frames.get_buffer(sizehint)
