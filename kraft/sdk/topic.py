@@ -221,16 +221,25 @@ class AsyncTopic(TypedTopic[K, V]):
 
         return Processor(self, cast("ReadOptions", options), until_end=until_end)
 
-    async def replay(self, *, to: str | None = None, group: str | None = None) -> int:
+    async def replay(
+        self, *, to: str | None = None, group: str | None = None, origins: Iterable[str] | None = None
+    ) -> int:
         """Send each dead letter of this topic back once, and return the number of records sent.
 
         A record goes to the partition in which it failed, or else `to` another topic. `group` remembers the
-        replayed records, and is "kraft-replay." and this topic's name by default.
+        replayed records, and is "kraft-replay." and this topic's name by default. With `origins`, letters
+        from other topics are skipped. A cluster with ACLs needs `origins`, unless this topic is named after
+        the letters' topic, or after a queue that has only that topic.
         """
         from kraft.sdk.flows.processing import replay
 
+        if isinstance(origins, str) or (origins is not None and to is not None):
+            raise UsageError(f"origins={origins!r} is wrong. Pass a list of topics, and leave out to=.")
         return await replay(
-            self, group or f"kraft-replay.{self.name}", None if to is None else checked_name(to)
+            self,
+            group or f"kraft-replay.{self.name}",
+            None if to is None else checked_name(to),
+            None if origins is None else [checked_name(each) for each in origins],
         )
 
     async def deliver_delayed(self) -> None:

@@ -156,9 +156,11 @@ class SyncTopic(SyncTypedTopic[K, V]):
         processor = self._loop.apply(lambda: self.twin.process(**keywords))
         return Processor(self._loop, processor)
 
-    def replay(self, *, to: str | None = None, group: str | None = None) -> int:
+    def replay(
+        self, *, to: str | None = None, group: str | None = None, origins: Iterable[str] | None = None
+    ) -> int:
         """Send each dead letter of this topic back once, and return the number of records sent."""
-        return self._loop.call(self.twin.replay, to=to, group=group)
+        return self._loop.call(self.twin.replay, to=to, group=group, origins=origins)
 
     def deliver_delayed(self) -> None:
         """Deliver the records of `send(after=...)` when they are due, until Ctrl-C or the client's end."""

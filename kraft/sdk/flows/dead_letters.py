@@ -47,7 +47,8 @@ def original_record(letter: ConsumerRecord[K, V], target: str | None) -> Encoded
     headers = _own_headers(letter)
     if target is not None:
         return EncodedRecord(target, letter.raw_value, letter.raw_key, headers)
-    prefix = _PREFIX if letter.header(_PREFIX + "topic") else _OF_QUEUES
+    # A reader drops the record's own headers of both kinds. A broker drops only those of its own kind.
+    prefix = _OF_QUEUES if letter.header(_OF_QUEUES + "topic") else _PREFIX
     topic, partition = letter.header(prefix + "topic"), letter.header(prefix + "partition")
     if not topic or not topic.isascii() or not partition or not partition.isdigit():
         raise UsageError(f"Cannot replay {letter!r}: its headers name no origin. Pass a topic as to=.")

@@ -16,6 +16,7 @@ from kraft.sdk.flows.failure_policy import FailurePolicy
 from kraft.sdk.flows.flow import RecordFlow
 from kraft.sdk.flows.handling import Attempt, KeyedHandling, checked_timeout, decoded_copy
 from kraft.sdk.flows.relay import relay_beside
+from kraft.sdk.flows.replay_origins import ReplayOrigins
 from kraft.sdk.flows.transactions import AsyncTransaction
 from kraft.sdk.flows.writer import encoded_size
 from kraft.sdk.outgoing import EncodedRecord
@@ -330,16 +331,20 @@ class AsyncProcessor(Generic[K, V]):
         self._runtime.call_soon(self._feed.limit_waits)
 
 
-async def replay(topic: TypedTopic[K, V], group: str, target: str | None) -> int:
+async def replay(
+    topic: TypedTopic[K, V], group: str, target: str | None, origins: Sequence[str] | None
+) -> int:
     """Move the dead letters that `group` has not replayed yet, and return their number."""
     options = ReadOptions(
         group=group, auto_offset_reset="earliest", isolation_level="read_committed", deliver_delayed=False
     )
+    allowed = ReplayOrigins(topic.runtime, topic.name, origins)
     async with Processor(topic, options, until_end=True, copies=True) as processor:
         async for transaction in processor:
             record = original_record(transaction.record, target)
-            await topic.runtime.lookup.partition_count(record.topic, record.partition)
-            await transaction._add(record)
+            if target is not None or await allowed.admits(record.topic):
+                await topic.runtime.lookup.partition_count(record.topic, record.partition)
+                await transaction._add(record)
     return processor._flow.written if processor._flow else 0
 
 

@@ -1,0 +1,94 @@
+"""Decides to which topics `replay` may send dead letters.
+
+Whoever may write a dead letter topic chooses the headers of its letters. With ACLs, the headers alone must
+therefore not lead a replay, which has the operator's rights, into a topic.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Collection
+from contextlib import closing
+
+from kafkawire.access.acls import ANY, PatternType, ResourceType
+from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.protocol.security.describe_acls import DescribeAclsRequest
+from kafkawire.protocol.share_groups.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
+from kraft.client.connections import CONNECTION_FAILURES
+from kraft.client.coordinators import Coordinator, CoordinatorType
+from kraft.client.retries import Backoff
+from kraft.sdk.errors import UsageError, explained
+from kraft.sdk.runtime import ClientRuntime
+
+_log = logging.getLogger(__name__)
+
+_OF_QUEUE = "dlq."
+
+
+class ReplayOrigins:
+    """The topics to which the letters of `topic` may return. `given` are those that the caller has named."""
+
+    def __init__(self, runtime: ClientRuntime, topic: str, given: Collection[str] | None) -> None:
+        self._runtime = runtime
+        self._topic = topic
+        self._given = given
+        self._verdicts: dict[str, bool] = {}
+
+    async def admits(self, origin: str) -> bool:
+        """Whether a letter returns to `origin`, or is skipped. Raises UsageError if the caller must say."""
+        if origin not in self._verdicts:
+            if self._given is None:
+                await self._check(origin)
+            self._verdicts[origin] = self._given is None or origin in self._given
+            if not self._verdicts[origin]:
+                _log.warning("the replay of %s skips the letters that name %r", self._topic, origin)
+        return self._verdicts[origin]
+
+    async def _check(self, origin: str) -> None:
+        queue = self._topic.removeprefix(_OF_QUEUE)
+        if queue == self._topic and origin == re.sub("[._-][^._-]*$", "", self._topic):
+            return
+        with explained():
+            if not await self._has_acls():
+                return
+            if queue != self._topic and await self._topics_of(queue) == [origin]:
+                return
+        raise UsageError(
+            f"A letter of {self._topic!r} names the origin {origin!r}, which its writer may have made up. "
+            "Pass the topics whose letters belong there as origins=, or one topic for all letters as to=."
+        )
+
+    async def _has_acls(self) -> bool:
+        cluster = self._runtime.cluster
+        request = DescribeAclsRequest(
+            ResourceType.TOPIC, self._topic, PatternType.LITERAL, None, None, ANY, ANY
+        )
+        backoff = Backoff(cluster.options.retry)
+        while True:
+            try:
+                response = await cluster.call_any(ApiKey.DESCRIBE_ACLS, request)
+            except CONNECTION_FAILURES as failure:
+                cluster.events.retry(ApiKey.DESCRIBE_ACLS, "a replay", failure, backoff)
+                await backoff.pause()
+            else:
+                return bool(response.error_code != ErrorCode.SECURITY_DISABLED)
+
+    async def _topics_of(self, queue: str) -> list[str]:
+        """The topics of a queue, as far as the client may see them."""
+        cluster = self._runtime.cluster
+        group = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup(queue, None)
+        with closing(Coordinator(cluster, CoordinatorType.GROUP, queue)) as coordinator:
+            try:
+                response = await coordinator.ask(
+                    ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS,
+                    DescribeShareGroupOffsetsRequest([group]),
+                    lambda answer: ErrorCode.of(answer.groups[0].error_code),
+                    cluster.options.request_timeout,
+                )
+            except KafkaError as error:
+                if error.code.retriable:
+                    raise
+                return []
+        return [each.topic_name for each in response.groups[0].topics]
