@@ -16,6 +16,8 @@ from kraft.server.security.audit import Action, Caller
 from metadata.image import TopicsImage
 
 _WRITE = AclOperation.WRITE
+_DELAY_PREFIX = "kraft-delayed."
+"""The SDK's relays copy the records of such a topic to the topic that has the rest of the name."""
 
 
 class ClientRights:
@@ -78,6 +80,7 @@ class ClientRights:
         """Like `allows`, for a topic's name or id. Returns the error code, or None if the client may go on.
 
         An unknown id is refused here, because the topic might be known by the time the handler looks.
+        WRITE on a delay topic needs WRITE on its topic too.
         """
         session, key = request.connection.session, (operation, topic)
         grants, acls = session.grants, self._metadata.image.acls
@@ -88,6 +91,11 @@ class ClientRights:
             return ErrorCode.UNKNOWN_TOPIC_ID
         if not self.control.allows(caller_of(request), Action(operation, ResourceType.TOPIC, name)):
             return ErrorCode.TOPIC_AUTHORIZATION_FAILED
+        served = name
+        while operation is _WRITE and served.startswith(_DELAY_PREFIX):
+            served = served.removeprefix(_DELAY_PREFIX)
+            if not self.allows(request, operation, ResourceType.TOPIC, served):
+                return ErrorCode.TOPIC_AUTHORIZATION_FAILED
         grants.remember(key, name, acls, session.principal)
         if operation is _WRITE and key in grants:
             grants.written.add(topic)
