@@ -86,6 +86,7 @@ class LeaderRole:
         "maximal",
         "offline",
         "replicas",
+        "reserve_taken",
         "retry_isr_at",
         "start_offset",
     )
@@ -106,6 +107,8 @@ class LeaderRole:
         self.retry_isr_at = 0.0
         self.full: set[int] = set()
         """The replicas whose disks are full, the leader included; see `full_replicas`."""
+        self.reserve_taken = 0
+        """Bytes of dead letters that were appended since the partition ran out of room."""
         self.damaged: dict[int, int] = {}
         """The `Health` of the damaged replicas, the leader included; see `damaged_replicas`."""
 

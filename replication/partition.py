@@ -220,14 +220,16 @@ class LocalReplica:
         now: float,
         now_ms: int,
         origin: Origin = Origin.CLIENT,
+        uses_reserve: bool = False,
     ) -> LogAppendInfo | LongPreparation:
         """Append one batch, as `Log.append_as_leader`, and wake the fetches that wait for records.
 
-        Also raises the errors of `check_append`, and KAFKA_STORAGE_ERROR while too many disks are full.
+        Also raises the errors of `check_append`, and KAFKA_STORAGE_ERROR while too many disks are full,
+        unless the batch is a coordinator's, or `uses_reserve`.
         """
         leader = self.check_append(acks)
         if leader.full:  # some replica's disk is full
-            self._check_room(leader, origin, now)
+            self._check_room(leader, now, uses_reserve=uses_reserve or origin is Origin.COORDINATOR)
         appended = self.log.append_as_leader(records, leader.epoch, now_ms, origin=origin)
         if isinstance(appended, LogAppendInfo) and not appended.duplicate:
             if self.activity.idle_checks:  # the partition was idle, and needs its periodic checks again
@@ -336,15 +338,17 @@ class LocalReplica:
             and broker_id in leader.replicas
         ):
             leader.full ^= {broker_id}
+            if why_no_room(leader, self.settings.min_insync_replicas) is None:
+                leader.reserve_taken = 0
             self.outbox.awake[self] = None
             self.notify_watchers()
 
-    def _check_room(self, leader: LeaderRole, origin: Origin, now: float) -> None:
+    def _check_room(self, leader: LeaderRole, now: float, *, uses_reserve: bool) -> None:
         """Refuse a client's records if they have no room. A full leader begins to hand over."""
         if self.reports_full:
             self._drop_full_replicas(leader, now, is_written_to=True)
         reason = why_no_room(leader, self.settings.min_insync_replicas)
-        if reason is not None and origin is not Origin.COORDINATOR:
+        if reason is not None and not uses_reserve:
             raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, reason)
 
     def _drop_full_replicas(self, leader: LeaderRole, now: float, *, is_written_to: bool = False) -> None:

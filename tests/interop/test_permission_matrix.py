@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 
 import pytest
 
 from interop.security import servers
 from interop.security.matrix import page, recording
+from interop.security.matrix.deeds import DEEDS
 from interop.security.matrix.probes import AFTERWARDS, PROBES
 from interop.security.matrix.run import USERS, answers_of
 from kafkawire.apis import APIS
@@ -31,6 +33,12 @@ def answers(tmp_path_factory: pytest.TempPathFactory) -> recording.Answers:
 
 def test_every_request_has_a_row() -> None:
     assert {probe.key for probe in PROBES} == APIS.keys()
+
+
+def test_every_deed_has_a_test() -> None:
+    for deed in DEEDS:
+        path, name = deed.test.split("::")
+        assert f"def {name}(" in (Path(__file__).parents[1] / path).read_text(encoding="utf-8"), deed
 
 
 def test_every_row_is_recorded_once() -> None:

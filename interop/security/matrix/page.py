@@ -9,6 +9,7 @@ from pathlib import Path
 
 from interop.security.markdown import GLUE, paragraph, table
 from interop.security.matrix.answers import CLOSED, TOP, entries_of
+from interop.security.matrix.deeds import DEEDS
 from interop.security.matrix.principals import ANONYMOUS, PRINCIPALS, ROLES, SINGLE, SUPER
 from interop.security.matrix.probe import Probe
 from interop.security.matrix.probes import PROBES
@@ -72,6 +73,13 @@ three: own, foreign and unknown. A cell gives each entry's code in that order, o
 listing gives the resources that appear. Authorized operations stand in brackets, as their bit field.
 """
 
+_DEEDS = """\
+## Deeds on a user's behalf
+
+A helper gives nobody a right: a deed needs the rights that the user would need without the helper. These
+rules are kraft-node's own, and are not compared with Kafka's.
+"""
+
 
 def generated(title: str, kafka_title: str, ours: Answers, differences: Sequence[Difference]) -> str:
     """The page for this broker's answers."""
@@ -87,7 +95,8 @@ def generated(title: str, kafka_title: str, ours: Answers, differences: Sequence
     for subject, probes in groupby(ordered, key=lambda probe: APIS[probe.key].subject):
         rows = [row for probe in probes for row in _rows(probe, ours)]
         parts += [f"### {subject.capitalize()}\n", table(["request", *_COLUMNS, "enough"], rows)]
-    return "\n".join(parts)
+    deeds = table(["helper", "deed", "rule"], [[each.helper, each.deed, each.rule] for each in DEEDS])
+    return "\n".join([*parts, _DEEDS, deeds])
 
 
 def _legend(ours: Answers) -> str:

@@ -41,12 +41,14 @@ class AlterConfigsResource(msgspec.Struct, frozen=True):
 class IncrementalAlterConfigs(msgspec.Struct, frozen=True):
     """Change configs, atomically for each resource.
 
-    `replace` resets omitted keys to their defaults, as before KIP-339.
+    `replace` resets omitted keys to their defaults, as before KIP-339. `client` is the text of the
+    `Sponsor` who asks, or empty without an authorizer. Releases before 0.6.0 ignore `client`.
     """
 
     resources: tuple[AlterConfigsResource, ...]
     validate_only: bool = False
     replace: bool = False
+    client: str = ""
 
 
 class AlterConfigsResult(msgspec.Struct, frozen=True):

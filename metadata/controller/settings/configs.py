@@ -28,6 +28,7 @@ from metadata.configs.keys import (
     value_of,
 )
 from metadata.configs.network_keys import parse_address_limits
+from metadata.configs.sponsors import SPONSOR_KEY, note_sponsor
 from metadata.configs.types import INT_MAX
 from metadata.controller.commands.all_commands import (
     AlterConfigOp,
@@ -49,7 +50,7 @@ from metadata.controller.partitions.bulk_changes import AT_ONCE
 from metadata.controller.partitions.partitions import elect_for_leaderless
 from metadata.controller.settings.min_isr import MIN_ISR, clear_elrs_ahead, outdated_elrs, with_cleared_elrs
 from metadata.image import ConfigResource
-from metadata.levels import Level, require
+from metadata.levels import Level, allows, require
 from metadata.records import CLUSTER_DEFAULT, ConfigRecord, ConfigResourceType, MetadataRecord
 
 _UNCLEAN_ELECTION: Final = "unclean.leader.election.enable"
@@ -103,7 +104,7 @@ def alter_configs(
             _check_once(counts, resource)
             target = _target(view, resource, controllers)
             items += config_items(view.image.configs.of(target).values())  # these are validated again
-            records = _alter(view, target, resource, replace=command.replace)
+            records = _alter(view, target, resource, command)
             if command.validate_only:
                 records = []
             outdated = outdated_elrs(view, records)
@@ -113,7 +114,7 @@ def alter_configs(
                 view = yield from clear_elrs_ahead(view, records, outdated)
                 # Other commands may have changed or deleted the resource meanwhile.
                 target = _target(view, resource, controllers)
-                records = _alter(view, target, resource, replace=command.replace)
+                records = _alter(view, target, resource, command)
             configs += records
             items += len(outdated)
             may_elect |= any(record.name == _UNCLEAN_ELECTION for record in records)
@@ -149,12 +150,12 @@ def check_length(name: str, text: str) -> None:
 
 
 def _alter(
-    view: View, target: ConfigResource, resource: AlterConfigsResource, *, replace: bool
+    view: View, target: ConfigResource, resource: AlterConfigsResource, command: IncrementalAlterConfigs
 ) -> list[ConfigRecord]:
     """The records for one resource. Raises KafkaError for an invalid change."""
     check_distinct_keys(resource)
     before = view.image.configs.of(target)
-    after = {} if replace else dict(before)
+    after = {} if command.replace else dict(before)
     for alteration in resource.ops:
         _apply(view, target, alteration, after)
         if len(after) > MAX_KEYS:
@@ -179,8 +180,11 @@ def _alter(
         _check_reachable(view, target, after)
         _check_cordons(view, target, after)
     names = [alteration.name for alteration in resource.ops]
-    if replace:
+    if command.replace:
         names += [name for name in before if name not in after]
+    if target.type is ConfigResourceType.GROUP and allows(view.image, Level.BEST_COPY):
+        note_sponsor(after, names, command.client)
+        names += [SPONSOR_KEY] * (SPONSOR_KEY not in names)
     return [
         ConfigRecord(target.type, target.name, name, after.get(name))
         for name in names

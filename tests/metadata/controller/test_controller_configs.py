@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kafkawire.errors import ErrorCode
+from metadata.configs.sponsors import SPONSOR_KEY, Sponsor, sponsor_of
 from metadata.controller.commands.all_commands import (
     AlterConfigOp,
     AlterConfigsResource,
@@ -13,7 +14,8 @@ from metadata.controller.commands.all_commands import (
     IncrementalAlterConfigs,
     IncrementalAlterConfigsReply,
 )
-from metadata.records import ConfigRecord, ConfigResourceType
+from metadata.levels import CLUSTER_VERSION, Level
+from metadata.records import ConfigRecord, ConfigResourceType, FeatureLevelRecord
 
 TOPIC, BROKER, GROUP = 2, 4, 32
 SET, DELETE, APPEND, SUBTRACT = AlterConfigOp
@@ -318,3 +320,30 @@ def test_a_controller_is_a_broker_resource(make_cluster):
         cluster, *(AlterConfigsResource(BROKER, each, throttle) for each in ("100", "101", "102"))
     )
     assert [each.error_code for each in results] == [0, 0, ErrorCode.BROKER_ID_NOT_REGISTERED]
+
+
+@pytest.mark.parametrize("level", [Level.QUEUES, Level.BEST_COPY])
+def test_the_client_that_sets_a_key_of_dead_letters_is_their_sponsor(scene, level):
+    scene.inherit(FeatureLevelRecord(CLUSTER_VERSION, level))
+    name, copies = "errors.deadletterqueue.topic.name", "errors.deadletterqueue.copy.record.enable"
+
+    def sponsor_after(user: str, *ops: ConfigAlteration, replace: bool = False) -> str | None:
+        client = Sponsor("::1", user).text() if user else ""
+        scene.ask(IncrementalAlterConfigs((on_group(*ops),), replace=replace, client=client))
+        sponsor = sponsor_of(scene.image.configs.group("g"))
+        return sponsor and sponsor.principal
+
+    found = [
+        sponsor_after("User:CN=a b", ConfigAlteration(name, SET, "dlq.g")),
+        sponsor_after("User:b", ConfigAlteration("share.delivery.count.limit", SET, "3")),
+        sponsor_after("User:b", ConfigAlteration(SPONSOR_KEY, SET, "::1 User:admin")),
+        sponsor_after("User:b", ConfigAlteration(SPONSOR_KEY, DELETE)),
+        sponsor_after("User:c", ConfigAlteration(copies, SET, "true")),
+        sponsor_after("User:d", ConfigAlteration(name, SET, "dlq.g"), replace=True),
+        sponsor_after("", ConfigAlteration(name, SET, "dlq.g")),
+        sponsor_after("User:e", ConfigAlteration(name, SET, "dlq.g")),
+        sponsor_after("User:e", ConfigAlteration(name, DELETE)),
+    ]
+    expected = [*["User:CN=a b"] * 3, "User:b", "User:c", "User:d", None, "User:e", None]
+    assert found == (expected if level is Level.BEST_COPY else [None] * len(expected))
+    assert not scene.image.configs.group("g")

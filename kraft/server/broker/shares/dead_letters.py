@@ -1,7 +1,8 @@
 """Writes the dead letters of one share partition, and never gives up.
 
 Kafka archives a record after five failed attempts, or at once with a wrong configuration. Here the record
-stays Archiving until its letter is committed, and retention spares the record meanwhile.
+stays Archiving until its letter is committed, and retention spares the record meanwhile, if the letters'
+sponsor may change the retention.
 """
 
 from __future__ import annotations
@@ -15,7 +16,8 @@ from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, build_batch
 from kraft.process.events import Events
-from kraft.server.broker.shares.letter_channel import send_letters
+from kraft.server.broker.shares.letter_channel import NO_ROOM, send_letters
+from kraft.server.broker.shares.letter_rights import LetterRights
 from kraft.server.broker.shares.letters import Letter, LetterReader, grouped
 from kraft.server.broker.shares.world import LeaderWorld
 from logstore.disk.storage import StorageError
@@ -23,11 +25,12 @@ from logstore.steps import guarded, in_thread
 from metadata.configs.keys import TOPIC_KEYS, value_of
 from metadata.controller.commands.all_commands import ConfigEntry, CreateTopics, CreateTopicsReply, NewTopic
 from metadata.image import MetadataImage, TopicImage
+from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
 FIRST_PAUSE: Final = 0.1
 LONGEST_PAUSE: Final = 10.0
-"""Seconds between attempts. A change of topics, configs or features ends the pause."""
+"""Seconds between attempts. A change of topics, configs, features or ACLs ends the pause."""
 CREATION_TIMEOUT: Final = 5.0
 LETTERS_AT_ONCE: Final = 200
 ROOM_FOR_HEADERS: Final = 64 * 1024
@@ -57,17 +60,34 @@ class DeadLetters:
         self.problem: KafkaError | None = None
         """The reason why the latest attempt has failed."""
 
+    @property
+    def gives_way(self) -> bool:
+        """Whether the letters wait for room, which only retention of their own records might make."""
+        is_full = isinstance(self._role, LeaderRole) and bool(self._role.full)
+        return is_full and self.problem is not None and self.problem.code is NO_ROOM
+
+    def _rights(self) -> LetterRights:
+        return LetterRights(self._context, self._core.key.group_id)
+
+    def _hold_retention(self) -> None:
+        oldest = next(self._core.dead_records(), None)
+        if oldest is not None and not self.gives_way and self._rights().may_hold(self._replica.topic):
+            self._replica.retention_holds[self] = oldest.offset
+        else:
+            self._replica.retention_holds.pop(self, None)
+
     async def run(self) -> None:
         """Write letters until no record awaits a letter."""
         pause = FIRST_PAUSE
         try:
-            while (oldest := next(self._core.dead_records(), None)) is not None:
-                self._replica.retention_holds[self] = oldest.offset
+            while next(self._core.dead_records(), None) is not None:
+                self._hold_retention()
                 image = self._context.metadata.image
                 try:
                     await self._write_all()
                 except KafkaError as error:
                     self._report(error)
+                    self._hold_retention()
                     await self._pause(image, pause)
                     pause = min(2 * pause, LONGEST_PAUSE)
                 else:
@@ -89,6 +109,7 @@ class DeadLetters:
                 image.configs is tried.configs
                 and image.topics is tried.topics
                 and image.features is tried.features
+                and image.acls is tried.acls
             )
 
         await self._context.metadata.wait_until(has_changed, seconds)
@@ -162,7 +183,9 @@ class DeadLetters:
         if not name.startswith(settings.dead_letter_prefix):
             reason = f"the name must start with {settings.dead_letter_prefix}"
             raise KafkaError(ErrorCode.INVALID_TOPIC_EXCEPTION, reason)
+        self._rights().check_letters(self._replica.topic, name)
         if name not in metadata.image.topics and settings.dead_letter_auto_create:
+            self._rights().check_creation(name)
             await self._create(name)
         topic = metadata.image.topics.get(name)
         if topic is None:

@@ -45,10 +45,12 @@ class ShareLeader:
         led.attach(session)
         return led
 
-    def resume(self, group_id: str, key: TopicIdPartition) -> None:
+    def resume(self, group_id: str, key: TopicIdPartition) -> LedPartition:
         """Load a share partition for the sake of its dead letters. Raises like `loaded`."""
-        if self.loaded(group_id, key) is None:
-            self._create(group_id, key).load_alone()
+        if (led := self.loaded(group_id, key)) is None:
+            led = self._create(group_id, key)
+            led.load_alone()
+        return led
 
     def _create(self, group_id: str, key: TopicIdPartition) -> LedPartition:
         led = LedPartition(self.world, group_id, self._replicas.find(*key), self._forget)

@@ -230,6 +230,11 @@ class LedPartition:
             self.core.settings = settings
             self.wake()
 
+    @property
+    def letters_give_way(self) -> bool:
+        """See `DeadLetters.gives_way`."""
+        return self._letters is not None and self._letters.gives_way
+
     def summary(self) -> ShareSummary | None:
         """The figures; None unless the state is loaded."""
         core, replica = self.core, self.replica

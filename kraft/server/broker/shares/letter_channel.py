@@ -1,6 +1,8 @@
-"""Carries dead letters into the log of their partition's leader, with acks=all and without ACLs.
+"""Carries dead letters into the log of their partition's leader, with acks=all.
 
-A call is [topic id, partition, batch].
+A call is [topic id, partition, batch]. The sender has checked the rights.
+
+Waiting letters hold back retention, so a full disk takes letters from its reserve, as it takes markers.
 """
 
 from __future__ import annotations
@@ -18,10 +20,16 @@ from logstore.disk.storage import StorageError, StorageFullError
 from logstore.log import LogAppendInfo, Origin
 from logstore.preparation import LongPreparation
 from metadata.image import INTERNAL_TOPICS, TopicImage
+from replication.full_replicas import why_no_room
+from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
 COMMIT_TIMEOUT: Final = 10.0
 """Seconds to wait for all in-sync replicas. The letters are then sent again."""
+RESERVE_PARTS: Final = 8
+"""Letters take at most one of this many parts of the reserve. The internal topics need the rest."""
+NO_ROOM: Final = ErrorCode.THROTTLING_QUOTA_EXCEEDED
+"""The error of letters that a full disk cannot take from its reserve either."""
 _ACKS_ALL: Final = -1
 
 
@@ -70,9 +78,24 @@ async def _write(context: BrokerContext, topic_id: bytes, index: int, batch: byt
 def _append(
     context: BrokerContext, replica: LocalReplica, batch: bytes | memoryview, origin: Origin
 ) -> LogAppendInfo | LongPreparation:
+    leader = replica.check_append(_ACKS_ALL)
+    if shortage := why_no_room(leader, replica.settings.min_insync_replicas):
+        _check_reserve(context, replica, len(batch), shortage)
+    now, now_ms = context.clock.monotonic(), context.clock.wall_ms()
     try:
-        return replica.append(batch, _ACKS_ALL, context.clock.monotonic(), context.clock.wall_ms(), origin)
+        appended = replica.append(batch, _ACKS_ALL, now, now_ms, origin, uses_reserve=bool(shortage))
+    except StorageFullError as error:
+        raise KafkaError(NO_ROOM if shortage else ErrorCode.KAFKA_STORAGE_ERROR, str(error)) from error
     except StorageError as error:
-        if not isinstance(error, StorageFullError):
-            context.on_storage_failure(error)
+        context.on_storage_failure(error)
         raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, str(error)) from error
+    if shortage and isinstance(appended, LogAppendInfo):
+        leader.reserve_taken += len(batch)
+    return appended
+
+
+def _check_reserve(context: BrokerContext, replica: LocalReplica, size: int, shortage: str) -> None:
+    taken = sum(each.role.reserve_taken for each in context.replicas if isinstance(each.role, LeaderRole))
+    volume = context.log_directories.reserve.volume_of(replica.log.directory)
+    if volume.is_exhausted or taken + size > volume.reserve // RESERVE_PARTS:
+        raise KafkaError(NO_ROOM, f"{shortage}, and its reserve takes no more letters; free space there")

@@ -15,6 +15,7 @@ from kraft.process.events import Events
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.disks.durability import SparedRecords
 from kraft.server.broker.shares.leader import leader_of
+from kraft.server.broker.shares.letter_rights import LetterRights
 
 _TOPIC_NAME: Final = "errors.deadletterqueue.topic.name"
 _EVENTS: Final = Events("shares")
@@ -30,7 +31,11 @@ async def resume_letters(context: BrokerContext) -> SparedRecords:
     offsets: dict[TopicIdPartition, int] = {}
     for share, offset in waiting.items():
         key = share.topic_id.bytes, share.partition
-        offsets[key] = min(offset, offsets.get(key, offset))
+        if (replica := context.replicas.by_key(key)) is None:
+            continue
+        holds = LetterRights(context, share.group_id).may_hold(replica.topic)
         with suppress(KafkaError):  # another broker leads the partition
-            leader_of(context).resume(share.group_id, key)
+            holds &= not leader_of(context).resume(share.group_id, key).letters_give_way
+        if holds:
+            offsets[key] = min(offset, offsets.get(key, offset))
     return SparedRecords(offsets, is_complete)

@@ -27,7 +27,7 @@ class AlterConfigsHandler:
     async def __call__(self, request: Request, message: AlterConfigsRequest) -> AlterConfigsResponse:
         resources = await self._context.turns.finish(collect_nested(map(_resource, message.resources)))
         command = IncrementalAlterConfigs(tuple(resources), message.validate_only, replace=True)
-        results = await change_configs(self._context, command)
+        results = await change_configs(self._context, request, command)
         make = AlterConfigsResponse.AlterConfigsResourceResponse
         return AlterConfigsResponse(
             responses=await self._context.turns.collect(

@@ -13,6 +13,8 @@ from kraft.server.broker.handlers.configs.cordon_changes import changes_cordons,
 from kraft.server.broker.handlers.configs.listener_changes import changes_listeners, checked_listeners
 from kraft.server.broker.handlers.long_lists import split_in_steps
 from kraft.server.broker.monitoring.subscriptions import check_patterns
+from kraft.server.broker.network.dispatch import Request
+from metadata.configs.sponsors import Sponsor
 from metadata.controller.commands.all_commands import (
     AlterConfigOp,
     AlterConfigsResource,
@@ -29,9 +31,12 @@ TIMEOUT = 30.0
 
 
 async def change_configs(
-    context: AdminContext, command: IncrementalAlterConfigs
+    context: AdminContext, request: Request, command: IncrementalAlterConfigs
 ) -> tuple[AlterConfigsResult, ...]:
     """Forward the resources that pass the broker's own checks. Returns a result for every resource."""
+    if context.rights.enabled:
+        session = request.connection.session
+        command = replace(command, client=Sponsor(session.address[0], session.principal).text())
     passed, unchecked = await context.turns.finish(split_in_steps(_needs_check, command.resources))
     refused = []
     for each in unchecked:

@@ -35,7 +35,7 @@ class IncrementalAlterConfigsHandler:
         stored, loggers = await self._context.turns.finish(split_in_steps(_is_logger, resources))
         if stored:
             command = IncrementalAlterConfigs(tuple(stored), message.validate_only, replace=False)
-            results += await change_configs(self._context, command)
+            results += await change_configs(self._context, request, command)
         results += await self._context.turns.collect(
             alter_loggers(self._context.node_id, each, validate_only=message.validate_only)
             for each in loggers

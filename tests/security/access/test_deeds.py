@@ -1,0 +1,197 @@
+"""Nobody gains a right through what a broker or the SDK does; see interop/security/matrix/deeds.py."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+
+import pytest
+
+import kraft
+import kraft.sync
+from coordinator.share.acknowledgements import REJECT
+from kafkawire.errors import ErrorCode
+from kraft.launch.local_cluster import plan_cluster
+from tests.forked_nodes import forked_cluster
+from tests.node.shares.share_members import (
+    BROKER,
+    TOPIC,
+    Member,
+    Queue,
+    batch_of,
+    configure,
+    create_topic,
+    eventually,
+)
+from tests.security.access.guarded import (
+    SETTINGS,
+    TOPIC_DENIED,
+    GuardedNode,
+    create_acls,
+    logged_in,
+    rule,
+)
+
+pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("deeds")]
+
+ENABLED = {"errors_deadletterqueue_group_enable": "true"}
+
+
+@pytest.fixture(scope="module")
+def shared_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[GuardedNode]:
+    """A node that checks retention often."""
+    directory = tmp_path_factory.mktemp("deeds")
+    with asyncio.Runner() as runner:
+        settings = SETTINGS | {"log.retention.check.interval.ms": "100"}
+        cluster = forked_cluster(plan_cluster(1, 1, directory), settings)
+        (process,) = cluster.processes.values()
+        try:
+            addresses = runner.run(cluster.start())[1]
+            assert addresses.kafka is not None
+            admin = logged_in(addresses.kafka, "admin")
+            yield GuardedNode(addresses.kafka, addresses.node, process.log_path, admin)
+            admin.close()
+            assert "Traceback" not in process.log_path.read_text()
+        finally:
+            process.kill_now()
+
+
+class Sponsored:
+    """A queue whose dead letter topic was named by a user who may configure the group."""
+
+    def __init__(self, node: GuardedNode) -> None:
+        self.node, self.queue = node, Queue(node.admin).start_at(0)
+        self.letters = f"dlq.{self.queue.topic}"
+        self.user, wire = node.user(("ALTER_CONFIGS", "GROUP", self.queue.group))
+        configure(wire, self.queue.group, errors_deadletterqueue_topic_name=self.letters)
+
+    def grant(self, operation: str, topic: str) -> None:
+        create_acls(self.node.admin, rule(self.user, operation, "TOPIC", topic))
+
+    def reject(self, **record: object) -> None:
+        self.queue.send(b"bad", **record)
+        member = Member(self.node.connect("admin"), self.queue)
+        member.acquire()
+        assert member.acknowledge((0, 0, REJECT)) is ErrorCode.NONE
+
+    def await_reason(self, reason: str) -> None:
+        def is_logged() -> bool:
+            assert self.queue.stored()[0] == 0
+            warnings = self.node.events("share.dead_letters.waiting", topic=self.queue.topic)
+            return any(reason in each["reason"] for each in warnings)
+
+        eventually(is_logged)
+
+    def await_letter(self) -> dict[str, bytes | None]:
+        eventually(lambda: self.queue.stored() == (1, 0))
+        (letter,) = self.node.admin.read(self.letters, max_wait_ms=100)
+        return dict(letter.headers)
+
+
+@pytest.mark.parametrize("missing", ["READ", "WRITE", "CREATE"])
+def test_a_letter_waits_for_each_right_of_its_sponsor(node: GuardedNode, missing: str) -> None:
+    scene = Sponsored(node)
+    rights = {"READ": scene.queue.topic, "WRITE": scene.letters, "CREATE": scene.letters}
+    for operation in rights.keys() - {missing}:
+        scene.grant(operation, rights[operation])
+    configure(node.admin, "", BROKER, errors_deadletterqueue_auto_create_topics_enable="true")
+    try:
+        scene.reject()
+        scene.await_reason(f"User:{scene.user} has set up the dead letters, and needs {missing} on")
+        scene.grant(missing, rights[missing])
+        assert scene.await_letter()["__dlq.errors.offset"] == b"0"
+    finally:
+        configure(node.admin, "", BROKER, errors_deadletterqueue_auto_create_topics_enable="false")
+
+
+def test_whoever_sets_a_key_of_the_letters_becomes_their_sponsor(node: GuardedNode) -> None:
+    scene = Sponsored(node)
+    create_topic(node.admin, scene.letters, **ENABLED)
+    configure(node.admin, scene.queue.group, share_delivery_count_limit="3")
+    scene.reject()
+    scene.await_reason("needs READ")
+    configure(node.admin, scene.queue.group, errors_deadletterqueue_topic_name=scene.letters)
+    scene.await_letter()
+
+
+@pytest.mark.parametrize("may_hold", [False, True])
+def test_a_letter_holds_retention_only_by_the_right_to_change_it(node: GuardedNode, may_hold: bool) -> None:
+    scene, admin = Sponsored(node), node.admin
+    scene.grant("READ", scene.queue.topic)
+    scene.grant("WRITE", scene.letters)
+    if may_hold:
+        scene.grant("ALTER_CONFIGS", scene.queue.topic)
+    scene.reject()
+    scene.await_reason(f"create {scene.letters}")
+
+    def start_of(topic: str) -> int:
+        return int(admin.fetch_one(topic, 1, max_wait_ms=20).log_start_offset)
+
+    configure(admin, scene.queue.topic, TOPIC, retention_ms="1")
+    witness = Queue(admin)
+    witness.send(b"old")
+    configure(admin, witness.topic, TOPIC, retention_ms="1")
+    eventually(lambda: start_of(witness.topic) == 1)
+    assert start_of(scene.queue.topic) == (0 if may_hold else 1)
+    create_topic(admin, scene.letters, **ENABLED)
+    assert ("__dlq.errors.record.missing" in scene.await_letter()) is not may_hold
+
+
+def test_a_delayed_record_needs_the_right_to_write_its_topic(node: GuardedNode) -> None:
+    create_topic(node.admin, "kraft-delayed.payments")
+    user, wire = node.user(("WRITE", "TOPIC", "kraft-delayed.payments"))
+    assert wire.produce("kraft-delayed.payments", batch_of(b"later")).error_code == TOPIC_DENIED
+    create_acls(node.admin, rule(user, "WRITE", "TOPIC", "payments"))
+    assert wire.produce("kraft-delayed.payments", batch_of(b"later")).error_code == 0
+
+
+def operator(node: GuardedNode) -> kraft.sync.Client:
+    return kraft.sync.connect(
+        "{}:{}".format(*node.address),
+        security_protocol="SASL_PLAINTEXT",
+        sasl_mechanism="PLAIN",
+        sasl_username="admin",
+        sasl_password="secret",
+    )
+
+
+def origin(topic: str, prefix: str = "kraft.failure.") -> list[tuple[str, bytes]]:
+    return [(f"{prefix}topic", topic.encode()), (f"{prefix}partition", b"0")]
+
+
+def test_the_headers_of_a_task_do_not_steer_its_replay(node: GuardedNode) -> None:
+    with operator(node) as k:
+        jobs, other = k.topic("jobs"), k.topic("jobs-other")
+        jobs.create(partitions=1)
+        other.create(partitions=1)
+        jobs.send(b"task", headers=origin(other.name))
+        with jobs.queue("resize", until_end=True) as queue:
+            for task in queue:
+                task.reject()
+        assert k.topic("dlq.resize").replay() == 1
+        assert (jobs.values(), other.values()) == ([b"task", b"task"], [])
+
+
+@pytest.mark.parametrize(
+    ("pattern", "prefix"), [("{}.failed", "kraft.failure."), ("dlq.{}", "__dlq.errors.")]
+)
+def test_a_made_up_letter_does_not_steer_a_replay(node: GuardedNode, pattern: str, prefix: str) -> None:
+    own, foreign = Queue(node.admin).start_at(0), Queue(node.admin)
+    with operator(node) as k:
+        letters = k.topic(pattern.format(own.topic))
+        letters.create(partitions=1)
+        letters.send(b"made up", headers=origin(foreign.topic, prefix))
+        letters.send(b"failed", headers=origin(own.topic, prefix))
+        with pytest.raises(kraft.UsageError, match=f"names the origin '{foreign.topic}'.*origins="):
+            letters.replay()
+        assert letters.replay(origins=[own.topic]) == 1
+        assert (k.topic(own.topic).values(), k.topic(foreign.topic).values()) == ([b"failed"], [])
+
+
+def test_letters_return_to_the_topic_after_which_their_topic_is_named(node: GuardedNode) -> None:
+    with operator(node) as k:
+        orders, letters = k.topic("eu.orders"), k.topic("eu.orders.failed")
+        orders.create(partitions=1)
+        letters.create(partitions=1)
+        letters.send(b"failed", headers=origin(orders.name))
+        assert (letters.replay(), orders.values()) == (1, [b"failed"])
