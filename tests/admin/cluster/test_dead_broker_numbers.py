@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import ssl
+
 import pytest
 from msgspec.structs import replace
 
 from cli.commands.cluster.cluster import cluster_view, health_label
 from cli.terminal.tables import render
 from kraft.admin.operations.cluster.overview import overview_of, with_marks
-from kraft.admin.operations.cluster.survey import NodeMarks
+from kraft.admin.operations.cluster.survey import NodeMarks, _unknown
 from kraft.admin.operations.doctor.examination import apply_rules
 from kraft.admin.operations.doctor.findings import Evidence
 from kraft.client.admin import Voter
+from kraft.client.security.tls import handshake_failure
 from kraft.testing import Cluster
 from tests.admin.cluster.states import NOW, brokers, orders, quorum, survey
 from tests.admin.top.seat import top
@@ -33,6 +36,15 @@ def test_the_symptoms_and_the_doctor_have_the_numbers_of_the_totals():
     assert (OVERVIEW.under_replicated, OVERVIEW.offline) == (57, 5)
     assert expected <= {each.text for each in OVERVIEW.symptoms}
     assert expected <= {each.summary for each in apply_rules(Evidence(OVERVIEW, "b1:9092", topics=TOPICS))}
+
+
+def test_an_untrusted_broker_has_one_remedy_with_the_key_of_the_file():
+    refusal = ssl.SSLCertVerificationError()
+    refusal.verify_code, refusal.verify_message = 20, "unable to get local issuer certificate"
+    reason = _unknown(handshake_failure(refusal, "b3:9092")).reason
+    symptoms = overview_of(survey(unreachable={3: reason})).symptoms
+    (text,) = (each.text for each in symptoms if each.text.startswith("broker 3"))
+    assert text.endswith("as ssl.truststore.location.")
 
 
 def test_a_cluster_is_partly_unavailable_while_some_partitions_work():

@@ -177,9 +177,9 @@ def _of_brokers(survey: Survey) -> Iterator[Symptom]:
                 else "may not lead partitions"
             )
             reason = survey.unreachable.get(broker.node_id, f"it runs, but {runs}")
-            yield Symptom(
-                Health.DEGRADED, f"broker {broker.node_id} is {state}: {reason}. {_REMEDIES[state]}"
-            )
+            # A reason that is a whole sentence has its own remedy.
+            text = reason if reason.endswith(".") else f"{reason}. {_REMEDIES[state]}"
+            yield Symptom(Health.DEGRADED, f"broker {broker.node_id} is {state}: {text}")
 
 
 def _of_partitions(survey: Survey) -> Iterator[Symptom]:

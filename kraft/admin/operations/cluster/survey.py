@@ -356,6 +356,8 @@ def _cause(error: Exception) -> BaseException:
 
 
 def _unknown(error: Exception) -> Unknown:
+    if isinstance(error, SecurityError):
+        return Unknown(explain_failure(error).reason, FailureKind.DENIED)
     if isinstance(error, KafkaError):
         return Unknown(error.message or error.code.name, explain_failure(error).kind)
     return Unknown(failure_reason(_cause(error)))
