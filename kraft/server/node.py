@@ -63,6 +63,7 @@ from kraft.server.security.tls.settings import TlsError
 from kraft.server.status import add_health_route, add_metrics_route, add_status_routes, operators_permission
 from kraft.server.system.loop_watch import LoopWatch
 from kraft.server.transport.client.client import Peer, PeerOptions
+from kraft.server.transport.clock_check import ClockCheck, last_write_ms
 from kraft.server.transport.node_security import link_security
 from kraft.server.transport.server.routes import PROBES
 from kraft.server.transport.server.server import NodeServer
@@ -110,6 +111,7 @@ class Node:
         reserve_bytes = config.settings[RESERVE_KEY]
         assert isinstance(reserve_bytes, int)
         self._reserve = DiskReserve(self._storage, directories_of(config), self._clock, reserve_bytes)
+        self._clock_check = ClockCheck(_other_servers(config), last_write_ms(config.log_dirs), self._clock)
         self._identity = DirectoryIds("", {})
         self._stopping = asyncio.Event()
         self._failure: BaseException | None = None
@@ -143,6 +145,8 @@ class Node:
 
         `unlocked` are the log directories that failed while they were being locked.
         """
+        if not await self._ends_before_stop(asyncio.create_task(self._clock_check.wait_while_outvoted())):
+            return
         self._identity = claim_directories(self._storage, self._config, unlocked)
         try:
             if controllers := await self._find_controllers():
@@ -188,6 +192,7 @@ class Node:
             warn_if_reachable(without_login(config, self._tls))
             self._spawn(stack, ports.check_advertised())
             self._spawn(stack, self._tls.watch())
+            self._spawn(stack, self._clock_check.run())
             self._spawn(stack, self._reserve.run(keeps_ballast=member is not None))
             self._spawn(stack, ExpiryWarnings(self._tls.certificates).run())
             addresses = self._addresses(reached)
@@ -265,13 +270,19 @@ class Node:
         if stored or voters:
             return stored or voters
         discovery = asyncio.create_task(discover_voters(config.cluster.bootstrap_servers, self._peer))
+        return discovery.result() if await self._ends_before_stop(discovery) else {}
+
+    async def _ends_before_stop(self, task: asyncio.Task[Any]) -> bool:
+        """Wait for a task, and raise its exception. A stop of the node cancels the task."""
         stopping = asyncio.create_task(self._stopping.wait())
         try:
-            await asyncio.wait((discovery, stopping), return_when=asyncio.FIRST_COMPLETED)
-            return discovery.result() if discovery.done() else {}
+            await asyncio.wait((task, stopping), return_when=asyncio.FIRST_COMPLETED)
+            if task.done():
+                task.result()
+            return task.done()
         finally:
             await _cancel(stopping)
-            await _cancel(discovery)
+            await _cancel(task)
 
     async def _check_no_original(self, member: QuorumMember) -> None:
         seat = member.driver.voters.get(self._config.node_id)
@@ -478,7 +489,14 @@ class Node:
         broker = BrokerServer(
             identity,
             BrokerConfiguration(config.node_id, config.static, self._tls, config.sasl.token_key),
-            LogDirectories(self._storage, config.log_dirs, self._clock, reserve=self._reserve, states=states),
+            LogDirectories(
+                self._storage,
+                config.log_dirs,
+                self._clock,
+                reserve=self._reserve,
+                states=states,
+                expiry=self._clock_check.expiry,
+            ),
             self._clock,
             controllers,
             self._peer,
@@ -497,6 +515,11 @@ class Node:
 def _configured_servers(config: NodeConfig) -> tuple[Address, ...]:
     """The addresses at which a node asks for the voters of a dynamic quorum."""
     return (*config.cluster.bootstrap_servers, *(voter.address for voter in config.cluster.voters))
+
+
+def _other_servers(config: NodeConfig) -> set[Address]:
+    own = dict(config.cluster.voters).get(config.node_id)
+    return set(_configured_servers(config)) - {own, config.network.advertised_node_listener}
 
 
 def _newest_image(member: QuorumMember | None, broker: BrokerServer | None) -> MetadataImage:

@@ -28,6 +28,8 @@ MAX_TOKENS: Final = 10_000
 MAX_TOKENS_OF_REQUESTER: Final = 2000
 """Any user may create tokens, and must not use up those of all others."""
 REMOVALS_PER_STEP: Final = 1000
+FIRST_SWEEP: Final = 600.0
+"""Seconds from an election to the first removals. A machine that has just booted may have a wrong clock."""
 
 TokenCommand = CreateDelegationToken | RenewDelegationToken | ExpireDelegationToken
 
@@ -44,7 +46,7 @@ class Tokens:
         self._period_ms = number("expiry.time.ms")
         self._lifetime_ms = number("max.lifetime.ms")
         self._interval = number("expiry.check.interval.ms") / 1000
-        self.next_sweep = now if image.delegation_tokens else inf
+        self.next_sweep = now + min(self._interval, FIRST_SWEEP) if image.delegation_tokens else inf
 
     def decide(
         self, image: MetadataImage, command: TokenCommand, now: float, now_ms: int

@@ -402,3 +402,16 @@ async def test_an_uncleanable_log_is_cleaned_again_once_its_damage_is_deleted() 
         damaged.log.apply_retention(NOW_MS, 12)
         await broker.cleaned()
     assert damaged.log.compaction.cleaned_to == 9
+
+
+async def test_nothing_is_cleaned_while_the_clock_is_in_doubt(monkeypatch: pytest.MonkeyPatch) -> None:
+    broker = Broker()
+    log = broker.host("held").log
+    broker.directories.expiry.limit_ms = NOW_MS
+    rests, back_off = asyncio.Event(), broker.cleaner._back_off
+    monkeypatch.setattr(broker.cleaner, "_back_off", lambda: rests.set() or back_off())
+    async with running(broker.cleaner.run()):
+        await rests.wait()
+        assert log.compaction.cleaned_to == 0
+        broker.directories.expiry.limit_ms = None
+        await broker.cleaned()

@@ -222,6 +222,9 @@ def test_tokens_are_limited_and_expired_tokens_make_room(monkeypatch: pytest.Mon
         created("d", "User:eve")
     image = created("d", "User:eve", 2 * DAY)
     assert list(image.delegation_tokens) == ["d"]
+    elected = controller_tokens.Tokens(ControllerConfig("c"), image, 0.0)
+    assert not elected.sweep(image, 599.0, 700 * DAY), "the clock of a new controller may be wrong"
+    assert elected.sweep(image, 600.0, 700 * DAY)
     assert tokens.sweep(image, 3600.0, 2 * DAY) == []
     assert len(tokens.sweep(image, 7200.0, 4 * DAY)) == 1
     assert tokens.next_sweep == inf

@@ -160,7 +160,7 @@ class Durability:
         await spread(self._directories.recovery_point_steps(self._replicas), self._clock)
 
     async def _expire_producers(self) -> None:
-        now_ms = self._clock.wall_ms()
+        now_ms = self._directories.expiry.now_ms()
         async for partition in in_turns(self._replicas, self._clock):
             partition.log.expire_producers(now_ms)
 
@@ -194,7 +194,7 @@ class Durability:
 
     async def _retain(self) -> None:
         spared = SparedRecords({}) if self.find_spared is None else await self.find_spared()
-        now_ms = self._clock.wall_ms()
+        now_ms = self._directories.expiry.now_ms()
         for partition in self._replicas:
             if not self._exists(partition):
                 continue

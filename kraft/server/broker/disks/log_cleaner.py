@@ -101,7 +101,8 @@ class LogCleaner:
             self._on_failure(failure)
 
     async def _clean_next(self) -> None:
-        partition = await self._next_log()
+        # A cleaning purges tombstones by the date, and writes dates into the log.
+        partition = None if self._directories.expiry.is_held else await self._next_log()
         if partition is None:
             await self._back_off()
             return

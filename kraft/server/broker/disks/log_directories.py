@@ -46,6 +46,7 @@ from kraft.server.broker.disks.reserve import DiskReserve
 from kraft.server.broker.disks.shortened_logs import ShortenedLogs
 from kraft.server.broker.disks.stray_census import StrayCensus, StrayLog
 from kraft.server.broker.disks.stray_logs import STRAY, StrayLogs, move_directory
+from kraft.server.system.expiry_clock import ExpiryClock
 from logstore.checkpoints import (
     CLEANED_OFFSETS,
     HIGH_WATERMARKS,
@@ -95,7 +96,9 @@ class LogDirectories:
         *,
         reserve: DiskReserve | None = None,
         states: DirectoryStates | None = None,
+        expiry: ExpiryClock | None = None,
     ) -> None:
+        self.expiry = expiry or ExpiryClock(clock)
         self.paths = tuple(paths)
         self.reserve = reserve or DiskReserve(storage, paths, clock)
         self._census = StrayCensus(storage)
@@ -270,7 +273,7 @@ class LogDirectories:
             return None
         if known[RECOVERY_POINTS] not in (0, summary.end_offset):
             return None
-        directory, now_ms = f"{parent}/{name}", self._clock.wall_ms()
+        directory, now_ms = f"{parent}/{name}", self.expiry.now_ms()
         if summary.end_offset and not self._has_checkpointed_start(directory):
             return None  # only the manifest knows the log start
         work = partial(
@@ -293,7 +296,7 @@ class LogDirectories:
             self._storage,
             directory,
             config,
-            now_ms=self._clock.wall_ms(),
+            now_ms=self.expiry.now_ms(),
             recovery_point=known[RECOVERY_POINTS],
             clean=clean,
             log_start=known[LOG_STARTS],

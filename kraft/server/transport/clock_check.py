@@ -1,0 +1,142 @@
+"""Compares the clock of a starting node with two witnesses: the node's last write, and the other nodes.
+
+A clock that is years ahead would let a leader delete all records as expired, and its followers would follow.
+Each HTTP response has its sender's date, so the check works with any release and needs no valid certificate.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Collection, Iterable
+from email.utils import parsedate_to_datetime
+from pathlib import Path
+from typing import Final
+
+import aiohttp
+from yarl import URL
+
+from kraft.process.clock import Clock
+from kraft.process.events import Events
+from kraft.server.config import Address
+from kraft.server.system.expiry_clock import ExpiryClock
+from kraft.server.transport.client.names import SharedLookupResolver
+from logstore.checkpoints import HIGH_WATERMARKS
+
+DAY_MS: Final = 86_400_000
+TOLERANCE_MS: Final = DAY_MS
+"""A hardware clock in local time is off by less."""
+SETTLING: Final = 600.0
+"""Seconds that NTP gets after a start. Offsets and tokens do not expire earlier either, by default."""
+ANSWER_TIMEOUT: Final = 1.0
+RETRY_INTERVAL: Final = 2.0
+MAX_ASKED: Final = 16
+
+
+def last_write_ms(log_dirs: Iterable[str]) -> int | None:
+    """The date at which a broker last stored its high watermarks, as it does when it stops."""
+    dates = []
+    for each in log_dirs:
+        with contextlib.suppress(OSError):
+            dates.append(Path(each, HIGH_WATERMARKS).stat().st_mtime_ns // 1_000_000)
+    return max(dates, default=None)
+
+
+def contradicting_lead(leads: Collection[int], *, by_majority: bool) -> int | None:
+    """The milliseconds by which this clock is ahead of half of the nodes, or of most. Negative if behind.
+
+    `leads` has this clock's lead over each other node that answers. This node counts too.
+    """
+    for sign in (1, -1):
+        far = [each for each in leads if sign * each > TOLERANCE_MS]
+        if 2 * len(far) >= len(leads) + 1 + by_majority:
+            return min(far, key=abs)
+    return None
+
+
+class ClockCheck:
+    """The check of one start. `expiry` stands while a witness finds the clock ahead."""
+
+    def __init__(self, others: Collection[Address], written_ms: int | None, clock: Clock) -> None:
+        self.expiry = ExpiryClock(clock)
+        self._others = sorted(others)[:MAX_ASKED]
+        self._written_ms = written_ms
+        self._clock = clock
+        self._settled_at = clock.monotonic() + SETTLING
+        self._is_contradicted = False
+        self._events = Events("node")
+
+    async def wait_while_outvoted(self) -> None:
+        """Wait while most nodes contradict the clock, unless the last write vouches for the clock.
+
+        So nodes with wrong clocks cannot keep a good node from restarting.
+        """
+        leads: list[int] = []
+        is_logged = False
+        while self._written_ms is None or abs(self._clock.wall_ms() - self._written_ms) > TOLERANCE_MS:
+            leads = await self._leads()
+            if (lead := contradicting_lead(leads, by_majority=True)) is None:
+                break
+            if not is_logged:
+                self._events.error(
+                    "node.waits_for_clock",
+                    reason=_distance(lead, "most other nodes"),
+                    advice="Correct the wrong clock, as by NTP. The node then starts by itself.",
+                )
+            leads, is_logged = [], True
+            await asyncio.sleep(RETRY_INTERVAL)
+        self._settled_at = self._clock.monotonic() + SETTLING
+        self._judge(leads)
+
+    async def run(self) -> None:
+        """Go on until no doubt is left. After a power cut, the other nodes may answer only later."""
+        while True:
+            leads = await self._leads()
+            self._judge(leads)
+            if not self.expiry.is_held and (leads or not self._others or self._is_settled):
+                return
+            await asyncio.sleep(RETRY_INTERVAL)
+
+    @property
+    def _is_settled(self) -> bool:
+        return self._clock.monotonic() >= self._settled_at
+
+    def _judge(self, leads: Collection[int]) -> None:
+        """Hold or release the expiry. Nodes that agree end no doubt: a power cut can reset all clocks."""
+        now_ms, was_held = self._clock.wall_ms(), self.expiry.is_held
+        of_nodes = contradicting_lead(leads, by_majority=False) or 0
+        of_disk = 0 if self._written_ms is None or self._is_settled else now_ms - self._written_ms
+        lead = max(of_nodes, of_disk)
+        self.expiry.limit_ms = now_ms - lead if lead > TOLERANCE_MS else None
+        if of_nodes > 0 and not self._is_contradicted:
+            self._events.warning(
+                "node.clock_disputed",
+                reason=_distance(of_nodes, "other nodes"),
+                advice="Correct the wrong clock. Until then, retention follows the earlier date.",
+            )
+        elif self.expiry.is_held and not was_held:
+            self._events.info("node.expiry_held", reason=_distance(lead, "the node's last write"))
+        self._is_contradicted = of_nodes > 0
+
+    async def _leads(self) -> list[int]:
+        if not self._others:
+            return []
+        connector = aiohttp.TCPConnector(resolver=SharedLookupResolver(), force_close=True)
+        timeout = aiohttp.ClientTimeout(ANSWER_TIMEOUT)
+        async with aiohttp.ClientSession(connector=connector, timeout=timeout) as http:
+            dates = await asyncio.gather(*(_date_ms(http, each) for each in self._others))
+        return [self._clock.wall_ms() - each for each in dates if each is not None]
+
+
+async def _date_ms(http: aiohttp.ClientSession, address: Address) -> int | None:
+    try:
+        url = URL.build(scheme="http", host=address.host, port=address.port, path="/health")
+        async with http.head(url) as response:
+            return int(parsedate_to_datetime(response.headers["Date"]).timestamp() * 1000)
+    except (aiohttp.ClientError, OSError, ValueError, KeyError, OverflowError):
+        return None
+
+
+def _distance(lead_ms: int, witness: str) -> str:
+    direction = "ahead of" if lead_ms > 0 else "behind"
+    return f"this machine's clock is {abs(lead_ms) / DAY_MS:,.0f} days {direction} {witness}"
