@@ -31,14 +31,14 @@ from logstore.recovery.epoch_evidence import (
 )
 from logstore.recovery.removed_files import restore_file
 from logstore.segments.aborted import AbortedTransaction
-from logstore.segments.scan import scan_headers, scan_valid
+from logstore.segments.scan import extend_run, scan_headers, scan_valid
 from logstore.segments.segment import Segment
 from logstore.segments.slices import LogSlice
 from logstore.steps import LogSteps
 
 MAX_VERIFIED_BYTES = 1 << 20
 """Limit of the bytes that a read verifies and returns. The first batch may be larger."""
-MAX_VERIFIED_BATCHES = 256
+MAX_VERIFIED_BATCHES = 480
 """Limit of the batches that a read verifies and returns."""
 
 
@@ -252,27 +252,26 @@ class Integrity:
                 data = found.file.read_at(found.position, size + BATCH_OVERHEAD)
         except KafkaError:
             return 0, -1, -1
-        before = end = (0, -1)
-        verified = 0
-        while len(data) - end[0] >= BATCH_OVERHEAD:
+        ends, view, epochs = [(0, -1)], memoryview(data)[:size], self.content.epochs
+        while len(data) - (position := ends[-1][0]) >= BATCH_OVERHEAD:
             try:
-                header = read_header(data, end[0])
+                header = read_header(data, position)
             except KafkaError:
                 break
-            if header.base_offset < end[1]:
-                end = before  # this batch or its predecessor has a wrong offset
+            if position and header.base_offset < ends[-1][1]:
+                ends.pop()  # this batch or its predecessor has a wrong offset
                 break
-            following = end[0] + header.size
             if (
-                following > size
-                or verified == MAX_VERIFIED_BATCHES
-                or not check_crc(data, end[0], header)
-                or not self.fits(header, segment, found.position + end[0])
+                len(ends) > MAX_VERIFIED_BATCHES
+                or not check_crc(view, position, header)
+                or not self.fits(header, segment, found.position + position)
             ):
                 break
-            before, end = end, (following, header.next_offset)
-            verified += 1
-        return (*end, first.base_offset)
+            ends.append((position + header.size, header.next_offset))
+            epoch = epochs.epoch_at(header.base_offset)
+            limit = min(segment.next_offset, epochs.end_offset_for(epoch, segment.next_offset).end_offset)
+            extend_run(ends, view, epoch, limit, MAX_VERIFIED_BATCHES + 1)
+        return (*ends[-1], first.base_offset)
 
     def _confirm_gap(self, offset: int, found: LogSlice) -> None:
         """Check that a gap at `offset` comes from compaction, and not from a corrupt header.

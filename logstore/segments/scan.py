@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from struct import Struct
 
 from crc32c import crc32c
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, read_header
+from kafkawire.records import BATCH_OVERHEAD, LOG_OVERHEAD, MAGIC, BatchHeader, check_crc, read_header
 from logstore.disk.storage import File
 
 _NEAR = 8 * 1024
 _CHUNK = 1024 * 1024
 _AFTER_CRC_AT = 21
+_CHECKED = Struct(">qiibI2xi")
+"""Base offset, length, leader epoch, magic, checksum and last offset delta."""
 MAX_SPAN = 2**31
 """Limit of a segment's offset range: relative offsets are int32."""
 
@@ -78,6 +81,31 @@ def scan_valid(file: File, position: int, end: int) -> Iterator[tuple[int, Batch
             return
         yield position, header
         position = following
+
+
+def extend_run(ends: list[tuple[int, int]], data: memoryview, epoch: int, limit: int, most: int) -> None:
+    """Add the end position and end offset of each further valid batch of `epoch` below offset `limit`.
+
+    The batches begin at the last of `ends`, which grows to `most` entries. This loop is the cost of a backlog
+    of small batches, so it builds no headers.
+    """
+    position, offset = ends[-1]
+    size, unpack = len(data), _CHECKED.unpack_from
+    for _ in range(most - len(ends)):
+        if size - position < BATCH_OVERHEAD:
+            return
+        base_offset, length, own_epoch, magic, crc, delta = unpack(data, position)
+        following = position + LOG_OVERHEAD + length
+        if not (
+            position + BATCH_OVERHEAD <= following <= size
+            and offset <= base_offset <= base_offset + delta < limit
+            and own_epoch == epoch
+            and magic == MAGIC
+            and crc == crc32c(data[position + _AFTER_CRC_AT : following])
+        ):
+            return
+        position, offset = following, base_offset + delta + 1
+        ends.append((position, offset))
 
 
 def _check_in_pieces(file: File, position: int, header: BatchHeader) -> bool:
