@@ -87,6 +87,7 @@ class Machine:
             self.cluster.ask(
                 BrokerHeartbeat(1, self.cluster.epochs[1], image.offset, log_dirs_report=self.report)
             )
+            self.cluster.report_equal_logs()
 
     def replace_disk(self, path: str) -> None:
         self.storage.mend()
