@@ -426,20 +426,15 @@ class LocalReplica:
         end = log.end_offset
         if last_epoch >= 0 and (last_epoch != log.latest_epoch or offset > end):
             agreed = log.end_offset_for_epoch(last_epoch)
-            has_diverged = agreed.epoch < last_epoch or agreed.end_offset < offset
-            if has_diverged:
-                if agreed.epoch < 0:
-                    raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)
+            if agreed.epoch < 0:
+                raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)
+            if agreed.epoch < last_epoch or agreed.end_offset < offset:
                 return agreed
         if not log.start_offset <= offset <= end:
             raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)
         compaction = log.compaction
-        has_records = offset > 0 and last_epoch >= 0
-        if (
-            offset < compaction.purged_to
-            and has_records
-            and has_missed_purges(leader, log, follower_id, broker_epoch)
-        ):
+        is_behind_purges = 0 < offset < compaction.purged_to and last_epoch >= 0
+        if is_behind_purges and has_missed_purges(leader, log, follower_id, broker_epoch):
             return COPY_ANEW  # compaction has removed tombstones that the follower never got
 
         # The logs agree, so the fetch counts as an acknowledgement.
