@@ -451,6 +451,7 @@ class Node:
             directory_id=directory_id,
             host=host,
             port=port,
+            anchor=config.anchor,
         )
         entry = EntrySettings(
             _configured_servers(config),

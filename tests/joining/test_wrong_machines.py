@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import shutil
 from pathlib import Path
@@ -10,6 +11,7 @@ import pytest
 
 from kraft.launch.children import StartError, concurrently
 from kraft.process.complaints import complaints_in
+from kraft.server.joining.membership import read_membership
 from tests.admin.support import until
 from tests.joining.nodes import Machine, kraft, machines
 from tests.joining.test_joining_nodes import TIMEOUT, own_home, plain, records, voters_are, write_record
@@ -59,6 +61,44 @@ async def test_a_reverted_first_node_stops_and_joins_anew(tmp_path: Path, is_vot
         assert await a.start("--join", b.token_file) == 1
         assert "first order" in await records(*plain(a))
         assert all(each.process.running for each in (b, c))
+
+
+@pytest.mark.parametrize("is_before_the_join", [True, pytest.param(False, marks=pytest.mark.long)])
+async def test_a_restarted_learner_tells_a_first_image_from_a_backup(
+    tmp_path: Path, is_before_the_join: bool
+) -> None:
+    async with machines(tmp_path, "ab") as (a, b):
+
+        async def copy_first_node() -> None:
+            await a.stop()
+            shutil.copytree(a.data, tmp_path / "image")
+            await a.start("--init")
+
+        async def is_anchored() -> bool:
+            return read_membership(str(b.data)).anchor is not None
+
+        await a.start("--init")
+        if is_before_the_join:
+            await copy_first_node()
+        await b.start("--join", a.token_file)
+        await until(is_anchored)
+        if not is_before_the_join:
+            await copy_first_node()
+        await write_record(*plain(b))
+        await concurrently([each.kill() for each in (a, b)])
+        shutil.rmtree(a.data)
+        shutil.copytree(tmp_path / "image", a.data)
+
+        learner = asyncio.create_task(b.start())
+        try:
+            if is_before_the_join:
+                assert "run `kraft-node recover` on controller 2" in await stops_for_good(a, "--init")
+                assert not list(b.data.glob("*-stray"))
+            else:
+                assert (await a.start("--init"), await learner) == (1, 2)
+        finally:
+            learner.cancel()
+            await asyncio.wait([learner])
 
 
 async def test_a_clone_stops_unless_the_operator_prefers_it(tmp_path: Path) -> None:

@@ -130,7 +130,7 @@ def _config_of(start: Start, stored: Membership, host: str) -> NodeConfig:
     if config.cluster.cluster_id != stored.cluster_id:
         raise start.mistake("cluster.id", f"this node belongs to cluster {stored.cluster_id}. Remove the key")
     former = config.network.advertised_node_listener._replace(host=stored.host)
-    return replace(config, former_address=former if stored.has_served else None)
+    return replace(config, former_address=former if stored.has_served else None, anchor=stored.anchor)
 
 
 def _token_of(start: Start) -> JoinToken | None:

@@ -66,6 +66,7 @@ class Keeper:
             self._secure = secure_files.SecureFiles(config.metadata_dir)
         self._serving: asyncio.Future[NodeAddresses] = asyncio.get_running_loop().create_future()
         self._owes_clients = not stored.has_served
+        self._anchor = stored.anchor
         self._checked_credentials: object = None
         self._problems: dict[str, str] = {}
         self._events = Events("join")
@@ -94,15 +95,21 @@ class Keeper:
         metadata, is_first = self._broker.metadata, not self._stored.has_served
         if is_first and self._stored.is_founder and self._secrets.admin_password:
             await self._provide_admin()
-        written = metadata.image
-        await asyncio.to_thread(self._write_all, written)
+        written = await self._write_current()
         if is_first:
             self._log_first_start()
         ready(addresses)
         while True:
             await metadata.wait_until(partial(_outdates, written), CHECK_INTERVAL)
-            written = metadata.image
-            await asyncio.to_thread(self._write_all, written)
+            written = await self._write_current()
+
+    async def _write_current(self) -> MetadataImage:
+        """Write the files; returns the image for which they are right."""
+        if self._anchor is None and self._config.node_id in self._member.service.image.brokers:
+            self._anchor = self._member.driver.last_committed
+        image = self._broker.metadata.image
+        await asyncio.to_thread(self._write_all, image)
+        return image
 
     def _log_first_start(self) -> None:
         directory = self._config.metadata_dir
@@ -178,6 +185,7 @@ class Keeper:
             host=self._config.network.advertised_node_listener.host,
             others=others or self._stored.others,
             has_served=True,
+            anchor=self._anchor,
         )
         if wanted != self._stored:
             write_membership(self._config.metadata_dir, wanted)

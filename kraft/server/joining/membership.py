@@ -56,6 +56,12 @@ class Membership(msgspec.Struct, frozen=True):
     has_served: bool = False
     keeps_defaults: bool = True
     """The default of `secure.defaults.keep`. True in a cluster that a release before 0.6.0 has founded."""
+    anchor: tuple[int, int] | None = None
+    """The index and term of a committed entry from just after this node joined.
+
+    An only voter without that entry is from an earlier image. A later entry would also stop an only voter
+    from a backup, whose nodes are copied one after the other.
+    """
 
 
 def read_membership(directory: str) -> Membership | None:

@@ -32,6 +32,8 @@ class QuorumConfig(msgspec.Struct, frozen=True):
     host: str = ""
     """The address at which the other members reach this node."""
     port: int = 0
+    anchor: tuple[int, int] | None = None
+    """The index and term of an entry that an earlier process of this node knew to be committed."""
 
     election_timeout_min: float = 0.3
     """A follower requests votes after a silence between this and `election_timeout_max`."""

@@ -90,6 +90,7 @@ class QuorumDriver:
         self._events: deque[QueuedCall] = deque()
         self._notices: deque[Callable[[], None]] = deque()
         self._journal = Journal(store.entries, store.vote, store.snapshot)
+        self._journal.anchor = config.anchor
         self._compaction = RaftLogCompaction(config, self._journal, store, listener, self.counters)
         self.log_end_of = self._compaction.log_end_of
         self.identity = IdentityKeeper(config, store, self._journal, listener)
@@ -187,6 +188,12 @@ class QuorumDriver:
     def is_changing(self) -> bool:
         """Whether the newest set of voters is not known to be committed."""
         return self._journal.voters_index > self._raft.commit_index
+
+    @property
+    def last_committed(self) -> tuple[int, int]:
+        """The index and term of the last entry that is known to be committed."""
+        index = self._journal.surely_committed(self._raft.commit_index)
+        return index, self._journal.term_at(index)
 
     @property
     def generation(self) -> int:

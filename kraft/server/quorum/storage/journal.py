@@ -92,6 +92,8 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
         self._digests: list[int | None] = []
         """The digest of each entry."""
         self._add_digests()
+        self.anchor: tuple[int, int] | None = None
+        """See `QuorumConfig.anchor`."""
         self._vote = vote
         self._vote_at = 0
         self._changes: list[JournalChange] = []
@@ -215,7 +217,9 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
         A leader appends a set of voters only when the previous set is committed.
         """
         sets = self._voter_sets
-        return max(committed, self.first_index, sets[-2][0] if len(sets) > 1 else 0)
+        known = max(committed, self.first_index, sets[-2][0] if len(sets) > 1 else 0)
+        index, term = self.anchor or (0, 0)
+        return index if known < index <= self.last_index and self.term_at(index) == term else known
 
     @property
     def voters(self) -> VoterSet | None:
