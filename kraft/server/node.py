@@ -80,6 +80,7 @@ LEAVE_TIMEOUT = 10.0
 REDIAL_WITHIN = 0.2
 """The most seconds between two attempts of a member to reach another node."""
 CALLS_AWAITED = REDIAL_WITHIN + 0.1
+"""Seconds in which the other nodes reach a restarted member."""
 
 MAX_METADATA_BATCH = 3 * 1024 * 1024
 """Byte limit of a proposal. Fits the 10,000 partitions that one request may create."""
@@ -203,7 +204,7 @@ class Node:
                 self._spawn(stack, report_other_quorums(config, member.whereabouts, self._peer))
             if broker is not None:
                 stack.push_async_callback(self._close_broker, broker)
-                self._spawn(stack, self._run_broker(member, broker, reached, partial(started, addresses)))
+                self._spawn(stack, broker.run(reached, partial(started, addresses)))
                 if self._further is not None:
                     self._spawn(
                         stack, self._further.run(self._identity.cluster_id, broker.metadata, self.stop)
@@ -216,19 +217,6 @@ class Node:
                 await self._leave(member, broker)
         if self._failure is not None:
             raise self._explained(self._failure) from self._failure
-
-    async def _run_broker(
-        self,
-        member: QuorumMember | None,
-        broker: BrokerServer,
-        reached: BrokerAddresses,
-        started: Callable[[], None],
-    ) -> None:
-        """Run the broker. A first node that restarts as the only voter may be reverted, and awaits calls."""
-        has_served = self._config.former_address is not None
-        if has_served and member is not None and member.driver.voters.ids == (self._config.node_id,):
-            await asyncio.sleep(CALLS_AWAITED)
-        await broker.run(reached, started)
 
     def _spawn(self, stack: contextlib.AsyncExitStack, work: Coroutine[Any, Any, None]) -> None:
         task = asyncio.get_running_loop().create_task(work)
@@ -452,6 +440,7 @@ class Node:
             host=host,
             port=port,
             anchor=config.anchor,
+            lone_voter_delay=0.0 if config.former_address is None else CALLS_AWAITED,
         )
         entry = EntrySettings(
             _configured_servers(config),

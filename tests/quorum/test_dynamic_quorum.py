@@ -479,6 +479,17 @@ def test_a_founder_from_before_the_others_joined_stops(dynamic, own_records, sta
     cluster.until(lambda: all(node.records == [*RECORDS, b"real", b"later"] for node in cluster.nodes[1:]))
 
 
+def test_a_restarted_only_voter_awaits_calls_before_it_leads(dynamic):
+    cluster = dynamic(1, lone_voter_delay=0.2)
+    voter = cluster.node(1)
+    stop(voter)
+    voter.start()
+    cluster.run(0.19)
+    assert voter.log.leading_term is None
+    cluster.run(0.05)
+    assert voter.log.leading_term is not None
+
+
 def fork(cluster):
     """Give the only voter and its learner different entries of one index and term. Returns the learner."""
     voter, follower = cluster.node(1), learner(cluster, 2)

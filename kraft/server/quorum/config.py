@@ -48,6 +48,8 @@ class QuorumConfig(msgspec.Struct, frozen=True):
     """Minimum time between immediate retries to a follower that rejected entries."""
     disk_stall_timeout: float = 1.0
     """A leader resigns when a disk write takes this long, since it cannot commit."""
+    lone_voter_delay: float = 0.0
+    """An only voter waits this long before it elects itself. A caller may show that it is reverted."""
     learner_timeout: float = 60.0
     """A learner is forgotten after a silence of this length."""
 

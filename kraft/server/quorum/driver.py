@@ -259,7 +259,8 @@ class QuorumDriver:
         self._links.on_disconnected = self.link_closed
         self._links.on_message = self.receive
         if self._members.is_alone:
-            self._raft.election_deadline = PASSED
+            delay = self._config.lone_voter_delay
+            self._raft.election_deadline = self._clock() + delay if delay else PASSED
         for peer in sorted(self._links.connected()):
             self.link_opened(peer)
         self.tick()
