@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from kafkawire.errors import KafkaError
 from metadata.controller import brokers
+from metadata.controller.clocks import MachineClocks
 from metadata.controller.commands.acl_commands import CreateAcls, DeleteAcls
 from metadata.controller.commands.all_commands import (
     AllocateProducerIds,
@@ -91,7 +92,7 @@ from metadata.controller.stalled_brokers import others_can_take_over
 from metadata.controller.steering import decide_autopilot, enabling_records
 from metadata.controller.topics.topics import Topics
 from metadata.disk_use import DiskUse
-from metadata.image import MetadataImage
+from metadata.image import BrokerImage, MetadataImage
 from metadata.records import MetadataIdRecord, MetadataRecord
 
 BALANCE_DELAY = 30.0
@@ -152,6 +153,7 @@ class Controller:
         """Brokers that stay active while they are being removed from their partitions."""
         self._links = LinkReports()
         self._copies = BestCopies()
+        self._clocks = MachineClocks(config.session_timeout)
         self.controller_support: Callable[[], ControllerSupport] = dict
         """Returns the levels of the other controllers. Set it before `begin`."""
 
@@ -186,13 +188,13 @@ class Controller:
             check_items(command)
         match command:
             case BrokerHeartbeat():
-                return (yield from self._heartbeat(view, command, now))
+                return (yield from self._heartbeat(view, command, now, now_ms))
             case AlterPartition():
                 brokers.check_epoch(view, command.broker_id, command.broker_epoch)
                 self._balance_soon(now)
                 return (yield from alter_partition(view, command))
             case RegisterBroker():
-                return (yield from self._register(view, command, now))
+                return (yield from self._register(view, command, now, now_ms))
             case UnregisterBroker():
                 view = yield from self._withdraw(view, frozenset({command.broker_id}), lost=True)
                 return brokers.unregister(view, self._sessions, command)
@@ -262,7 +264,7 @@ class Controller:
                 assert_never(command)
 
     def _heartbeat(
-        self, view: View, command: BrokerHeartbeat, now: float
+        self, view: View, command: BrokerHeartbeat, now: float, now_ms: int
     ) -> DecisionSteps[BrokerHeartbeatReply]:
         yield from brokers.check_not_ahead(view, command)
         if records := brokers.raise_epoch_floor(view, command):
@@ -275,6 +277,7 @@ class Controller:
         if command.log_dirs_report is not None:
             view = yield from note_log_dirs(view, command)
         broker = brokers.check_epoch(view, command.broker_id, command.broker_epoch)
+        self._clocks.note(_machine_of(broker), command.wall_ms, now, now_ms)
         self._sessions.record_disks(broker.broker_id, command.disks)
         reporters = self._links.note(view, command)
         if broker.active and command.limps and others_can_take_over(view, broker.broker_id):
@@ -306,13 +309,16 @@ class Controller:
         return Decision(decision.records, replace(decision.reply, unreachable_from=sources))
 
     def _register(
-        self, view: View, command: RegisterBroker, now: float
+        self, view: View, command: RegisterBroker, now: float, now_ms: int
     ) -> DecisionSteps[RegisterBrokerReply]:
         existing = view.image.brokers.get(command.broker_id)
         brokers.check_registration(view, self._sessions, command, existing, now)
+        is_starting = existing is None or existing.incarnation != command.incarnation_id
+        if is_starting:
+            self._clocks.check(_machine_of(command), command.wall_ms, now, now_ms)
         if records := brokers.catch_up(view, command):
             view = yield records
-        if existing is None or existing.incarnation != command.incarnation_id:
+        if is_starting:
             lost = not brokers.stopped_cleanly(existing, command)
             leaving = frozenset({command.broker_id})
             with self._as_leaving(leaving):
@@ -393,3 +399,7 @@ def _unfenced(view: View, broker_ids: frozenset[int]) -> frozenset[int]:
     """The given brokers that are registered and unfenced."""
     known = view.image.brokers
     return frozenset(each for each in broker_ids if each in known and not known[each].fenced)
+
+
+def _machine_of(broker: BrokerImage | RegisterBroker) -> int:
+    return broker.broker_id if broker.process_of is None else broker.process_of

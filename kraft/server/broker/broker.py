@@ -231,7 +231,7 @@ def _membership(base: _Base, fetch_server: FetchServer) -> _Membership:
         lambda: base.metadata.image.offset,
         lambda: base.stalls.in_cooldown(base.clock.monotonic()),
         base.replicas.leaderless,
-        base.clock.monotonic,
+        base.clock,
     )
     isolation = Isolation(
         node_id,

@@ -143,7 +143,8 @@ class RegisterBroker(msgspec.Struct, frozen=True):
     `leader_epochs_end`.
 
     Raises INCONSISTENT_CLUSTER_ID, INVALID_REGISTRATION, UNSUPPORTED_VERSION (`features` lack the cluster's
-    level), or DUPLICATE_BROKER_REGISTRATION (another live process has this id; retry).
+    level), DUPLICATE_BROKER_REGISTRATION (another live process has this id; retry), or INVALID_TIMESTAMP (the
+    clock is wrong; retry).
     """
 
     broker_id: int
@@ -167,6 +168,8 @@ class RegisterBroker(msgspec.Struct, frozen=True):
     """Whether a configured directory is unusable. Its id is unknown, and `log_dirs` leaves it out."""
     process_of: int | None = None
     """The id of the node that runs this broker as a further process. Needs `Level.QUEUES`."""
+    wall_ms: int | None = None
+    """The broker's clock; see `metadata.controller.clocks`."""
 
 
 class RegisterBrokerReply(msgspec.Struct, frozen=True):
@@ -233,6 +236,8 @@ class BrokerHeartbeat(msgspec.Struct, frozen=True):
     """Of up to ITEMS_PER_STEP leaderless partitions. Empty only if the broker has no such partition."""
     is_older_copy: bool = False
     """From the reply to the registration; sent with `log_ends`."""
+    wall_ms: int | None = None
+    """As in the registration."""
 
 
 class BrokerHeartbeatReply(msgspec.Struct, frozen=True):

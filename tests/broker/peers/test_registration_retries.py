@@ -6,6 +6,7 @@ import asyncio
 from typing import Any
 from uuid import UUID
 
+from kraft.process.clock import SystemClock
 from kraft.server.broker.peers.controller_channel import ControllerChannel
 from kraft.server.broker.peers.lifecycle import BrokerLifecycle, HeartbeatSettings
 from kraft.server.transport import CallResult, NodeServer, Peer
@@ -40,7 +41,7 @@ async def test_a_registration_is_retried_after_a_controller_error() -> None:
             lambda: 0,
             lambda: False,
             LeaderlessReplicas(),
-            lambda: 0.0,
+            SystemClock(),
         )
         endpoints = (Endpoint("PLAINTEXT", "127.0.0.1", 1),)
         registration = RegisterBroker(1, UUID(int=1), "cluster", endpoints, PeerEndpoint("127.0.0.1", 2))

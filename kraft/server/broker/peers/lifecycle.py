@@ -14,6 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.peers.controller_channel import ControllerChannel
 from metadata.calls import COPIED
@@ -77,7 +78,7 @@ class BrokerLifecycle:
         metadata_offset: Callable[[], int],
         limps: Callable[[], bool],
         leaderless: LeaderlessReplicas,
-        now: Callable[[], float],
+        clock: Clock,
     ) -> None:
         self._broker_id = broker_id
         self._controller = controller
@@ -85,7 +86,7 @@ class BrokerLifecycle:
         self._metadata_offset = metadata_offset
         self._limps = limps
         self._leaderless = leaderless
-        self._now = now
+        self._clock = clock
         self._is_older_copy = False
         self._wants_shutdown = False
         self._wake = asyncio.Event()
@@ -114,6 +115,7 @@ class BrokerLifecycle:
         """
         waits_for: ErrorCode | None = None
         while True:
+            registration = replace(registration, wall_ms=self._clock.wall_ms())
             try:
                 reply = await self._controller.call(registration, self._settings.timeout)
             except KafkaError as error:
@@ -124,7 +126,8 @@ class BrokerLifecycle:
                 if waits_for is not error.code:
                     waits_for = error.code
                     self._log_or_raise(error)
-                await asyncio.sleep(self._settings.interval if unregistered else _RETRY_BACKOFF)
+                takes_long = unregistered or error.code is ErrorCode.INVALID_TIMESTAMP
+                await asyncio.sleep(self._settings.interval if takes_long else _RETRY_BACKOFF)
                 continue
             assert isinstance(reply, RegisterBrokerReply)
             self._controller.broker_epoch = reply.broker_epoch
@@ -153,6 +156,8 @@ class BrokerLifecycle:
         elif error.code is ErrorCode.BROKER_ID_NOT_REGISTERED:
             # The process stays up: it may be a controller too, which the quorum needs.
             self._events.error("broker.unregistered", reason=self._reason(error))
+        elif error.code is ErrorCode.INVALID_TIMESTAMP:
+            self._events.error("broker.waits_for_clock", reason=error.message)
         elif error.code in _CONTROLLER_ERRORS or error.code.retriable:
             self._events.warning("broker.waits_for_controller", reason=error.message or error.code.name)
         else:
@@ -195,7 +200,7 @@ class BrokerLifecycle:
                 timer.cancel()
 
     async def _send_heartbeat(self) -> None:
-        log_ends = self._leaderless.take_reports(self._now())
+        log_ends = self._leaderless.take_reports(self._clock.monotonic())
         heartbeat = BrokerHeartbeat(
             self._broker_id,
             self._controller.broker_epoch,
@@ -209,6 +214,7 @@ class BrokerLifecycle:
             log_dirs_report=self._log_dirs_report,
             log_ends=log_ends,
             is_older_copy=self._is_older_copy and bool(log_ends),
+            wall_ms=self._clock.wall_ms(),
         )
         reply = await self._controller.call(heartbeat, self._settings.timeout)
         assert isinstance(reply, BrokerHeartbeatReply)
