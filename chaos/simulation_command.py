@@ -9,6 +9,7 @@ import sys
 import time
 from collections import Counter
 from dataclasses import replace
+from functools import partial
 from typing import Annotated, NamedTuple
 
 import typer
@@ -16,13 +17,14 @@ from rich.console import Console
 
 from chaos.cluster.plan import LENGTH, Plan
 from chaos.cluster.shrinking import shrink
-from chaos.cluster.simulation import ClusterResult, run_plan
+from chaos.cluster.simulation import ClusterResult
 from chaos.harness.options import OptionError, parse_seed
 from chaos.simulation.layers import (
     LAYERS,
     LayerResult,
     find,
     ignore_finalizer_errors,
+    run_plan,
     run_plan_in_worker,
     run_seeds,
 )
@@ -79,16 +81,16 @@ def sim(
     first = _seed(seed, "--seed")
     plan = Plan(first, frozenset(filter(None, without.split(","))), length)
     special = trace or shrink_ or plan != Plan(first)
-    if special and (layer != "cluster" or histories != 1):
+    if special and (LAYERS[layer].history_class is None or histories != 1):
         raise typer.BadParameter(
-            "--trace, --shrink, --without and --length are for one history of the cluster"
+            "--trace, --shrink, --without and --length are for one history of the layers cluster and damage"
         )
     if trace:
-        raise typer.Exit(_trace(console, plan))
+        raise typer.Exit(_trace(console, layer, plan))
     if shrink_:
-        raise typer.Exit(_shrink(console, plan))
+        raise typer.Exit(_shrink(console, layer, plan))
     if special:
-        raise typer.Exit(_print_result(console, layer, plan, run_plan_in_worker(plan)))
+        raise typer.Exit(_print_result(console, layer, plan, run_plan_in_worker(plan, layer)))
     raise typer.Exit(_run_many(console, layer, first, histories, jobs, coverage=coverage))
 
 
@@ -132,7 +134,7 @@ def _print_coverage(console: Console, counts: list[Counter[str]]) -> None:
         console.print(f"{sum(name in each for each in counts):9}{times:9}  {name}")
 
 
-def _trace(console: Console, plan: Plan) -> int:
+def _trace(console: Console, layer: str, plan: Plan) -> int:
     ignore_finalizer_errors()
     handler = logging.StreamHandler(sys.stdout)
     handler.setFormatter(_WithProcess())
@@ -141,7 +143,7 @@ def _trace(console: Console, plan: Plan) -> int:
     # A closed pipe, as with `| head`, ends the program and is not a failure of the history.
     before = signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     try:
-        return _print_result(console, "cluster", plan, run_plan(plan, printed=True))
+        return _print_result(console, layer, plan, run_plan(plan, layer, printed=True))
     finally:
         sys.stdout.flush()
         signal.signal(signal.SIGPIPE, before)
@@ -157,16 +159,16 @@ def _print_result(console: Console, layer: str, plan: Plan, outcome: LayerResult
     return 1
 
 
-def _shrink(console: Console, plan: Plan) -> int:
+def _shrink(console: Console, layer: str, plan: Plan) -> int:
     def print_plan(smaller: Plan) -> None:
         console.print(f"  still fails: {smaller.arguments()}")
 
     try:
-        smallest, result = shrink(plan, run_plan_in_worker, print_plan)
+        smallest, result = shrink(plan, partial(run_plan_in_worker, layer=layer), print_plan)
     except ValueError as error:
         console.print(str(error))
         return 0
-    _print_result(console, "cluster", replace(smallest), result)
+    _print_result(console, layer, replace(smallest), result)
     console.print(f"  faults: {', '.join(result.faults) or 'none'}; clients: {', '.join(result.clients)}")
     return 1
 
@@ -212,7 +214,7 @@ def _table_row(search: Search) -> str:
 
 def mutants(
     only: Annotated[
-        str, typer.Option(help="One bug by its name, or a layer: cluster, replication, quorum")
+        str, typer.Option(help="One bug by its name, or a layer: cluster, damage, replication, quorum")
     ] = "",
     within: Annotated[int, typer.Option(min=1, help="Histories to search for each bug")] = 10_000,
     first: Annotated[str, typer.Option(help="The first seed")] = "0",

@@ -139,6 +139,16 @@ class ClusterShape:
     """Keys of `RARE_CLIENTS`."""
     trial_cuts: tuple[NodeCut, ...] = ()
     """The cuts that the trial of `availability` chooses from. Empty in a history without the trial."""
+    further_brokers: int = 0
+    """How many of the `brokers` are second processes. The last brokers share the machines of the first."""
+    scrub: float | None = None
+    """Seconds between two verifications of all logs. None stands for the default, a week."""
+
+    @property
+    def process_of(self) -> dict[int, int]:
+        """The node of each further broker."""
+        nodes = self.brokers - self.further_brokers
+        return {nodes + node: node for node in range(1, self.further_brokers + 1)}
 
     @property
     def compacts(self) -> bool:
@@ -164,6 +174,8 @@ class ClusterShape:
         }
         if self.roll is not None:
             settings["log.roll.ms"] = str(round(self.roll * 1000))
+        if self.scrub is not None:
+            settings["log.scrub.interval.ms"] = str(round(self.scrub * 1000))
         if self.flush:
             settings["log.flush.interval.messages"] = "1"
         return settings
@@ -191,6 +203,10 @@ class ClusterClimate:
     """Mean duration of cuts, pauses and similar faults."""
     rotting: tuple[str, ...] = ()
     """The kinds of files that `rot` damages. Empty stands for all kinds."""
+    harms: tuple[str, ...] = ()
+    """What `chaos.damage` does to a file. Empty stands for everything."""
+    repairs_fail: bool = False
+    """Whether `chaos.damage` makes every segment too large for a repair."""
 
 
 def draw_shape(rng: random.Random) -> ClusterShape:

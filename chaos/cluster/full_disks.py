@@ -30,6 +30,10 @@ class FullDisks(Faults):
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
         self._actions[KIND] = self._fill
+        self._stays_full = False
+        self._give_room()
+
+    def _give_room(self) -> None:
         if KIND in self._climate.every:
             for machine in self._machines.values():
                 machine.storage.capacity = CAPACITY
@@ -46,12 +50,20 @@ class FullDisks(Faults):
             self._after(self._rng.uniform(*FULL_FOR), self._free, machine)
         return f"{[machine.node_id for machine in victims]} {'last byte' if takes_all else 'reserve'}"
 
+    def fill_brokers(self) -> None:
+        """Let the disks of all brokers reach their reserve, for good."""
+        self._trace.note("full for good")
+        self._stays_full = True
+        for machine in self._brokers():
+            machine.storage.capacity = machine.storage.used + max(0, RESERVE - _ballast(machine) - 1)
+
     def _free(self, machine: Machine) -> None:
         if machine.process is not None and any(
             each.is_full for each in machine.process.reserve.volumes.values()
         ):
             self.exercised["nodes that ran on a full disk"] += 1
-        machine.storage.capacity = CAPACITY
+        if not self._stays_full:
+            machine.storage.capacity = CAPACITY
 
     def failed(self, process: NodeProcess, error: BaseException) -> None:
         """See `Faults`."""

@@ -35,7 +35,7 @@ def kind_of(path: str) -> str:
     return path.rpartition("/")[2].lstrip("0123456789-")
 
 
-def _is_refusal_of(kind: str, error: BaseException) -> bool:
+def is_refusal_of(kind: str, error: BaseException) -> bool:
     """Whether a node stops, as documented, because of damage in this kind of file."""
     if isinstance(error, FormatError):
         return kind == META_PROPERTIES
@@ -63,7 +63,7 @@ class Rot(Faults):
         """See `Faults`. The operator replaces the disk of a node that stops because of an identity file."""
         machine = process.machine
         kind = kind_of(self._rotten.get(machine, ""))
-        if _is_refusal_of(kind, error):
+        if is_refusal_of(kind, error):
             self._trace.note("refused", machine.node_id, error)
             self.exercised[f"disk replaced after rot in {kind}"] += 1
             del self._rotten[machine]

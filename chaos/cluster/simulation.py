@@ -67,7 +67,7 @@ from chaos.judge.history import Committed, Ending, OffsetFetched, Outcome, Polle
 from chaos.replication.invariants import ReplicationInvariants, ViolationError
 from chaos.simulation.committed_reads import compare_replicas
 from chaos.simulation.convergence import problems
-from chaos.simulation.disk import DiskConditions
+from chaos.simulation.disk import CuttableStorage, DiskConditions
 from chaos.simulation.network import NetworkConditions
 from chaos.simulation.scenario import RANDOM, Scenario, override
 from chaos.simulation.trace import Trace
@@ -130,6 +130,7 @@ class ClusterHistory:
     """Runs one plan, and serves as the `CheckedCluster` of its invariants."""
 
     faults_class: type[Faults] = AllFaults
+    storage_class: type[CuttableStorage] = CuttableStorage
 
     def __init__(self, plan: Plan, *, printed: bool = False) -> None:
         self.plan = plan
@@ -143,7 +144,7 @@ class ClusterHistory:
         self.trace.note(self._climate)
         conditions = NetworkConditions(latency=(0.0002, self._shape.latency))
         self._streams = Streams(self.world, plan.chance("network"), conditions, on_arrival=self.trace.add)
-        self.invariants = ReplicationInvariants(self, self.trace, cleaner_runs=self._shape.compacts)
+        self.invariants = self._new_invariants()
         self.metadata = MetadataTruth(self.world.checks, self.invariants.image_changed)
         self._machines: dict[int, Machine] = self._build()
         self._faults = self.faults_class(
@@ -166,8 +167,13 @@ class ClusterHistory:
             TOPIC,
             COPIES,
             self._shape.partitions,
+            compacts_queue=self._shape.compacts and "compacted-queues" in self._shape.rare_clients,
+            meets_corruption="damage-running" in self._climate.every,
         )
         self._clients: list[SimulatedClient] = []
+
+    def _new_invariants(self) -> ReplicationInvariants:
+        return ReplicationInvariants(self, self.trace, cleaner_runs=self._shape.compacts)
 
     def _settings(self) -> dict[str, str]:
         shape = self._shape
@@ -199,6 +205,8 @@ class ClusterHistory:
             self._on_process_start,
             spares=controllers[shape.controllers :],
             has_several_disks=has_several_disks(self._climate),
+            process_of=shape.process_of,
+            storage_class=self.storage_class,
         )
         nodes = (*controllers, *range(1, shape.brokers + 1))
         return {node_id: Machine(site, node_id, DiskConditions()) for node_id in nodes}
@@ -337,11 +345,14 @@ class ClusterHistory:
         clients += self._rare_clients()
         self._clients = [each for each in clients if self.plan.has(each.name)]
         self._faults.clients = [each.loop for each in self._clients]
-        if isinstance(self._faults, Interventions) and self._climate.every.keys() & Interventions.KINDS:
+        if isinstance(self._faults, Interventions) and self._needs_caretaker():
             self._faults.caretaker = Caretaker(self._surroundings, CARETAKER)
             self._clients.append(self._faults.caretaker)
         for client in self._clients:
             client.start()
+
+    def _needs_caretaker(self) -> bool:
+        return not self._climate.every.keys().isdisjoint(Interventions.KINDS)
 
     def _rare_clients(self) -> list[SimulatedClient]:
         around, clients = self._surroundings, list[SimulatedClient]()
@@ -361,7 +372,7 @@ class ClusterHistory:
         if self._shape.compacts:
             clients.append(Keeper(around, KEEPER))
         if "queues" in self._shape.rare_clients:
-            clients += queue_clients(around, WORKER)
+            clients += queue_clients(around, WORKER, falls_behind="backlogs" in self._shape.rare_clients)
         if "limit-writers" in self._shape.rare_clients:
             clients.append(LimitWriter(around, LIMIT_WRITER))
         if "modern-members" in self._shape.rare_clients:

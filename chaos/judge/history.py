@@ -18,6 +18,8 @@ from zlib import crc32
 CHECKSUM_SIZE = 9
 ALTERED = -1
 """The record number for a value that was never encoded for its key."""
+MISSING = -2
+"""The record number of a dead letter which says that its record has left the log."""
 
 
 class Outcome(Enum):
@@ -186,7 +188,7 @@ class Trimmed(NamedTuple):
 
 
 class Compacted(NamedTuple):
-    """Compaction may remove a topic's records that have a newer record with the same key."""
+    """Compaction may remove a topic's records that are aborted, or have a newer record with the same key."""
 
     client: str
     at: float

@@ -129,6 +129,8 @@ class Promises:
             return True
         if not partition.compacted:
             return False
+        if self._is_undecided(slot) and not self.is_due(slot):
+            return True
         newest = self._newest.get(partition.number)
         if newest is None:
             newest = self._newest[partition.number] = self._newest_of_keys(partition)

@@ -14,6 +14,7 @@ from math import inf
 from chaos.judge.deliveries import Attempt, JudgedDelivery, JudgedSession, JudgedTask
 from chaos.judge.findings import Anomaly, Findings
 from chaos.judge.history import (
+    MISSING,
     Acknowledging,
     Acquired,
     Answered,
@@ -36,6 +37,8 @@ class _Queue:
         self.settings = settings
         self.tasks: dict[int, dict[int, JudgedTask]] = defaultdict(lambda: defaultdict(JudgedTask))
         self.starts: dict[int, list[StartFetched]] = defaultdict(list)
+        self.missing: dict[int, list[int]] = defaultdict(list)
+        """The offsets whose dead letters have no record."""
         self.is_drained = False
         self._sessions: dict[tuple[str, int], JudgedSession] = {}
 
@@ -92,11 +95,18 @@ class Queues:
             case StartFetched():
                 queue.starts[event.partition].append(event)
             case LettersRead():
-                self._read(queue, event)
-                for read, count in zip(event.records, event.counts, strict=True):
-                    queue.tasks[read.partition][read.offset].letters.append(count)
+                self._read_letters(queue, event)
             case QueueDrained():
                 queue.is_drained = True
+
+    def _read_letters(self, queue: _Queue, event: LettersRead) -> None:
+        self._read(
+            queue, event._replace(records=tuple(each for each in event.records if each.record != MISSING))
+        )
+        for read, count in zip(event.records, event.counts, strict=True):
+            queue.tasks[read.partition][read.offset].letters.append(count)
+            if read.record == MISSING:
+                queue.missing[read.partition].append(read.offset)
 
     def _read(self, queue: _Queue, event: Acquired | LettersRead) -> None:
         poll = Polled(event.client, event.at, 0, event.records, queue.settings.committed_only)
@@ -120,6 +130,10 @@ class Queues:
             for anomaly in task.anomalies(queue.settings, is_drained=queue.is_drained):
                 yield offset, anomaly
         yield from _below_start(tasks, queue.starts[partition.index])
+        for offset in queue.missing[partition.index]:
+            slot = partition.slots.get(offset)
+            if not (partition.compacted if slot is None else promises.may_be_gone(partition, slot, offset)):
+                yield offset, (Anomaly.ALTERED, "has a dead letter without the record")
         if not queue.is_drained:
             return
         first = queue.first_offset(partition.index)

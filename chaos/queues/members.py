@@ -7,7 +7,7 @@ import contextlib
 import random
 from collections.abc import AsyncIterator, Callable
 
-from chaos.judge.history import LettersRead, QueueDrained, Read, StartFetched, record_of
+from chaos.judge.history import MISSING, LettersRead, QueueDrained, Read, StartFetched, record_of
 from chaos.queues.queue import LETTER_PREFIX, task_of
 from chaos.queues.tap import TappedCluster
 from kafkawire.apis import ApiKey
@@ -138,7 +138,9 @@ async def _read_letters(cluster: TappedCluster, consumer: Consumer) -> None:
             facts = {
                 name.removeprefix(LETTER_PREFIX): (text or b"").decode() for name, text in letter.headers
             }
-            record = task_of(letter.key, letter.value, letter.headers)
+            record = (
+                MISSING if "record.missing" in facts else task_of(letter.key, letter.value, letter.headers)
+            )
             reads.append(Read(facts["topic"], int(facts["partition"]), int(facts["offset"]), record))
             counts.append(int(facts["delivery.count"]))
         note(LettersRead(client, now(), queue.group, tuple(reads), tuple(counts)))

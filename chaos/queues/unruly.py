@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 from uuid import UUID
 
@@ -33,9 +33,18 @@ PAUSE = 0.3
 MAX_BYTES = 1024 * 1024
 HABITS = {"finish": 66, "dawdle": 10, "renew": 7, "overstay": 5, "idle": 4, "vanish": 4, "close": 4}
 """The weights of what a worker does with the records of a fetch."""
+NAPS = {"finish": 2, "nap": 1}
+"""The habits of a worker that falls behind."""
+NAP = 3.5
+"""Seconds. Long enough for the cleanings that remove an aborted transaction."""
 
 
-async def misbehave(cluster: TappedCluster, rng: random.Random, is_stopped: Callable[[], bool]) -> None:
+async def misbehave(
+    cluster: TappedCluster,
+    rng: random.Random,
+    is_stopped: Callable[[], bool],
+    habits: Mapping[str, int] = HABITS,
+) -> None:
     """Run one share session after the other."""
     queue, purpose = cluster.witness.queue, cluster.new_purpose("unruly")
     while not is_stopped():
@@ -46,7 +55,7 @@ async def misbehave(cluster: TappedCluster, rng: random.Random, is_stopped: Call
                 place = PartitionId(UUID(bytes=cluster.topics[queue.topic].topic_id), index)
                 tap = await cluster.tap(leader.node_id, purpose)
                 with contextlib.closing(tap.connection):
-                    await _Session(cluster, tap, place, rng).run(is_stopped)
+                    await _Session(cluster, tap, place, rng).run(is_stopped, habits)
         await asyncio.sleep(PAUSE)
 
 
@@ -61,13 +70,13 @@ class _Session:
         self._requests = SessionRequests(cluster.witness.queue.group, f"{rng.getrandbits(64):x}", MAX_BYTES)
         self._epoch = -1
 
-    async def run(self, is_stopped: Callable[[], bool]) -> None:
+    async def run(self, is_stopped: Callable[[], bool], habits: Mapping[str, int]) -> None:
         rng, lock = self._rng, self._witness.queue.lock
         self._epoch = await self._leader_epoch()
         unsent: Acknowledgements = {}
         while not is_stopped():
             acquired, unsent = await self._fetch(unsent), {}
-            (habit,) = rng.choices(list(HABITS), list(HABITS.values()))
+            (habit,) = rng.choices(list(habits), list(habits.values()))
             if habit == "close":
                 await self._call(ApiKey.SHARE_ACKNOWLEDGE, self._requests.close())
             if habit in ("close", "vanish"):
@@ -82,11 +91,11 @@ class _Session:
                 if habit != "dawdle":
                     await self._hold(0.7 * lock)
             unsent = self._verdicts(acquired)
-            if unsent and (habit == "idle" or rng.random() < 0.5):
+            if unsent and (habit in ("idle", "nap") or rng.random() < 0.5):
                 await self._acknowledge(unsent)
                 unsent = {}
-            if habit == "idle":
-                await asyncio.sleep(lock)
+            if habit in ("idle", "nap"):
+                await asyncio.sleep(lock if habit == "idle" else NAP)
 
     def _verdicts(self, acquired: Acquired) -> Acknowledgements:
         listed = [

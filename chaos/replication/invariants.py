@@ -192,7 +192,7 @@ class ReplicationInvariants:
             self._check_complete(key)
         while shadow.end < end:
             seen = shadow.end
-            found = peek(partition.log, seen, end, truth.contents)
+            found = self._peek(partition, seen, end)
             if found and (seen < truth.pruned_to or (self.cleaner_runs and log.config.compacts)):
                 found = list(truth.before_compaction(found, seen))
             for batch in self._damaged(key, seen) if found is None else found:
@@ -213,6 +213,14 @@ class ReplicationInvariants:
                 return False
             raise ViolationError(f"{broker_id} has nothing at {seen} in a log up to {end}: {partition!r}")
         return True
+
+    def _peek(self, partition: LocalReplica, offset: int, end: int) -> list[KnownBatch] | None:
+        return peek(partition.log, offset, end, self._truth(partition.key).contents)
+
+    def _may_lack_records(self, broker_id: int, key: TopicIdPartition) -> bool:
+        """Whether a replica is electable only after it registers again, which removes it as a candidate."""
+        del key
+        return self._view.lost_power(broker_id, self._view.image.brokers[broker_id].incarnation)
 
     def _damaged(self, key: TopicIdPartition, offset: int) -> list[KnownBatch]:
         """The committed batch, if any, that belongs at an unreadable offset. Other replicas have it."""
@@ -285,8 +293,8 @@ class ReplicationInvariants:
         partition = topic.partitions[key[1]]
         last = truth.batches[-1]
         for broker_id in (*partition.isr, *partition.elr):
-            if self._view.lost_power(broker_id, image.brokers[broker_id].incarnation):
-                continue  # electable only after re-registering, which removes it from the candidates
+            if self._may_lack_records(broker_id, key):
+                continue
             shadow = self._shadows.get((broker_id, key))
             if shadow is not None and not shadow.readable:
                 continue

@@ -15,6 +15,8 @@ from chaos.cluster import simulation
 from chaos.cluster.mutants import MUTANTS as CLUSTER_MUTANTS
 from chaos.cluster.plan import Plan
 from chaos.cluster.queue_mutants import MUTANTS as QUEUE_MUTANTS
+from chaos.damage import history as damage
+from chaos.damage.mutants import MUTANTS as DAMAGE_MUTANTS
 from chaos.operations.history import run_history as run_operations_history
 from chaos.operations.mutants import MUTANTS as OPERATIONS_MUTANTS
 from chaos.quorum.mutants import MUTANTS as QUORUM_MUTANTS
@@ -57,6 +59,8 @@ class Layer:
     mutants: Mapping[str, Mutant]
     heavy: bool = False
     """Whether histories are long enough to benefit from `kraft.process.huge_pages`."""
+    history_class: type[simulation.ClusterHistory] | None = None
+    """The class that runs a `Plan`, in a layer whose histories can be traced and shrunk."""
 
 
 LAYERS: Mapping[str, Layer] = {
@@ -65,6 +69,14 @@ LAYERS: Mapping[str, Layer] = {
         simulation.run_history,
         {**CLUSTER_MUTANTS, **QUEUE_MUTANTS},
         heavy=True,
+        history_class=simulation.ClusterHistory,
+    ),
+    "damage": Layer(
+        "a cluster in which single machines lose files, are reverted or cloned, or have a wrong clock",
+        damage.run_history,
+        DAMAGE_MUTANTS,
+        heavy=True,
+        history_class=damage.DamageHistory,
     ),
     "operations": Layer(
         "a cluster whose operators restore backups and replace disks",
@@ -108,10 +120,17 @@ def _run(
             yield from outcomes
 
 
-def run_plan_in_worker(plan: Plan) -> simulation.ClusterResult:
-    """Run one history of the cluster in a process of its own."""
+def run_plan(plan: Plan, layer: str = "cluster", *, printed: bool = False) -> simulation.ClusterResult:
+    """Run one history of a layer that has a `history_class`."""
+    history_class = LAYERS[layer].history_class
+    assert history_class is not None
+    return simulation.outcome_of(history_class(plan, printed=printed))
+
+
+def run_plan_in_worker(plan: Plan, layer: str = "cluster") -> simulation.ClusterResult:
+    """Like `run_plan`, in a process of its own."""
     with multiprocessing.get_context("fork").Pool(1, _set_up_worker) as pool:
-        return pool.apply(simulation.run_plan, (plan,))
+        return pool.apply(run_plan, (plan, layer))
 
 
 def _set_up_worker() -> None:

@@ -319,7 +319,10 @@ def test_a_seed_that_is_no_number_is_one_line(option: tuple[str, str], seed: str
 @pytest.mark.parametrize(
     ("arguments", "complaint"),
     [
-        (("sim", "--layer", "nothing"), "'nothing' is not one of cluster, operations, replication, quorum"),
+        (
+            ("sim", "--layer", "nothing"),
+            "'nothing' is not one of cluster, damage, operations, replication, quorum",
+        ),
         (("sim", "--histories", "0"), "'--histories'"),
         (("sim", "--trace", "--histories", "3"), "for one history"),
         (("mutants", "--only", "nothing"), "'nothing' is neither a planted bug nor a layer"),

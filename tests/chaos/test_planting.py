@@ -12,7 +12,7 @@ from kraft.server.quorum.raft import guard
 
 pytestmark = pytest.mark.cluster
 
-WITHIN = {"cluster": 100, "operations": 100, "replication": 500, "quorum": 500}
+WITHIN = {"cluster": 100, "damage": 100, "operations": 100, "replication": 500, "quorum": 500}
 """Histories to search. The search ends at the first failure, usually within ten, so a wide limit is free."""
 
 

@@ -7,9 +7,11 @@ import pytest
 from chaos.judge.anomalies import Anomaly, check
 from chaos.judge.history import (
     ALTERED,
+    MISSING,
     Acknowledging,
     Acquired,
     Answered,
+    Compacted,
     Ended,
     Event,
     LettersRead,
@@ -106,6 +108,27 @@ def test_an_aborted_record_is_delivered_only_without_read_committed() -> None:
     aborted: list[Event] = [Sent("p", 0, 1, "t", 0, 0, 5), Ended("p", 0, 5, False, CONFIRMED)]
     assert found(aborted, got("a", 1, offset=1)) == {Anomaly.ABORTED_READ: 1}
     assert found(aborted, got("a", 1, offset=1), queue=QUEUE._replace(committed_only=False)) == {}
+
+
+@pytest.mark.parametrize(
+    "end",
+    [[], [*says("a", 2, REJECT, CONFIRMED, 1), LettersRead("z", 98, "q", (Read("t", 0, 1, MISSING),), (1,))]],
+)
+@pytest.mark.parametrize(("compacts", "commits"), [(True, False), (True, True), (False, False)])
+def test_compaction_takes_only_an_aborted_task_from_its_queue(
+    compacts: bool, commits: bool, end: list[Event]
+) -> None:
+    first = [got("a", 0.5), *says("a", 0.6, ACCEPT, CONFIRMED)]
+    second: list[Event] = [
+        Sent("p", 0, 1, "t", 0, 1, 5),
+        Ended("p", 0, 5, commits, CONFIRMED),
+        got("a", 1, offset=1),
+    ]
+    compacted: list[Event] = [Compacted("a", 0, "t")] if compacts else []
+    anomalies = found(compacted, first, second, end, DRAINED, queue=QUEUE._replace(committed_only=False))
+    assert anomalies == (
+        {} if compacts and not commits else {Anomaly.ALTERED if end else Anomaly.ABANDONED_TASK: 1}
+    )
 
 
 # -- start offsets ------------------------------------------------------------------------------------

@@ -27,7 +27,7 @@ from chaos.judge.history import (
     record_of,
 )
 from chaos.simulation.virtual_time import EPOCH_MS
-from kafkawire.errors import KafkaError
+from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.connections import Connection
 from kraft.client.consuming.consumer import LATEST, Consumer, ConsumerOptions, Fetched, TopicPartition
@@ -83,6 +83,10 @@ class ClientSurroundings:
     topic: str
     copies: str
     partitions: int
+    compacts_queue: bool = False
+    """Whether the queue's topic is compacted. Each task then has its own key."""
+    meets_corruption: bool = False
+    """Whether batches change under a running broker, which serves the freshest batches unverified."""
 
 
 class SimulatedClient:
@@ -249,12 +253,21 @@ class SimulatedReader(SimulatedClient):
         async with Consumer(cluster, options) as consumer:
             self.assign(consumer, dict.fromkeys(partitions, 0))
             while not self.stopping.is_set():
-                fetched = await consumer.poll(0.8)
+                fetched = await self._poll(consumer, 0.8)
                 self.note_poll(fetched)
                 if fetched and self.rng.random() < SEEK_CHANCE:
                     back = self.rng.randrange(MAX_SEEK_BACK)
                     positions = consumer.positions
                     self.assign(consumer, {each: max(0, positions[each] - back) for each in partitions})
+
+    async def _poll(self, consumer: Consumer, timeout: float | None = None) -> list[Fetched]:
+        try:
+            return await consumer.poll(timeout)
+        except KafkaError as error:
+            if error.code is not ErrorCode.CORRUPT_MESSAGE or not self.surroundings.meets_corruption:
+                raise
+        await self.pause(0.5)
+        return []
 
     def assign(self, consumer: Consumer, positions: dict[TopicPartition, int]) -> None:
         """Assign these positions and record the assignment."""
@@ -298,7 +311,7 @@ class LastReader(SimulatedReader):
             ends = await consumer.offsets(partitions, LATEST)
             self.assign(consumer, dict.fromkeys(partitions, 0))
             while any(consumer.positions[each] < ends[each] for each in partitions):
-                self.note_poll(await consumer.poll())
+                self.note_poll(await self._poll(consumer))
         for each in partitions:
             self.note(ReadBack(self.name, self.now, *each, ends[each], committed_only=True))
 

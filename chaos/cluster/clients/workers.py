@@ -6,11 +6,11 @@ import asyncio
 
 from chaos.cluster.clients.administrators import REPLICAS, create_topic
 from chaos.cluster.clients.clients import ClientSurroundings, LastReader, SimulatedClient
-from chaos.judge.history import Sent, encode_value
+from chaos.judge.history import Compacted, Sent, encode_value
 from chaos.queues import members
 from chaos.queues.queue import SHORT_LOCKS, Queue, headers_of, prepare_queue
 from chaos.queues.tap import TappedCluster, Witness
-from chaos.queues.unruly import misbehave
+from chaos.queues.unruly import NAPS, misbehave
 from kafkawire.errors import KafkaError
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient, ClusterOptions
@@ -32,7 +32,8 @@ SETTINGS = {
 ABORTS = 0.2
 OPEN_FOR = 0.1
 """Seconds before a transaction ends. An abort would otherwise discard the records unsent."""
-KEY = b"0"
+COMPACTED = {"cleanup.policy": "compact", "segment.ms": "2000"}
+"""A segment has several transactions, so one read does too."""
 
 
 def queue_of(surroundings: ClientSurroundings) -> Queue:
@@ -48,9 +49,11 @@ def queue_of(surroundings: ClientSurroundings) -> Queue:
     )
 
 
-def queue_clients(surroundings: ClientSurroundings, first: int) -> list[SimulatedClient]:
+def queue_clients(
+    surroundings: ClientSurroundings, first: int, *, falls_behind: bool
+) -> list[SimulatedClient]:
     """The clients that run during the faults, numbered from `first`."""
-    kinds = (Employer, Worker, UnrulyWorker, UnrulyWorker)
+    kinds = (Employer, NappingWorker) if falls_behind else (Employer, Worker, UnrulyWorker, UnrulyWorker)
     return [kind(surroundings, number) for number, kind in enumerate(kinds, first)]
 
 
@@ -61,8 +64,11 @@ class QueueFounder(SimulatedClient):
         queue = queue_of(self.surroundings)
         replicas = REPLICAS if len(self.surroundings.bootstrap) >= REPLICAS else -1
         await prepare_queue(cluster, queue, replicas)
-        await create_topic(Admin(cluster), queue.topic, queue.partitions, replicas=replicas)
+        configs = COMPACTED if self.surroundings.compacts_queue else None
+        await create_topic(Admin(cluster), queue.topic, queue.partitions, configs, replicas)
         self.note(queue.declared(self.name, self.now))
+        if configs:
+            self.note(Compacted(self.name, self.now, queue.topic))
 
 
 class Employer(SimulatedClient):
@@ -88,9 +94,11 @@ class Employer(SimulatedClient):
         producer.begin()
         for _ in range(self.rng.choice((1, 6, 20))):
             record = notebook.new_record()
-            self.note(Sent(self.name, self.now, record, queue.topic, partition, 0, number))
-            value = encode_value(record, self.name, KEY)
-            await producer.send(queue.topic, value, key=KEY, partition=partition, headers=headers_of(record))
+            key_number = record if self.surroundings.compacts_queue else 0
+            self.note(Sent(self.name, self.now, record, queue.topic, partition, key_number, number))
+            key = b"%d" % key_number
+            value = encode_value(record, self.name, key)
+            await producer.send(queue.topic, value, key=key, partition=partition, headers=headers_of(record))
         await asyncio.sleep(OPEN_FOR)
         await self.end_transaction(producer, number, commit=self.rng.random() >= ABORTS)
 
@@ -116,6 +124,15 @@ class UnrulyWorker(Worker):
 
     async def _consume(self, cluster: TappedCluster) -> None:
         await misbehave(cluster, self.rng, self.stopping.is_set)
+
+
+class NappingWorker(Worker):
+    """The only worker of a queue with a backlog. Compaction goes on between its fetches."""
+
+    async def _consume(self, cluster: TappedCluster) -> None:
+        joined = self.now  # only a member's heartbeat makes the group's state
+        await members.work(cluster, self.rng, lambda: self.now > joined)
+        await misbehave(cluster, self.rng, self.stopping.is_set, NAPS)
 
 
 class LastWorker(Worker):

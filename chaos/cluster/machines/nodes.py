@@ -9,7 +9,7 @@ import asyncio
 import random
 import uuid
 from collections.abc import Callable, Coroutine, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from types import SimpleNamespace
 from typing import Any, cast
@@ -73,6 +73,9 @@ class Site:
     """The controllers that start as learners. The last one asks for a seat."""
     has_several_disks: bool = False
     """Whether the brokers keep their logs in `DISKS`. `LOG_DIR` is then their metadata directory."""
+    process_of: Mapping[int, int] = field(default_factory=dict)
+    """The node of each broker that is a further process, as with `--processes`."""
+    storage_class: type[CuttableStorage] = CuttableStorage
 
     @property
     def founders(self) -> dict[int, Address]:
@@ -86,15 +89,16 @@ def host(machine: int) -> str:
 
 
 class Machine:
-    """The disk and the clock, which outlive a process."""
+    """The disk and the clock, which outlive a process. Only a clone needs a `name` of its own."""
 
-    def __init__(self, site: Site, node_id: int, conditions: DiskConditions) -> None:
+    def __init__(self, site: Site, node_id: int, conditions: DiskConditions, name: str = "") -> None:
         self.site = site
         self.node_id = node_id
-        self.rng = site.chance(host(node_id))
+        self.host = name or host(node_id)
+        self.rng = site.chance(self.host)
         has_several_disks = site.has_several_disks and not self.is_controller
         self.log_dirs = DISKS if has_several_disks else (LOG_DIR,)
-        self.storage = FailingStorage(self.rng) if has_several_disks else CuttableStorage(self.rng)
+        self.storage = FailingStorage(self.rng) if has_several_disks else site.storage_class(self.rng)
         self.storage.make_directory(LOG_DIR)
         self.disk = SimulatedDisk(site.world, self.rng, self.storage, conditions)
         self.clock = SimulatedClock(site.world)
@@ -163,7 +167,7 @@ class NodeProcess:
 
     def __init__(self, machine: Machine) -> None:
         self.machine = machine
-        self.loop = ProcessLoop(machine.site.world, host(machine.node_id), self._run_on_disk_thread)
+        self.loop = ProcessLoop(machine.site.world, machine.host, self._run_on_disk_thread)
         self.loop.on_error = self._fail
         self.member: QuorumMember | None = None
         self.broker: LateBroker | None = None
@@ -244,14 +248,14 @@ class NodeProcess:
         self.spawn(self.reserve.run(keeps_ballast=machine.is_controller))
         machine.site.on_start(self)
         streams = machine.site.streams
-        streams.listen((host(self.node_id), NODE_PORT), self.loop, self.node_id, server.accept)
+        streams.listen((machine.host, NODE_PORT), self.loop, self.node_id, server.accept)
 
     def _started(self) -> None:
         assert self.broker is not None
         if self.broker.metadata.image.brokers[self.node_id].fenced:
             raise ViolationError(f"broker {self.node_id} has started, but hides itself from its clients")
         self.serving = True
-        address = (host(self.node_id), KAFKA_PORT)
+        address = (self.machine.host, KAFKA_PORT)
         self.machine.site.streams.listen(address, self.loop, self.node_id, self._client)
 
     def _client(self, end: StreamEnd, _hello: object) -> None:
@@ -313,7 +317,7 @@ class NodeProcess:
     # -- parts ------------------------------------------------------------------------------------
 
     def _addresses(self) -> BrokerAddresses:
-        name = host(self.node_id)
+        name = self.machine.host
         return BrokerAddresses((Endpoint("PLAINTEXT", name, KAFKA_PORT),), PeerEndpoint(name, NODE_PORT))
 
     def _peer(
@@ -342,7 +346,7 @@ class NodeProcess:
         # Like a standalone controller, an only founder that has lost its disk must not found a second quorum.
         has_lost_quorum = len(site.founders) == 1 and self.machine.disks > 1
         voters = {} if self.node_id in site.spares or (site.spares and has_lost_quorum) else site.founders
-        own = {"directory_id": directory_id, "host": host(self.node_id), "port": NODE_PORT}
+        own = {"directory_id": directory_id, "host": self.machine.host, "port": NODE_PORT}
         quorum = QuorumConfig(self.node_id, tuple(voters), **own, **site.quorum)  # type: ignore[arg-type]
         servers = [(host(each), NODE_PORT) for each in site.controllers]
         entry = EntrySettings(servers, auto_join=self.node_id in site.spares[-1:])
@@ -366,9 +370,8 @@ class NodeProcess:
 
     def _broker(self, ids: DirectoryIds) -> LateBroker:
         site, machine = self.machine.site, self.machine
-        identity = BrokerIdentity(
-            self.node_id, CLUSTER_ID, self.incarnation, None, ids.uuids(machine.log_dirs)
-        )
+        log_dirs, node = ids.uuids(machine.log_dirs), site.process_of.get(self.node_id)
+        identity = BrokerIdentity(self.node_id, CLUSTER_ID, self.incarnation, None, log_dirs, node)
         states = DirectoryStates(machine.log_dirs, (), ids.unusable, may_go_offline=ids.may_go_offline)
         file = VoterFile(machine.storage, LOG_DIR)
         controllers = file.read() or site.founders

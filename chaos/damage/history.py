@@ -1,0 +1,170 @@
+"""The judge's rule: while a majority of a partition's copies is intact, no acknowledged record is lost,
+altered or hidden, and writes resume.
+
+A history runs as in `chaos.cluster.simulation`. After the faults, the damaged files stay as they are:
+
+1. All replicas must come into sync, and the cluster must take writes and serve all records.
+2. Damaged segments must be mended, if the brokers verify their logs often.
+3. Brokers whose damage may have gone unnoticed are restarted. Then all copies must be intact, and equal.
+4. In a history with full disks, the disks are full during the final read, which also drains the queue.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from contextlib import nullcontext
+from dataclasses import replace
+
+from chaos.cluster import full_disks
+from chaos.cluster.clients.clients import LastReader, LastWriter, SimulatedClient
+from chaos.cluster.machines.nodes import Machine, NodeProcess
+from chaos.cluster.plan import Plan
+from chaos.cluster.simulation import (
+    CONVERGENCE_TIMEOUT,
+    POLL_INTERVAL,
+    ClusterHistory,
+    ClusterResult,
+    outcome_of,
+)
+from chaos.damage.conditions import draw_scenario
+from chaos.damage.copies import storage_of
+from chaos.damage.founder import RevertedFounder
+from chaos.damage.invariants import DamageInvariants
+from chaos.damage.storage import DamageableStorage
+from chaos.judge.anomalies import Judgement
+from chaos.replication.invariants import ViolationError
+from chaos.simulation.convergence import problems
+from chaos.simulation.planting import Mutant
+from chaos.simulation.scenario import RANDOM, Scenario
+from kafkawire.aliases import TopicIdPartition
+from logstore.recovery import repair
+from replication.partition import LocalReplica
+
+FREQUENT_EXPIRY = dict.fromkeys(
+    (
+        "log.retention.check.interval.ms",
+        "producer.id.expiration.check.interval.ms",
+        "offsets.retention.check.interval.ms",
+        "transaction.remove.expired.transaction.cleanup.interval.ms",
+    ),
+    "2000",
+)
+"""The settings of a history with wrong clocks. Nothing is old enough to expire by a right clock."""
+LARGE_SEGMENTS = Mutant("every segment is too large for a repair", ((repair, "MAX_SPAN", 0),))
+SHORTER = 0.6
+"""The share of a plan's length that a history takes. The faults are frequent, and the end is long."""
+NOTICED = 2.5
+"""Seconds in which brokers notice a full disk."""
+FIRST_READER = 95
+FIRST_WRITER = 96
+
+
+class DamageHistory(ClusterHistory):
+    """Runs one plan, and serves as the `DamagedCluster` of its invariants."""
+
+    faults_class = RevertedFounder
+    storage_class = DamageableStorage
+    _faults: RevertedFounder
+    invariants: DamageInvariants
+
+    def __init__(self, plan: Plan, *, printed: bool = False) -> None:
+        super().__init__(
+            replace(plan, length=plan.length * SHORTER, scenario=draw_scenario(plan)), printed=printed
+        )
+
+    def run(self) -> Judgement:
+        """See `ClusterHistory`."""
+        with LARGE_SEGMENTS.applied() if self._climate.repairs_fail else nullcontext():
+            return super().run()
+
+    def _new_invariants(self) -> DamageInvariants:
+        return DamageInvariants(self, self.trace, cleaner_runs=self._shape.compacts)
+
+    def _settings(self) -> dict[str, str]:
+        return super()._settings() | (FREQUENT_EXPIRY if "wrong-clock" in self._climate.every else {})
+
+    def _on_process_start(self, process: NodeProcess) -> None:
+        if process.machine is not self._faults.reverted:
+            super()._on_process_start(process)
+
+    def _missing(self) -> list[str]:
+        return super()._missing() + ["the reverted founder runs"] * (self._faults.reverted is not None)
+
+    def _needs_caretaker(self) -> bool:
+        return True
+
+    # -- DamagedCluster ---------------------------------------------------------------------------
+
+    def is_harmed(self, broker_id: int, key: TopicIdPartition) -> bool:
+        """See `DamagedCluster`."""
+        return self._faults.copies.is_harmed(broker_id, key)
+
+    def storage(self, replica: LocalReplica) -> DamageableStorage:
+        """See `DamagedCluster`."""
+        machine = self._machine_of(replica)
+        assert machine is not None
+        return storage_of(machine)
+
+    def replica(self, broker_id: int, key: TopicIdPartition) -> LocalReplica | None:
+        """See `CheckedCluster`. A clone counts while it has the registration."""
+        known = self.image.brokers.get(broker_id)
+        for clone in self._faults.clones:
+            if known and clone.process and clone.process.incarnation == known.incarnation:
+                return _replica_on(clone, key)
+        return super().replica(broker_id, key)
+
+    def _machine_of(self, replica: LocalReplica) -> Machine | None:
+        candidates = (self._machines[replica.local_id], *self._faults.clones)
+        return next((each for each in candidates if _replica_on(each, replica.key) is replica), None)
+
+    def _started_after_power_cut(self, partition: LocalReplica) -> bool | None:
+        machine = self._machine_of(partition)
+        return None if machine is None else machine.power_was_lost
+
+    # -- the end ----------------------------------------------------------------------------------
+
+    def _converge(self) -> None:
+        copies = self._faults.copies
+        self._settle("all faults were healed", lambda: [*self._missing(), *problems(self, self.invariants)])
+        writer = LastWriter(self._surroundings, FIRST_WRITER)
+        writer.start()
+        self._await("a cluster with damaged files does not accept a record", 30.0, lambda: writer.done)
+        reader = LastReader(self._surroundings, FIRST_READER)
+        reader.start()
+        self._await("a cluster with damaged files does not serve its records", 30.0, lambda: reader.done)
+        self._surroundings = replace(self._surroundings, meets_corruption=False)
+        for broker_id in sorted({each.broker_id for each in copies.harms}):
+            harms = [each for each in copies.harms if each.broker_id == broker_id]
+            if any(each.unaware is self._machines[broker_id].process for each in harms):
+                self._faults.restart(broker_id)
+        self._settle("the last harm", lambda: copies.flaws(copies.harms))
+        super()._converge()
+        for topic, index, partition in self.image.topics.partitions():
+            for broker_id in partition.replicas:
+                replica = self.replica(broker_id, (topic.topic_id.bytes, index))
+                assert replica is not None
+                self.invariants.check_epochs(replica)
+
+    def _last(self) -> list[SimulatedClient]:
+        """See `ClusterHistory`. Reads and the rest of a queue need no room beyond the reserve."""
+        if full_disks.KIND in self._climate.every:
+            self._faults.fill_brokers()
+            self._run_for(NOTICED)
+        return super()._last()
+
+    def _settle(self, since: str, find: Callable[[], Iterable[str]]) -> None:
+        deadline = self.world.now + CONVERGENCE_TIMEOUT
+        while found := list(dict.fromkeys(find())):
+            if self.world.now >= deadline:
+                raise ViolationError(f"{CONVERGENCE_TIMEOUT} s after {since}: {'; '.join(found)}")
+            self._run_for(POLL_INTERVAL)
+
+
+def _replica_on(machine: Machine, key: TopicIdPartition) -> LocalReplica | None:
+    broker = machine.process.broker if machine.process else None
+    return broker.replicas.by_key(key) if broker else None
+
+
+def run_history(seed: int, scenario: Scenario = RANDOM) -> ClusterResult:
+    """As `chaos.cluster.simulation.run_history`."""
+    return outcome_of(DamageHistory(Plan(seed, scenario=scenario)))

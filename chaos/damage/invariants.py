@@ -1,0 +1,74 @@
+"""The replication invariants for a cluster with harmed copies, and the check of the leader epochs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Protocol
+
+from chaos.damage.copies import log_directory
+from chaos.damage.storage import DamageableStorage
+from chaos.replication.invariants import CheckedCluster, ReplicationInvariants, ViolationError
+from chaos.replication.known_logs import KnownBatch, Shadow, Truth
+from chaos.simulation.trace import Trace
+from kafkawire.aliases import TopicIdPartition
+from kafkawire.records import read_header
+from metadata.image import SHARE_GROUP_STATE
+from replication.partition import LocalReplica
+
+
+class DamagedCluster(CheckedCluster, Protocol):
+    """A cluster that knows its harmed copies."""
+
+    def is_harmed(self, broker_id: int, key: TopicIdPartition) -> bool:
+        """Whether a copy may lack records."""
+
+    def storage(self, replica: LocalReplica) -> DamageableStorage:
+        """The disk of a running replica."""
+
+
+class DamageInvariants(ReplicationInvariants):
+    """Holds intact copies to every invariant. A harmed copy may lack records, unless it leads."""
+
+    def __init__(self, view: DamagedCluster, trace: Trace, *, cleaner_runs: bool) -> None:
+        super().__init__(view, trace, cleaner_runs=cleaner_runs)
+        self._cluster = view
+
+    def observe(self, partitions: Iterable[LocalReplica], *, after_power_cut: bool) -> None:
+        """See `ReplicationInvariants`. No intact copy may lose its first records."""
+        partitions = list(partitions)
+        for each in partitions:
+            if each.log.start_offset and each.topic != SHARE_GROUP_STATE and not self._is_harmed(each):
+                raise ViolationError(f"an intact copy has deleted up to {each.log.start_offset}: {each!r}")
+        super().observe(partitions, after_power_cut=after_power_cut)
+
+    def _is_harmed(self, replica: LocalReplica) -> bool:
+        return self._cluster.is_harmed(replica.local_id, replica.key)
+
+    def _may_lack_records(self, broker_id: int, key: TopicIdPartition) -> bool:
+        return self._cluster.is_harmed(broker_id, key) or super()._may_lack_records(broker_id, key)
+
+    def _check_high_watermark(
+        self, broker_id: int, partition: LocalReplica, shadow: Shadow, truth: Truth
+    ) -> None:
+        if not self._is_harmed(partition):
+            super()._check_high_watermark(broker_id, partition, shadow, truth)
+
+    def _peek(self, partition: LocalReplica, offset: int, end: int) -> list[KnownBatch] | None:
+        """A read of a harmed copy could return nonsense, or show the broker its damage."""
+        if not self._is_harmed(partition):
+            return super()._peek(partition, offset, end)
+        appended = self._cluster.storage(partition).appended
+        content = appended.get(log_directory(partition.topic, partition.index), {}).get(offset)
+        if content is None:
+            return None
+        batch = KnownBatch.of(read_header(content))
+        self._truth(partition.key).contents.setdefault(batch, content)
+        return [batch]
+
+    def check_epochs(self, replica: LocalReplica) -> None:
+        """Check that each leader epoch ends where its last committed batch ends, in a converged replica."""
+        ends = {batch.epoch: batch.next_offset for batch in self._truth(replica.key).batches}
+        for epoch, end in ends.items():
+            found = replica.log.end_offset_for_epoch(epoch).end_offset
+            if end > replica.log.start_offset and found != end:
+                raise ViolationError(f"epoch {epoch} ends at {end}, but at {found} in {replica!r}")

@@ -1,0 +1,111 @@
+"""Mutants that each disable one rule for damaged copies. The simulation must detect them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+
+from chaos.damage import scenarios
+from chaos.simulation.planting import Mutant
+from kraft.server.broker.shares import letter_channel, stored_batches
+from kraft.server.broker.shares.stored_batches import StoredBatches
+from kraft.server.quorum.raft.histories import Histories
+from logstore.compaction.compaction import _Cleaning
+from logstore.log import LogSlice
+from logstore.recovery.absence import Expected
+from logstore.recovery.integrity import Integrity
+from logstore.recovery.recovery import LogLoader
+from logstore.segments.segment import Segment
+from metadata.controller.clocks import MachineClocks
+from metadata.controller.partitions import best_copy
+from metadata.log_ends import LogEnd
+from replication import partition
+from replication.fetches import sessions
+
+_confirm = Integrity.confirm
+_needs_whole_end = Integrity._needs_whole_end
+_look_for_hole = LogLoader._look_for_hole
+
+
+def _nothing(*_: object) -> None:
+    return None
+
+
+def _confirm_once(self: Integrity, found: LogSlice, offset: int) -> LogSlice:
+    return _confirm(self, found, offset) if self.unverified else found
+
+
+def _needs_end_unless_compacted(self: Integrity, segment: Segment) -> bool:
+    return _needs_whole_end(self, segment) and not self.content.is_compacted
+
+
+def _look_unless_compacted(self: LogLoader, number: int) -> None:
+    if not self._config.compacts:
+        _look_for_hole(self, number)
+
+
+def _first_in_rank(_: object, logs: Mapping[int, LogEnd]) -> int:
+    return next(iter(logs))
+
+
+def _read_and_judge_later(
+    self: StoredBatches, offset: int, found: LogSlice, aborted: Collection[int]
+) -> stored_batches._Window:
+    parsed = self._whole_batches(memoryview(found.bytes()), aborted)
+    return stored_batches._Window(offset, found.next_offset, found.size, parsed)
+
+
+MUTANTS: Mapping[str, Mutant] = {
+    "first-segment-passes-for-deleted": Mutant(
+        "a log without its first segment begins at the next one, and the followers adopt that start",
+        ((Expected, "missing_first_segment", _nothing),),
+        scenarios.LOST_SEGMENTS,
+    ),
+    "hole-passes-for-compaction": Mutant(
+        "a missing segment of a compacted log is no damage",
+        (
+            (Integrity, "_needs_whole_end", _needs_end_unless_compacted),
+            (LogLoader, "_look_for_hole", _look_unless_compacted),
+        ),
+        scenarios.LOST_COMPACTED_SEGMENTS,
+    ),
+    "batches-verified-once": Mutant(
+        "a running broker serves a batch that has changed since its first verification",
+        ((Integrity, "confirm", _confirm_once),),
+        scenarios.RUNNING_ROT,
+    ),
+    "last-leader-wins": Mutant(
+        "after unclean stops the last leader is elected, whatever its log holds",
+        ((best_copy, "best_log", _first_in_rank),),
+        scenarios.REVERTS,
+    ),
+    "damaged-replica-stays": Mutant(
+        "a replica that cannot be repaired stays in sync, and may lead",
+        ((partition, "damaged_to_drop", _nothing),),
+        scenarios.FAILING_REPAIRS,
+    ),
+    "reverted-founder-goes-on": Mutant(
+        "the first controller returns to an image from before the others joined, and nothing stops it",
+        ((Histories, "admits", lambda *_: True),),
+        scenarios.REVERTED_FOUNDERS,
+    ),
+    "wrong-clock-admitted": Mutant(
+        "a broker starts with a clock that is far ahead, and deletes its records as expired",
+        ((MachineClocks, "check", _nothing),),
+        scenarios.WRONG_CLOCKS,
+    ),
+    "epoch-starts-guessed": Mutant(
+        "a copy of a compacted log begins each leader epoch at the earliest possible offset",
+        ((_Cleaning, "_ends_epoch", _nothing), (sessions, "with_epoch_starts", lambda entry, _: entry)),
+        scenarios.MOVING_COMPACTED_LOGS,
+    ),
+    "letters-wait-for-room": Mutant(
+        "a full disk refuses dead letters, which hold back their queue and retention",
+        ((letter_channel, "RESERVE_PARTS", 1 << 62),),
+        scenarios.FULL_QUEUES,
+    ),
+    "old-bytes-judged-by-new-index": Mutant(
+        "a queue asks for the aborted transactions of a batch that it has read before a compaction",
+        ((StoredBatches, "_read", _read_and_judge_later),),
+        scenarios.COMPACTED_BACKLOGS,
+    ),
+}

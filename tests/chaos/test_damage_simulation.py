@@ -1,0 +1,37 @@
+"""While a majority of a partition's copies is intact, no acknowledged record is lost, and writes resume."""
+
+from __future__ import annotations
+
+import pytest
+
+from chaos.cluster.simulation import ClusterResult
+from chaos.damage import scenarios
+from chaos.simulation.layers import run_seeds
+
+pytestmark = pytest.mark.cluster
+
+HISTORIES = 25
+
+
+@pytest.mark.long
+def test_no_history_loses_a_record() -> None:
+    assert [each for each in run_seeds("damage", 0, HISTORIES, jobs=1) if each.problem is not None] == []
+
+
+@pytest.mark.parametrize(
+    ("name", "harm"),
+    [
+        ("LOST_SEGMENTS", "remove a stopped broker's .log"),
+        ("RUNNING_ROT", "flip a running broker's .log"),
+        ("FAILING_REPAIRS", "harms mended"),
+        ("REVERTS", "a machine was reverted"),
+        ("REVERTED_FOUNDERS", "the founder was reverted"),
+        ("CLONES", "a machine was cloned"),
+        ("WRONG_CLOCKS", "a machine started with a wrong clock"),
+    ],
+)
+def test_each_harm_takes_place_and_costs_no_record(name: str, harm: str) -> None:
+    (outcome,) = run_seeds("damage", 0, 1, jobs=1, scenario=getattr(scenarios, name))
+    assert isinstance(outcome, ClusterResult)
+    assert outcome.problem is None
+    assert harm in dict(outcome.exercised)
