@@ -235,13 +235,26 @@ async def replay(
     *,
     limit: Annotated[int | None, typer.Option(metavar="N", help="Only the oldest N letters")] = None,
     keep: Annotated[bool, typer.Option("--keep", help="Leave the letters in the dead letter topic")] = False,
+    topics: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--topic",
+            metavar="TOPIC",
+            help="Only the letters of this topic or pattern; can be repeated",
+            autocompletion=complete_topics,
+        ),
+    ] = None,
 ) -> None:
     """Move dead letters back into the queue, as new tasks.
 
     Shows a preview unless --execute is given. The workers may keep running.
     """
+    if not (topics or session.is_preview):
+        await dead_letters.require_one_topic(session.target, queue)
     plan = session.previewed(
-        await dead_letters.plan_letter_replay(session.target, queue, limit=limit, keeps_letters=keep)
+        await dead_letters.plan_letter_replay(
+            session.target, queue, limit=limit, keeps_letters=keep, only=topics or ()
+        )
     )
     session.warn(*plan.notes)
     if plan.count and session.proceeds(f"replay {counted(plan.count, 'dead letter')} of queue {queue}"):

@@ -82,6 +82,12 @@ DEEDS = (
         "test_a_replay_reads_bare_letters_from_the_topic_and_removes_no_letter_that_it_has_not_sent",
     ),
     Deed(
+        "command",
+        "`kraft queues replay --execute` for a queue of several topics",
+        "goes only to the topics that `--topic` names",
+        "admin/queues/test_queue_commands.py::test_with_acls_the_user_names_the_topics_of_a_replay",
+    ),
+    Deed(
         "command, console",
         "every other change, such as `kraft replay`, `copy` and `apply`",
         "uses the user's own login, and writes to the topics that the user names",

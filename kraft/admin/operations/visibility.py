@@ -7,13 +7,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from kafkawire.access.acls import AclOperation
+from kafkawire.access.acls import ANY, AclOperation, PatternType, ResourceType
 from kafkawire.apis import ApiKey
 from kafkawire.authorized_operations import bits
 from kafkawire.errors import ErrorCode
 from kafkawire.frequent.metadata_client import MetadataRequest, MetadataResponse
 from kafkawire.protocol.cluster.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 from kafkawire.protocol.groups.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
+from kafkawire.protocol.security.describe_acls import DescribeAclsRequest, DescribeAclsResponse
 from kafkawire.protocol.topics.describe_topic_partitions import (
     DescribeTopicPartitionsRequest,
     DescribeTopicPartitionsResponse,
@@ -83,3 +84,10 @@ async def lacks_on_topic(target: Target, topic: str, operation: AclOperation) ->
         return False
     granted = [each.topic_authorized_operations for each in got.topics]
     return any(each > 0 and not each & bits([operation]) for each in granted)
+
+
+async def has_acls(target: Target) -> bool:
+    """Whether a broker has an authorizer. Raises OperationError."""
+    request = DescribeAclsRequest(ResourceType.TOPIC, MADE_UP, PatternType.LITERAL, None, None, ANY, ANY)
+    got = await ask_any(target, ApiKey.DESCRIBE_ACLS, request, DescribeAclsResponse)
+    return got.error_code != ErrorCode.SECURITY_DISABLED

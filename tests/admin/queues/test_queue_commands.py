@@ -15,7 +15,7 @@ from kraft.admin.operations.configs.changes import alter_configs
 from kraft.admin.operations.configs.reading import ConfigScope
 from kraft.admin.operations.coordinators import Coordinators
 from kraft.admin.operations.errors import OperationError
-from kraft.admin.operations.groups.offsets import commit_offsets, fetch_offsets
+from kraft.admin.operations.groups.offsets import alter_share_offsets, commit_offsets, fetch_offsets
 from kraft.admin.operations.groups.removal import apply_group_deletion, plan_group_deletion
 from kraft.admin.operations.records.producing import RecordDraft, produce_records
 from kraft.admin.operations.records.query import RecordQuery
@@ -233,6 +233,24 @@ async def test_the_figures_need_describe_on_the_group_and_its_topics(secured, na
         found = await figures(user, name, lambda each: each.depth == 6)
         assert (found.oldest_ms // HOUR_MS, found.in_flight, found.are_settings_known) == (6, 0, False)
         assert "you lack DESCRIBE_CONFIGS" in found.gaps[0]
+        await apply_group_deletion(admin, await plan_group_deletion(admin, [name]))
+
+
+@pytest.mark.cluster
+async def test_with_acls_the_user_names_the_topics_of_a_replay(secured, name):
+    letters, added, cli = f"dlq.{name}", f"{name}-added", CommandRunner()
+    async with secured.target() as admin:
+        for topic in (name, added):
+            await fill_tasks(admin, topic, 1)
+        await create_queue(admin, name, name, letters)
+        await alter_share_offsets(admin, name, {(added, 0): 0})
+        await produce_records(admin, letters, [letter(name, each, 0, b"again") for each in (name, added)])
+        line = (name, *secured.flags("admin"))
+        assert (await cli.run_json("queues replay", *line))["destinations"] == {name: 1, added: 1}
+        assert "--topic" in (await cli.run("queues replay --execute", *line, status=2)).stderr
+        assert "has no topic" in (await cli.run("queues replay --topic", letters, *line, status=2)).stderr
+        await cli.run("queues replay --execute --topic", name, *line)
+        assert [len(await stored(admin, each)) for each in (name, added)] == [2, 1]
         await apply_group_deletion(admin, await plan_group_deletion(admin, [name]))
 
 

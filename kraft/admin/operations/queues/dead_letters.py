@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import AsyncExitStack, aclosing
+from fnmatch import fnmatchcase
 from typing import Final, NamedTuple
 
 import msgspec
@@ -36,7 +37,7 @@ from kraft.admin.operations.topics.lookup import (
 )
 from kraft.admin.operations.topics.offsets import EARLIEST, list_offsets
 from kraft.admin.operations.topics.removal import PartitionCut, TruncationPlan, apply_truncation
-from kraft.admin.operations.visibility import lacks_on_topic
+from kraft.admin.operations.visibility import has_acls, lacks_on_topic
 from kraft.client.cluster import CachedTopic
 from kraft.client.producing.outbox import ignore
 
@@ -192,9 +193,20 @@ class _Sorter:
         if self.foreign:
             yield f"{counted(self.foreign, 'record')} of other queues will stay"
         if self.orphans:
-            yield f"{counted(self.orphans, 'letter')} will stay: the task or its topic is gone"
+            yield f"{counted(self.orphans, 'letter')} will stay: the task or its topic is gone or left out"
         if staying := self.destinations.total() - (0 if keeps_letters else self.removable):
             yield f"{counted(staying, 'replayed letter')} will stay, and another replay sends them again"
+
+
+async def require_one_topic(target: Target, queue: str) -> None:
+    """Raise OperationError if the headers of letters could lead an unseen replay past an ACL.
+
+    A worker can add any topic that it sees to its queue, and may be able to write letters itself.
+    """
+    topics = (await share_group(target, queue)).topics
+    if len(topics) > 1 and await has_acls(target):
+        advice = "See the preview, and name each topic that may get tasks with --topic."
+        raise invalid(f"queue {queue!r} has {len(topics)} topics, and the cluster has ACLs", advice)
 
 
 async def plan_letter_replay(
@@ -204,11 +216,17 @@ async def plan_letter_replay(
     limit: int | None = None,
     keeps_letters: bool = False,
     max_seconds: float | None = None,
+    only: Collection[str] = (),
 ) -> LetterReplay:
-    """Preview the replay of all dead letters, or of the oldest `limit`."""
+    """Preview the replay of all dead letters, or of the oldest `limit`. `only` has patterns of topics."""
     if limit is not None and limit < 1:
         raise invalid(f"the limit is {limit}", "Ask for one letter or more.")
-    topics = await fetch_topics(target, (await share_group(target, queue)).topics)
+    names = (await share_group(target, queue)).topics
+    for pattern in only:
+        if not any(fnmatchcase(each, pattern) for each in names):
+            raise invalid(f"queue {queue!r} has no topic {pattern!r}", "See `kraft queues describe`.")
+    chosen = [name for name in names if any(fnmatchcase(name, each) for each in only or ["*"])]
+    topics = await fetch_topics(target, chosen)
     topic = await require_topic(target, await dead_letter_topic(target, queue))
     if not keeps_letters and await lacks_on_topic(target, topic.name, AclOperation.DELETE):
         raise denial(ErrorCode.TOPIC_AUTHORIZATION_FAILED, "DELETE", f"replayed letters leave {topic.name}")
