@@ -322,6 +322,29 @@ async def test_a_trust_store_without_the_nodes_authority_is_logged_and_does_not_
     ] == [True]
     assert b.contents() == before
 
+    for name in ("ca.pem", "ca.key"):
+        shutil.copy(b.folder.path / name, a.folder.path)
+    old, cluster.days = cluster.issuers(), 8
+    await cluster.run()
+    assert cluster.issuers() == old, "no node trusts the new authority yet"
+    assert "Start the rollover again" in logged(caplog, "rollover.waiting")[-1]
+    await a.rollover("start", "--wait", "0")
+    await cluster.run()
+    assert len(cluster.issuers() - old) == len(b.folder.authorities()) == 1
+
+
+async def test_the_advice_for_a_missing_key_works(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    cluster = Cluster(tmp_path, age=300)
+    a, b, _ = cluster.members
+    a.folder.authority_key.unlink()
+    await cluster.run(2)
+    assert ["Copy the file from a node" in each for each in logged(caplog, "certificate.not_renewed")] == [
+        True
+    ]
+    shutil.copy(b.folder.authority_key, a.folder.path)
+    await cluster.run(1)
+    assert a.folder.read("node", "node").expires > datetime.now(UTC) + timedelta(days=300)
+
 
 async def test_start_refuses_a_folder_of_no_node_and_a_wait_beyond_the_authority(tmp_path: Path) -> None:
     node = Cluster(tmp_path, age=3640).members[0]

@@ -41,7 +41,10 @@ _NODE: Final = "kraft certificates node broker-1 kafka1.example.com 10.0.0.1"
 _RELOAD: Final = "Copy each file to its machine. Running nodes load a replaced file without a restart."
 _MS: Final = timedelta(milliseconds=1)
 _WAIT: Final = timedelta(days=7)
-_SPREADS: Final = "The nodes take this step from this node within seconds, and log `rollover.step`."
+_SPREADS: Final = (
+    "The nodes take this step from this node within seconds, and log `rollover.step`. "
+    "Upgrade any node older than 0.6.0, or give it this ca.pem and ca.key."
+)
 
 Folder = Annotated[Path, typer.Option("--dir", metavar="FOLDER", help="The folder of the authority")]
 Days = Annotated[int, typer.Option(metavar="DAYS", min=1, max=_MAX_DAYS, help="How long it is valid")]

@@ -185,6 +185,8 @@ def _read_progress(folder: CertificateFolder) -> tuple[Progress, str]:
     progress = SharedAuthority(folder).progress()
     if (chain := folder.next_chain()) and not Validity.of(chain).covers(folder.now):
         return progress, "finds the new authority out of date. Check the clocks, or start the rollover again."
+    if chain and all(each.certificate != chain[-1] for each in folder.authorities()):
+        return progress, "lacks the new authority in ca.pem. Start the rollover again."
     return progress, ""
 
 

@@ -129,6 +129,8 @@ class SecureFiles:
     @staticmethod
     def _is_due(folder: CertificateFolder, hosts: tuple[str, ...]) -> bool:
         """Whether the node needs a new certificate. Raises an error if nobody would accept one now."""
+        if not folder.authority_key.exists():
+            raise JoinError(f"{folder.authority_key} is missing. Copy the file from a node that works.")
         folder.check_trusted()
         if problem := folder.date_problem():
             raise JoinError(f"{problem}, run `kraft certificates rollover start --dir {folder.path}`.")
