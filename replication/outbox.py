@@ -8,7 +8,7 @@ from typing import Generic, TypeVar
 P = TypeVar("P")
 
 
-def _ignore(partition: object) -> None:
+def _ignore(*arguments: object) -> None:
     """Ignore a truncation; the default for logs without checkpoints."""
 
 
@@ -16,16 +16,23 @@ class PendingWork(Generic[P]):
     """ISR changes to send and logs to sync.
 
     `awake` has the partitions with running deadlines or recent appends. `wake` is called when new work
-    arrives. `on_truncated` is called right after a truncation, before the next append.
+    arrives. `on_truncated` is called right after a truncation, before the next append. `keep_cut` is
+    called before a truncation that may cut committed records, with the offset of the first record that goes.
     """
 
-    def __init__(self, wake: Callable[[], None], on_truncated: Callable[[P], None] = _ignore) -> None:
+    def __init__(
+        self,
+        wake: Callable[[], None],
+        on_truncated: Callable[[P], None] = _ignore,
+        keep_cut: Callable[[P, int], None] = _ignore,
+    ) -> None:
         self.isr_changes: dict[P, None] = {}
         self.unsynced: dict[P, None] = {}
         self.awake: dict[P, bool | None] = {}
         """True marks a partition without an event since its last idle check."""
         self._wake = wake
         self.on_truncated = on_truncated
+        self.keep_cut = keep_cut
 
     def want_isr_change(self, partition: P) -> None:
         self.isr_changes[partition] = None

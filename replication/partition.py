@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from msgspec.structs import replace
+
 from kafkawire.errors import ErrorCode, KafkaError
 from logstore.epochs import EpochStart
 from logstore.invariants import violated
@@ -60,7 +62,10 @@ class LocalReplica:
         self.health: int = Health.INTACT
         """The log's health, as far as the cluster's feature level lets other nodes learn of it."""
         self.local_id = local_id
-        self.settings = settings
+        self.settings = self._configured = settings
+        self._is_new_copy = False
+        """Whether a reassignment adds this replica, which is not in sync yet."""
+        self._follows_unclean_election = False
         self.outbox = outbox
         self.role: ReplicaRole = OfflineRole(-1)
         self.high_watermark = min(max(high_watermark, log.start_offset), log.end_offset)
@@ -144,12 +149,17 @@ class LocalReplica:
         was_in_isr, self.is_in_isr = self.is_in_isr, self.local_id in image.isr
         if was_in_isr and not self.is_in_isr:
             self.notify_watchers()
-        self.outbox.awake[self] = None
-        self._sync_if_owed()
+        self._follows_unclean_election = image.recovering
+        self._is_new_copy = self.local_id in image.adding and not self.is_in_isr
+        self.configure(self._configured)
 
     def configure(self, settings: ReplicationSettings) -> None:
-        """Apply new settings."""
-        self.settings = settings
+        """Apply new settings.
+
+        A new copy acknowledges only synced records: the old copy may be deleted once this one is in sync.
+        """
+        self._configured = settings
+        self.settings = replace(settings, sync_before_acknowledging=True) if self._is_new_copy else settings
         self.outbox.awake[self] = None
         self._sync_if_owed()
 
@@ -612,8 +622,12 @@ class LocalReplica:
         log = self.log
         end = min(agreed_end(log, diverging), log.end_offset)
         was_compacted = max(end, log.start_offset) < log.compaction.compacted_to
+        # An empty leader's reply equals COPY_ANEW, which only damaged and compacted logs get.
+        is_replaced = diverging == COPY_ANEW and (self.health != Health.INTACT or log.config.compacts)
+        if self._follows_unclean_election or not is_replaced:
+            self._keep_committed(end)
         if diverging == COPY_ANEW or (was_compacted and not self.is_electable):
-            self.restart_at(0)
+            self._empty(0)
         else:
             log.truncate_to(end)
             self._after_truncation()
@@ -622,6 +636,19 @@ class LocalReplica:
         """Empty the log and copy from `offset` on."""
         if isinstance(self.role, LeaderRole):
             violated("a leader never empties its log", replica=self, offset=offset)
+        self._keep_committed(offset)
+        self._empty(offset)
+
+    def _keep_committed(self, offset: int) -> None:
+        """Have the records from `offset` on set aside, if any may have been committed.
+
+        The high watermark lags, above all after a kill. So after an unclean election all records count.
+        """
+        offset = max(offset, self.log.start_offset)
+        if offset < (self.log.end_offset if self._follows_unclean_election else self.high_watermark):
+            self.outbox.keep_cut(self, offset)
+
+    def _empty(self, offset: int) -> None:
         self.log.reset_to(offset)
         self._set_high_watermark(offset)
         self._after_truncation()

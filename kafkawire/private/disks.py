@@ -29,6 +29,15 @@ class DamagedLog(msgspec.Struct, frozen=True):
     lacking: tuple[int, ...] = ()
 
 
+class CutLog(msgspec.Struct, frozen=True):
+    """A stray log with committed records that a truncation has cut, by its directory's absolute path."""
+
+    path: str
+    topic: str
+    partition: int
+    size: int
+
+
 class DirectorySpace(msgspec.Struct, frozen=True):
     """A log directory by its absolute path. While `is_full`, the directory takes no records of clients."""
 
@@ -39,6 +48,8 @@ class DirectorySpace(msgspec.Struct, frozen=True):
     stray_size: int
     damaged: tuple[DamagedLog, ...] = ()
     """At most MAX_LISTED_DAMAGE of the broker's damaged replicas."""
+    cuts: tuple[CutLog, ...] = ()
+    """They count among the `strays` too."""
 
 
 class DiskSpace(msgspec.Struct, frozen=True):

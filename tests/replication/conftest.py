@@ -153,11 +153,18 @@ class Broker:
     sessions: ReplicaSessions = field(init=False)
     fetchers_told: list[LeaderFetcher] = field(init=False)
     cuts: list[LocalReplica] = field(init=False)
+    kept: list[range] = field(init=False)
+    """The offsets that were to be set aside before each truncation."""
 
     def __post_init__(self) -> None:
         self.fetchers_told = []
         self.cuts = []
-        outbox = PendingWork(lambda: None, self.cuts.append)
+        self.kept = []
+        outbox: PendingWork[LocalReplica] = PendingWork(
+            lambda: None,
+            self.cuts.append,
+            lambda replica, offset: self.kept.append(range(offset, replica.log.end_offset)),
+        )
         settings = Settings(self.broker_id, self.static)
         self.replicas = Replicas(self.broker_id, self.host, settings, outbox, self.fetchers_told.append)
         self.sessions = ReplicaSessions(1)

@@ -127,7 +127,9 @@ def test_a_replica_that_joins_short_of_the_end_has_time_to_reach_it(make_bench: 
     bench.produce(1, b"c")
     bench.controller.ask(AlterPartitionReassignments((Reassignment("t", 0, (1, 2, 3)),)), bench.now)
     bench.hear()
-    bench.fetch(3, 1, times=2, max_bytes=1)
+    bench.fetch(3, 1, max_bytes=1)
+    bench.sync(3)
+    bench.fetch(3, 1, max_bytes=1)
     assert bench.alter(1) == [ErrorCode.NONE]
     assert members(bench) == ALL
     bench.partition(1).tick(bench.now + 9.0)

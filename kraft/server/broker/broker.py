@@ -383,7 +383,7 @@ class BrokerServer:
         turns = Turns(clock.monotonic)
         links = ControllerLinks(identity.node_id, controllers, make_peer, self._controller_connected)
         session_timeout = configuration.seconds("broker.session.timeout.ms")
-        outbox = PendingWork(self._outbox_filled, directories.log_truncated)
+        outbox = PendingWork(self._outbox_filled, directories.log_truncated, directories.cut_records.keep)
         base = self._base = _Base(
             identity=identity,
             configuration=configuration,

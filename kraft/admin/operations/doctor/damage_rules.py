@@ -1,4 +1,4 @@
-"""The rule on replicas with unreadable records."""
+"""The rules on records that are unreadable, or were cut off."""
 
 from __future__ import annotations
 
@@ -7,9 +7,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
 from kafkawire.private.disks import DamagedLog
-from kraft.admin.operations.doctor.findings import Evidence, Finding, partly_covered
+from kraft.admin.operations.doctor.findings import Evidence, Finding, partly_covered, topic_flags
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.topics.lookup import STATE_TOPICS
+from kraft.admin.operations.units import format_size
 
 _Damage = Mapping[tuple[str, int], Mapping[int, DamagedLog]]
 """By partition, and then by broker."""
@@ -63,6 +64,21 @@ def _without_intact_state(lost: _Damage) -> Finding:
     )
     command = f"kraft topics describe {min(lost)[0]}"
     return Finding("records-damaged", "critical", summary, _subjects(lost), advice, command)
+
+
+def cut_records(evidence: Evidence) -> Iterator[Finding]:
+    """Finds the copies of committed records that replicas had to cut to follow their leader."""
+    cuts = [(each.broker, cut) for each in evidence.directories for cut in each.cuts]
+    if cuts:
+        partitions = counted(len({(cut.topic, cut.partition) for _, cut in cuts}), "partition")
+        summary = f"{partitions} lost records that may have been committed: the new leader lacked them."
+        subjects = tuple(f"broker {broker} {cut.path} ({format_size(cut.size)})" for broker, cut in cuts)
+        advice = (
+            "Each directory has a segment file with the cut records, and log.records_cut in the broker's "
+            "log has their offsets. Copy what you need, and then remove the directories."
+        )
+        command = f"kraft log-dirs remove-strays {topic_flags(cut.topic for _, cut in cuts)}"
+        yield Finding("records-cut", "warning", summary, subjects, advice, command)
 
 
 def _without_intact_replica(lost: _Damage) -> Finding:

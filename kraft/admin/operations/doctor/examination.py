@@ -52,6 +52,7 @@ RULES: Final = {
     "certificates": node_rules.certificates,
     "authorizers": node_rules.authorizers,
     "damaged logs": damage_rules.damaged_replicas,
+    "cut records": damage_rules.cut_records,
     "replicas": topic_rules.replicas,
     "replication factors": topic_rules.replication_factors,
     "min.insync.replicas": topic_rules.min_insync_replicas,

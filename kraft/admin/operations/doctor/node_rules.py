@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from datetime import UTC
 from typing import Final
 
+from msgspec.structs import replace
+
 from kraft.admin.operations.cluster.overview import count_machines
 from kraft.admin.operations.doctor.findings import Evidence, Finding, Severity, partly_covered
 from kraft.admin.operations.safe_text import counted
@@ -180,7 +182,15 @@ def reserves(evidence: Evidence) -> Iterator[Finding]:
 
 def strays(evidence: Evidence) -> Iterator[Finding]:
     """Finds logs that belong to no replica. They are a warning on a disk that is short of space."""
-    if holders := [each for each in evidence.directories if each.strays]:
+    without_cuts = (  # `damage_rules` names those
+        replace(
+            each,
+            strays=each.strays - len(each.cuts),
+            stray_size=each.stray_size - sum(cut.size for cut in each.cuts),
+        )
+        for each in evidence.directories
+    )
+    if holders := [each for each in without_cuts if each.strays]:
         limit = evidence.limits.max_disk_percent
         is_short = any(each.is_full or (each.used_share or 0) * 100 > limit for each in holders)
         number, size = sum(each.strays for each in holders), sum(each.stray_size for each in holders)

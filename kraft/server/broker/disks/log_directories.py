@@ -29,6 +29,7 @@ from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.disks.closed_logs import CLOSED_LOGS, ClosedLog, read_closed_logs, write_closed_logs
 from kraft.server.broker.disks.cluster_memory import ClusterMemory
+from kraft.server.broker.disks.cut_records import CutRecords
 from kraft.server.broker.disks.directory_states import DirectoryStates
 from kraft.server.broker.disks.found_logs import FoundLog, ambiguous, choose_log
 from kraft.server.broker.disks.future_logs import FUTURE, FutureLogs, NoRoomForSwapError
@@ -102,6 +103,7 @@ class LogDirectories:
         self.paths = tuple(paths)
         self.reserve = reserve or DiskReserve(storage, paths, clock)
         self._census = StrayCensus(storage)
+        self.cut_records = CutRecords(storage, self.reserve)
         self.states = states or DirectoryStates(paths)
         self.offline_logs: dict[TopicIdPartition, None] = {}
         """The logs that have gone offline, until the metadata say so."""

@@ -13,7 +13,8 @@ from kraft.server.broker.disks.stray_logs import STRAY
 from kraft.server.stepping.disk_threads import in_disk_thread
 from logstore.disk.storage import Storage, StorageError
 
-_NAME: Final = re.compile(r"(.+?)-([0-9]+)(?:\.([0-9a-f]{32}|unknown)(?:\.[0-9]+)?)?(\.old)?" + STRAY)
+CUT: Final = ".cut"
+_NAME: Final = re.compile(r"(.+?)-([0-9]+)(?:\.([0-9a-f]{32}|unknown)(?:\.[0-9]+)?)?(\.old|\.cut)?" + STRAY)
 
 
 class StrayLog(NamedTuple):
@@ -25,6 +26,11 @@ class StrayLog(NamedTuple):
     topic_id: UUID | None
     is_outdated: bool
     size: int
+
+    @property
+    def is_cut(self) -> bool:
+        """Whether the log has the records that a truncation has cut (see `cut_records`)."""
+        return self.directory.endswith(CUT + STRAY)
 
 
 class StrayCensus:

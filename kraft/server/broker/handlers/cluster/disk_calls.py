@@ -13,6 +13,7 @@ from kafkawire.private.call import Nothing
 from kafkawire.private.disks import (
     MAX_LISTED_DAMAGE,
     MAX_LISTED_STRAYS,
+    CutLog,
     DamagedLog,
     DirectorySpace,
     DiskSpace,
@@ -36,8 +37,13 @@ async def describe_space(context: BrokerContext, _: Nothing) -> DiskSpace:
     for path, strays in (await context.log_directories.stray_logs()).items():
         volume, size = context.log_directories.reserve.volumes[path], sum(each.size for each in strays)
         logs = tuple(log for directory, log in damaged if directory == path)
+        cuts = tuple(
+            CutLog(absolute_path(each.directory), each.topic, each.partition, each.size)
+            for each in strays
+            if each.is_cut
+        )
         directories.append(
-            DirectorySpace(absolute_path(path), volume.reserve, volume.is_full, len(strays), size, logs)
+            DirectorySpace(absolute_path(path), volume.reserve, volume.is_full, len(strays), size, logs, cuts)
         )
     return DiskSpace(tuple(directories))
 

@@ -1,0 +1,94 @@
+"""Keeps a copy of the committed records that a truncation cuts, until an operator removes the copy.
+
+The copy is a stray log `topic-partition.<topic id>.cut-stray` with one segment file. The directory has no
+file with a topic id, so no release takes it for a replica's log.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from itertools import count
+from typing import Final
+from uuid import UUID
+
+from kafkawire.errors import KafkaError
+from kraft.process.events import Events
+from kraft.server.broker.disks.log_names import deleted_name, parent_of, stem_of
+from kraft.server.broker.disks.reserve import DiskReserve
+from kraft.server.broker.disks.stray_census import CUT, StrayCensus
+from kraft.server.broker.disks.stray_logs import STRAY
+from logstore.disk.files import LOG, path_of
+from logstore.disk.storage import Storage, StorageFullError
+from logstore.log import Log
+from replication.partition import LocalReplica
+
+MAX_BYTES_PER_CUT: Final = 64 << 20
+"""The copy is written on the event loop, just before the truncation."""
+MAX_BYTES: Final = 1 << 30
+MAX_CUTS: Final = 1000
+"""The limits of one log directory. Earlier copies never give way."""
+_CHUNK: Final = 1 << 20
+
+
+class CutRecords:
+    """The copies in a broker's log directories."""
+
+    def __init__(self, storage: Storage, reserve: DiskReserve) -> None:
+        self._storage = storage
+        self._reserve = reserve
+        self._census = StrayCensus(storage)
+        self._events = Events("log")
+
+    def keep(self, replica: LocalReplica, offset: int) -> None:
+        """Copy the records from `offset` on durably, as far as there is room. Raises StorageError."""
+        log, kept_to, directory = replica.log, offset, ""
+        cuts = [each.size for each in self._census.within(parent_of(log.directory)) if each.is_cut]
+        if len(cuts) < MAX_CUTS:
+            room = min(MAX_BYTES_PER_CUT, MAX_BYTES - sum(cuts), self._spare_bytes(log))
+            with contextlib.suppress(StorageFullError):
+                directory, kept_to = self._write(replica, offset, room)
+        self._events.warning(
+            "log.records_cut",
+            topic=replica.topic,
+            partition=replica.index,
+            offset=offset,
+            end=log.end_offset,
+            kept_to=kept_to,
+            directory=directory,
+        )
+
+    def _spare_bytes(self, log: Log) -> int:
+        """The copies leave the disk twice its reserve."""
+        _, usable = self._storage.space(parent_of(log.directory))
+        return MAX_BYTES if usable < 0 else usable - 2 * self._reserve.volume_of(log.directory).reserve
+
+    def _write(self, replica: LocalReplica, offset: int, room: int) -> tuple[str, int]:
+        """Returns the copy's directory and end offset. A start removes an unfinished copy."""
+        storage, parent = self._storage, parent_of(replica.log.directory)
+        stem = stem_of(parent, f"{replica.topic}-{replica.index}", UUID(bytes=replica.key[0]))
+        names = (f"{stem}{f'.{number}' if number else ''}{CUT}{STRAY}" for number in count())
+        directory = next(name for name in names if not storage.exists(name))
+        unfinished = deleted_name(storage, stem + CUT)
+        try:
+            storage.make_directory(unfinished)
+            kept_to = self._copy(replica.log, offset, room, path_of(unfinished, offset, LOG))
+            storage.sync_directory(unfinished)
+            storage.rename(unfinished, directory)
+        except StorageFullError:
+            storage.remove_directory(unfinished)
+            raise
+        storage.sync_directory(parent)
+        return directory, kept_to
+
+    def _copy(self, log: Log, offset: int, room: int, path: str) -> int:
+        size = 0
+        with contextlib.closing(self._storage.open(path, create=True)) as file:
+            with contextlib.suppress(KafkaError):  # the copy ends before a damaged batch
+                while size < room:
+                    batches = log.read(offset, min(_CHUNK, room - size), up_to=log.end_offset)
+                    if not 0 < batches.size <= room - size:
+                        break
+                    file.write_at(size, batches.verified())
+                    size, offset = size + batches.size, batches.next_offset
+            file.sync()
+        return offset

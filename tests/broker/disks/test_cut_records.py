@@ -1,0 +1,84 @@
+"""Committed records that a truncation cuts are kept as a stray log, within limits."""
+
+from __future__ import annotations
+
+import random
+from uuid import UUID
+
+import pytest
+
+from kafkawire.records import build_batch, headers
+from kraft.process.clock import SystemClock
+from kraft.server.broker.disks import cut_records
+from kraft.server.broker.disks.log_directories import LogDirectories
+from kraft.server.broker.disks.stray_census import StrayCensus
+from logstore.config import LogConfig
+from logstore.disk.files import read_whole
+from logstore.disk.memory import MemoryStorage
+from logstore.log import EpochEnd
+from replication.outbox import PendingWork
+from replication.partition import LocalReplica
+from replication.settings import ReplicationSettings
+
+ROOT, TOPIC_ID = "data", UUID(int=7)
+BATCH = build_batch([(0, None, bytes(400))])
+
+
+@pytest.fixture
+def storage() -> MemoryStorage:
+    made = MemoryStorage(random.Random(1))
+    made.make_directory(ROOT)
+    made.sync_directory("")
+    return made
+
+
+def with_ten_committed(storage: MemoryStorage) -> LocalReplica:
+    place = LogDirectories(storage, [ROOT], SystemClock())
+    log, _ = place.open("orders", TOPIC_ID, 0, LogConfig(segment_bytes=3 * len(BATCH)))
+    for _ in range(10):
+        log.append_as_leader(BATCH, 0, 0)
+    outbox = PendingWork(lambda: None, place.log_truncated, place.cut_records.keep)
+    return LocalReplica(
+        "orders", (TOPIC_ID.bytes, 0), log, 1, ReplicationSettings(), outbox, high_watermark=10
+    )
+
+
+def kept_offsets(storage: MemoryStorage) -> list[list[int]]:
+    paths = (
+        f"{each.directory}/{name}"
+        for each in StrayCensus(storage).within(ROOT)
+        for name in storage.list(each.directory)
+    )
+    return sorted(
+        [each.base_offset for _, each in headers(read_whole(storage, path) or b"")] for path in paths
+    )
+
+
+def test_the_copies_survive_a_power_cut_and_never_pass_for_the_log(storage: MemoryStorage) -> None:
+    replica = with_ten_committed(storage)
+    replica.truncate_to_agreement(EpochEnd(0, 4))
+    replica.restart_at(2)
+    storage.crash()
+    assert kept_offsets(storage) == [[2, 3], [4, 5, 6, 7, 8, 9]]
+    place = LogDirectories(storage, [ROOT], SystemClock())
+    log, _ = place.open("orders", TOPIC_ID, 0, LogConfig())
+    place.set_strays_aside()
+    assert (log.size, len(kept_offsets(storage))) == (0, 2)
+
+
+@pytest.mark.parametrize(
+    ("limit", "value", "kept"),
+    [
+        ("MAX_BYTES_PER_CUT", 2 * len(BATCH) + 1, [[2, 3], [6, 7]]),
+        ("MAX_BYTES", 5 * len(BATCH), [[2], [6, 7, 8, 9]]),
+        ("MAX_CUTS", 1, [[6, 7, 8, 9]]),
+    ],
+)
+def test_a_limit_shortens_the_copy_and_never_holds_the_truncation_up(
+    storage: MemoryStorage, monkeypatch: pytest.MonkeyPatch, limit: str, value: int, kept: list[list[int]]
+) -> None:
+    monkeypatch.setattr(cut_records, limit, value)
+    replica = with_ten_committed(storage)
+    for end in (6, 2):
+        replica.truncate_to_agreement(EpochEnd(0, end))
+    assert (kept_offsets(storage), replica.log.end_offset) == (kept, 2)
