@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from metadata.controller.commands.all_commands import Command, Reply, Tick
 from metadata.controller.controller import Controller, Deciding
 from metadata.controller.decision import ControllerConfig, RandomSource
+from metadata.controller.invariants import violations
 from metadata.image import EMPTY_IMAGE, MetadataImage
 from metadata.records import MetadataRecord
 from metadata.replay import replay
@@ -52,7 +53,10 @@ class InstantController:
 
     def _carry_out(self, deciding: Deciding) -> Reply:
         while True:
-            self.commit(deciding.step(self.image))
+            before, records = self.image, deciding.step(self.image)
+            self.commit(records)
+            for violation in violations(before, records, self.image):
+                raise AssertionError(f"violated invariant: {violation}")
             if deciding.reply is not None:
                 return deciding.reply
 

@@ -25,6 +25,7 @@ from kraft.server.controller.elections import PartitionElections
 from kraft.server.controller.pipeline import CommitTimes, DecidedCommand, EncodedStep, Pipeline
 from kraft.server.stepping.step_queue import StepQueue
 from kraft.server.transport.bug_log import BugLog
+from logstore.invariants import violated
 from metadata.calls import not_controller
 from metadata.controller.commands.all_commands import (
     BrokerConnected,
@@ -37,6 +38,7 @@ from metadata.controller.commands.all_commands import (
 )
 from metadata.controller.controller import Controller
 from metadata.controller.decision import ControllerConfig
+from metadata.controller.invariants import violations
 from metadata.controller.settings.cluster_version import ControllerSupport
 from metadata.delta import MetadataDelta
 from metadata.disk_use import DiskUse
@@ -305,7 +307,10 @@ class ControllerService:
             records = command.deciding.step(state.speculative)
             decided = self._encode_step(command, records)
             if records:
-                state.speculative = replay(state.speculative, records, state.speculative.next_offset)
+                image = replay(state.speculative, records, state.speculative.next_offset)
+                for invariant, values in violations(state.speculative, records, image):
+                    violated(invariant, command=command.name, **values)
+                state.speculative = image
         except Exception as error:  # noqa: BLE001 - the root of every decision: a bug fails only its command
             self._abort(command, error)
             return
