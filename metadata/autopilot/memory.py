@@ -1,6 +1,8 @@
 """The autopilot's soft state: how long nodes have been up or down, and which replicas have lately moved.
 
-A new active controller begins with an empty memory. Its clocks begin at zero, which only delays actions.
+Every controller keeps a memory through all terms, so elections do not restart the timers. A standby sees the
+brokers in the metadata, and the other controllers only in its own terms. The timers stand still while no
+controller is active, because no broker can return then.
 """
 
 from __future__ import annotations
@@ -8,15 +10,17 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from math import inf
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from metadata.autopilot.settings import AutopilotSettings
 from metadata.autopilot.situation import ReplicaKey, Standing
-from metadata.autopilot.survey import Survey
 from metadata.controller.commands.autopilot_commands import Move
 from metadata.image import MetadataImage
 from metadata.records import MoveReason
-from metadata.roster import Roster
+from metadata.roster import ALIVE_WITHIN, Roster
+
+if TYPE_CHECKING:  # a standby plans nothing
+    from metadata.autopilot.survey import Survey
 
 REMEMBERED: Final = 24 * 3600.0
 """Seconds for which a replica does not return to a broker that it has left for balance."""
@@ -47,16 +51,40 @@ class Memory:
         self._brokers: dict[int, _Since] = {}
         self._failed_since: dict[int, float] = {}
         self._caught_up_since: dict[int, float] = {}
+        self._silent_since: dict[int, float] = {}
+        self._term_began = -inf
+        self._is_active = True
+        self._stopped_at: float | None = None
         self._outage_ended = -inf
         self._has_outage = False
         self._leaving: dict[ReplicaKey, tuple[int, float]] = {}
         """Replicas that move away, with their size and the time when they were last seen."""
         self._backlog: tuple[float, Mapping[ReplicaKey, int]] = (-inf, {})
 
+    def note_leadership(self, now: float, *, has_leader: bool, is_active: bool) -> None:
+        """Note a new term or leader of the quorum. `is_active` is whether this controller leads."""
+        if self._stopped_at is not None:
+            self._postpone(now - self._stopped_at)
+        self._stopped_at = None if has_leader else now
+        self._term_began, self._is_active = now, is_active
+
+    def _postpone(self, seconds: float) -> None:
+        self._brokers = {each: _Since(epoch, time + seconds) for each, (epoch, time) in self._brokers.items()}
+        self._outage_ended += seconds
+        for times in (self._failed_since, self._caught_up_since, self._silent_since):
+            times.update({each: time + seconds for each, time in times.items()})
+
     def observe(self, image: MetadataImage, now: float) -> None:
         """Note the brokers' states. Call it after each change of the brokers."""
         states = {each: broker.epoch if broker.active else _DOWN for each, broker in image.brokers.items()}
         known = self._brokers
+        down = [each for each, since in known.items() if since.epoch == _DOWN]
+        for each in down:
+            if states.get(each, _DOWN) != _DOWN:
+                self._silent_since.pop(each, None)
+                if len(down) > 1 and not self._is_active:  # only the active controller can tell an outage
+                    self._outage_ended = now
+        now = now if self._stopped_at is None else self._stopped_at
         self._brokers = {
             each: known[each] if each in known and known[each].epoch == epoch else _Since(epoch, now)
             for each, epoch in states.items()
@@ -72,11 +100,8 @@ class Memory:
         if self._has_outage:
             self._outage_ended = now
         voters, learners = (roster.voters, roster.learners) if roster else ((), ())
-        self._caught_up_since = {
-            each.node_id: self._caught_up_since.get(each.node_id, now)
-            for each in learners
-            if each.is_caught_up
-        }
+        if roster is not None:
+            self._note_roster(roster, now)
         stable, late = now - settings.stabilization, now - settings.replace_after
         counts = self._outage_ended <= late
         brokers = self._brokers.items()
@@ -89,13 +114,37 @@ class Memory:
             ),
             lost_directories=frozenset(each for each, since in self._failed_since.items() if since <= late),
             lost_controllers=frozenset(
-                each.node_id for each in (*voters, *learners) if counts and now - each.silent_for <= late
+                each.node_id
+                for each in (*voters, *learners)
+                if counts
+                and now - (each.silent_for if each.is_alive else self.silent_for(each.node_id, now)) <= late
             ),
             steady_learners=frozenset(
-                each for each, since in self._caught_up_since.items() if since <= stable
+                each.node_id
+                for each in learners
+                if each.is_caught_up and self._caught_up_since[each.node_id] <= stable
             ),
             is_calm=all(since.time <= late for _, since in brokers),
         )
+
+    def _note_roster(self, roster: Roster, now: float) -> None:
+        """At the start of a term, every controller looks alive, and none caught up. That ends no timer."""
+        is_young = now - self._term_began < ALIVE_WITHIN
+        silent, caught_up = self._silent_since, self._caught_up_since
+        self._silent_since = {
+            each.node_id: silent.get(each.node_id, now - each.silent_for)
+            for each in (*roster.learners, *roster.voters)
+            if not each.is_alive or (is_young and not each.is_caught_up and each.node_id in silent)
+        }
+        self._caught_up_since = {
+            each.node_id: caught_up.get(each.node_id, now)
+            for each in roster.learners
+            if each.is_caught_up or (is_young and each.node_id in caught_up)
+        }
+
+    def silent_for(self, node_id: int, now: float) -> float:
+        """The seconds that count towards the replacement of a controller, as of the last `standing`."""
+        return now - self._silent_since.get(node_id, now)
 
     def down_for(self, broker_id: int, now: float) -> float | None:
         """The seconds that count towards a broker's replacement; None if the broker is not down."""

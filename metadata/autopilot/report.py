@@ -61,13 +61,16 @@ def some_of(names: Sequence[object]) -> str:
 
 
 def describe(
-    situation: Situation, down_for: Mapping[int, float], controller_id: int
+    situation: Situation, down_for: Mapping[int, float], controller_id: int, silent_for: Mapping[int, float]
 ) -> Generator[None, None, AutopilotStatus]:
-    """Decide as if nothing had to be waited for, and describe the result. `down_for` is in seconds."""
+    """Decide as if nothing had to be waited for, and describe the result.
+
+    `down_for` has the seconds of brokers, and `silent_for` those of controllers.
+    """
     plan, survey = yield from decide(_without_waits(situation))
     nodes = yield from _nodes(situation, survey)
     waits = (
-        tuple(_waits(situation, survey, down_for))
+        tuple(_waits(situation, survey, down_for, silent_for))
         if situation.settings.is_enabled and not plan.outage
         else ()
     )
@@ -133,7 +136,9 @@ def _summary(
     return "resting", "Voters, replicas and leaders are where they belong."
 
 
-def _waits(situation: Situation, survey: Survey, down_for: Mapping[int, float]) -> Iterator[str]:
+def _waits(
+    situation: Situation, survey: Survey, down_for: Mapping[int, float], silent_for: Mapping[int, float]
+) -> Iterator[str]:
     replace_after, standing = situation.settings.replace_after, situation.standing
     for broker_id in unsettled_brokers(survey):
         left = _duration(replace_after - down_for.get(broker_id, 0.0))
@@ -149,7 +154,7 @@ def _waits(situation: Situation, survey: Survey, down_for: Mapping[int, float]) 
             )
     for voter in situation.roster.voters if situation.roster else ():
         if not voter.is_alive and voter.node_id not in standing.lost_controllers:
-            left = _duration(replace_after - voter.silent_for)
+            left = _duration(replace_after - silent_for.get(voter.node_id, voter.silent_for))
             yield f"Controller {voter.node_id} is silent. Its vote is replaced in {left}."
     topics = (survey.image.topics.by_id.get(each.topic_id) for each in survey.image.autopilot.lowered)
     if names := some_of([each.name for each in topics if each is not None]):

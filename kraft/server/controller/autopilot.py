@@ -1,6 +1,7 @@
 """The autopilot's place in a controller: serves its calls, and runs its rounds while there is work.
 
 A standby controller, and a cluster without the autopilot and without a drain, run and import no round.
+A standby only keeps the timers.
 """
 
 from __future__ import annotations
@@ -32,10 +33,12 @@ from metadata.autopilot.settings import is_engaged
 from metadata.calls import REPLICA_SIZES, SizeReport
 from metadata.controller.commands.autopilot_commands import ReleaseTopic, SetDrain, SetPaused
 from metadata.controller.decision import ControllerConfig
+from metadata.log import Leadership
 from metadata.serde import from_wire
 
 if TYPE_CHECKING:
     from kraft.server.controller.autopilot_rounds import Rounds
+    from metadata.autopilot.memory import Memory
 
 
 class Autopilot:
@@ -52,7 +55,9 @@ class Autopilot:
         self._seats = seats
         self._config = config
         self._clock = clock
-        self._term = -1
+        self._memory: Memory | None = None
+        self._leadership: Leadership | None = None
+        self._brokers: object = None
         self._engaged = asyncio.Event()
         self._describing = asyncio.Lock()
         self._events = Events("autopilot")
@@ -75,19 +80,42 @@ class Autopilot:
 
     def _state_changed(self) -> None:
         service = self._service
-        if not service.active or not is_engaged(service.image):
+        is_new_term, self._leadership = self._leadership != service.leadership, service.leadership
+        if not is_engaged(service.image):
+            self._memory = None
+        elif self._memory is None:
+            self._memory = self._new_memory()
+        else:
+            self._remember(self._memory, is_new_term=is_new_term)
+        if not service.active or self._memory is None:
             self.rounds = None
             self._engaged.clear()
-        elif self.rounds is None or self._term != service.leadership.term:
-            self.rounds, self._term = self._new_rounds(), service.leadership.term
+        elif self.rounds is None or is_new_term:
+            self.rounds = self._new_rounds(self._memory)
             self._engaged.set()
-        else:
-            self.rounds.observe()
 
-    def _new_rounds(self) -> Rounds:
+    def _remember(self, memory: Memory, *, is_new_term: bool) -> None:
+        service, now = self._service, self._clock.monotonic()
+        if is_new_term:
+            has_leader = service.leadership.leader_id is not None
+            memory.note_leadership(now, has_leader=has_leader, is_active=service.active)
+        if service.image.brokers is not self._brokers:
+            self._brokers = service.image.brokers
+            memory.observe(service.image, now)
+            if self.rounds is not None:
+                self.rounds.observe()
+
+    def _new_memory(self) -> Memory:
+        from metadata.autopilot.memory import Memory
+
+        memory, self._brokers = Memory(), None
+        self._remember(memory, is_new_term=True)
+        return memory
+
+    def _new_rounds(self, memory: Memory) -> Rounds:
         from kraft.server.controller.autopilot_rounds import Rounds
 
-        return Rounds(self._service, self._seats, self._config, self._clock, self.begun)
+        return Rounds(self._service, self._seats, self._config, self._clock, self.begun, memory)
 
     def _sizes_reported(self, link: Link, value: Any) -> CallResult:
         if not self._service.active:
@@ -99,7 +127,7 @@ class Autopilot:
     async def describe(self, _: Nothing) -> AutopilotStatus:
         """The status. Callers take turns, since each status is a decision over all partitions."""
         async with self._describing:
-            status = await (self.rounds or self._new_rounds()).describe()
+            status = await (self.rounds or self._new_rounds(self._memory or self._new_memory())).describe()
         if not self._service.active:
             raise self._service.not_active()
         return status

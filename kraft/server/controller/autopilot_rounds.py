@@ -50,6 +50,7 @@ class Rounds:
         config: ControllerConfig,
         clock: Clock,
         begun: Counter[str],
+        memory: Memory,
     ) -> None:
         self.sizes: dict[int, ReplicaSizes] = {}
         self.plan = Plan()
@@ -58,21 +59,17 @@ class Rounds:
         self._config = config
         self._clock = clock
         self._term = service.leadership.term
-        self._memory = Memory()
+        self._memory = memory
         self._journal = Journal(clock.wall_ms, begun)
         self._bug_log = BugLog(Events("autopilot"))
-        self._brokers: object = None
         self._decided_on: object = None
         self._decided_at = -inf
-        self.observe()
 
     def observe(self) -> None:
-        """Note a change of the image."""
-        image = self._service.image
-        if image.brokers is not self._brokers:
-            self._brokers = image.brokers
-            self._memory.observe(image, self._clock.monotonic())
-            self.sizes = {each: sizes for each, sizes in self.sizes.items() if each in image.brokers}
+        """Note a change of the brokers."""
+        self.sizes = {
+            each: sizes for each, sizes in self.sizes.items() if each in self._service.image.brokers
+        }
 
     async def take(self) -> float:
         """Take one round. Returns the seconds until the next round."""
@@ -89,7 +86,10 @@ class Rounds:
         """The status for operators."""
         now, service = self._clock.monotonic(), self._service
         down = {each: self._memory.down_for(each, now) or 0.0 for each in service.image.brokers}
-        status = await self._finish(describe(self._situation(now), down, service.node_id))
+        situation = self._situation(now)
+        voters = situation.roster.voters if situation.roster else ()
+        silent = {each.node_id: self._memory.silent_for(each.node_id, now) for each in voters}
+        status = await self._finish(describe(situation, down, service.node_id, silent))
         return replace(status, history=tuple(reversed(self._journal.history)))
 
     async def _round(self) -> float:

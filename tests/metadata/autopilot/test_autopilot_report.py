@@ -16,6 +16,6 @@ def test_a_size_is_unknown_until_its_broker_reports() -> None:
     assert [each.is_size_known for each in reported.nodes] == [True, True, True]
     assert [each.is_size_known for each in reported.planned] == [True]
 
-    silent = finish(describe(replace(world.situation(), sizes={}), {}, 1))
+    silent = finish(describe(replace(world.situation(), sizes={}), {}, 1, {}))
     assert [each.is_size_known for each in silent.nodes] == [False, True, True]  # two have no replica
     assert [each.is_size_known for each in silent.planned] == [False]

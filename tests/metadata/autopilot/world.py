@@ -119,7 +119,7 @@ class World(Cluster):
         return finish(decide(self.situation()))[0]
 
     def status(self) -> AutopilotStatus:
-        return finish(describe(self.situation(), {}, 1))
+        return finish(describe(self.situation(), {}, 1, {}))
 
     def steer(self, plan: Plan | None = None) -> SteerReply:
         """Take one round, and check that it has harmed no partition."""
