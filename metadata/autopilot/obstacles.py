@@ -11,7 +11,13 @@ class ObstacleKind(Enum):
 
     NO_LEADER = (
         "Broker {broker} keeps {partitions} without a leader, since it may have the last good replica. "
-        "Start the brokers of {example}, or see `kraft elect`."
+        "Start the brokers of {example}, or give up the records that only they have: "
+        "`kraft elect --unclean --execute`."
+    )
+    NO_REPLICA_UP = (
+        "Broker {broker} keeps {partitions} with no replica on a running broker. Start the brokers of "
+        "{example}, or give up all records: `kraft reassign plan --drain {broker} --execute`, and then "
+        "`kraft elect --unclean --execute`."
     )
     NO_TARGET = (
         "Broker {broker} keeps {partitions}: no other broker that is up has room for a further replica. "

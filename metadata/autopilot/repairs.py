@@ -105,12 +105,15 @@ class _Repairs:
             return
         if leaving < 0 and survey.machines < GROWN_REPLICAS:
             survey.hinder(self._too_few, entry=entry)
+        elif not partition.has_leader:
+            if leaving >= 0:
+                is_any_up = any(map(survey.image.is_active, partition.replicas))
+                survey.hinder(
+                    ObstacleKind.NO_LEADER if is_any_up else ObstacleKind.NO_REPLICA_UP, leaving, entry
+                )
         elif entry.is_moving and (entry.topic.topic_id, entry.number) not in survey.own_moves:
             if leaving >= 0:
                 survey.hinder(ObstacleKind.MOVED_BY_USER, leaving, entry)
-        elif not partition.has_leader:
-            if leaving >= 0:
-                survey.hinder(ObstacleKind.NO_LEADER, leaving, entry)
         elif not set(partition.adding) <= set(partition.isr):
             pass  # the running move comes first; a move that waits only for dead replicas is extended
         elif partition.leader not in survey.situation.sizes:

@@ -11,7 +11,13 @@ from cli.frame.changes import Impact
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.terminal.tables import Cell, Styled, Table
-from kraft.admin.operations.cluster.elections import ElectionPlan, apply_elections, plan_elections
+from kraft.admin.operations.cluster.elections import (
+    NONE_ALIVE,
+    ElectionPlan,
+    apply_elections,
+    plan_elections,
+    restart_empty_advice,
+)
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.visibility import hidden_topics
@@ -58,9 +64,10 @@ async def elect(
         plan, lambda: [_table(plan, execute)], [f"{each.topic}-{each.partition}" for each in plan.possible]
     )
     if execute and (failed := len(plan.elections) - len(plan.possible)):
-        raise OperationError(
-            FailureKind.CONFLICT, f"{counted(failed, 'election')} failed", "See `kraft doctor`."
-        )
+        advice = "See `kraft doctor`."
+        if any(each.obstacle == NONE_ALIVE for each in plan.elections):
+            advice = f"Start a broker of each partition. {restart_empty_advice('BROKER')}"
+        raise OperationError(FailureKind.CONFLICT, f"{counted(failed, 'election')} failed", advice)
 
 
 def _table(plan: ElectionPlan, is_done: bool) -> Table:

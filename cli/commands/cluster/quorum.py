@@ -12,6 +12,7 @@ from cli.frame.execution import DEGRADED
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.terminal.tables import Block, Cell, Fields, Styled, Table, count
+from kraft.admin.operations.cluster.autopilot import is_autopilot_on
 from kraft.admin.operations.cluster.quorum import QuorumNode, QuorumOverview, describe_quorum
 from kraft.admin.operations.cluster.voters import plan_addition, plan_removal, promote_learner, remove_voter
 from kraft.admin.operations.safe_text import counted
@@ -65,6 +66,12 @@ async def remove(session: Invocation, controller: ControllerId) -> None:
     Refused if the other voters would have no live majority.
     """
     voter = await plan_removal(session.target, controller)
+    left = len((await describe_quorum(session.target)).voters) - 1
+    if left % 2 == 0 and await is_autopilot_on(session.target):
+        session.warn(
+            f"the autopilot keeps 1, 3 or 5 voters. Unless another controller takes the seat, it may leave "
+            f"{counted(left - 1, 'voter')}. `kraft quorum add {controller}` undoes the removal."
+        )
     if session.proceeds(f"remove controller {controller}", Impact.DESTROYS):
         _report(session, await remove_voter(session.target, voter), f"Removed controller {controller}")
 

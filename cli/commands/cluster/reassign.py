@@ -18,10 +18,11 @@ from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.terminal.documents import as_json
 from kafkawire.codec.properties import decode_text
+from kraft.admin.operations.cluster.autopilot import is_autopilot_on
 from kraft.admin.operations.cluster.elections import ElectionPlan, apply_elections, plan_elections
 from kraft.admin.operations.cluster.log_dir_changes import plan_homes
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid
-from kraft.admin.operations.reassignment.moving import cancel_moves, follow_moves, start_moves
+from kraft.admin.operations.reassignment.moving import cancel_moves, follow_moves, start_moves, without_source
 from kraft.admin.operations.reassignment.placement import Balance, PlacementGoal
 from kraft.admin.operations.reassignment.plan_files import PlanFile, parse_plan_file, plan_file
 from kraft.admin.operations.reassignment.plans import ReassignmentPlan, plan_reassignment, plan_replicas
@@ -244,6 +245,12 @@ async def execute_moves(
     session.done("`kraft reassign status` shows the moves and throttles that were started", key="moves")
     await start_moves(session.target, moves, rate)
     session.done(f"the reassignment of {partitions} goes on in the cluster: {_WAIT_OR_CANCEL}", key="moves")
+    if stranded := await without_source(session.target, moves):
+        wait = False
+        session.warn(
+            f"no running broker has a copy of {counted(len(stranded), 'partition')}, so these moves wait. "
+            "Start the brokers, or restart the partitions empty with `kraft elect --unclean --execute`."
+        )
     session.note("The reassignment has started" + ("." if wait else f": {_WAIT_OR_CANCEL}."))
     if wait:
         await _finish(session, moves, None if rate is None else topics_of(moves), elect=elect)
@@ -301,6 +308,11 @@ def _document(plan: ReassignmentPlan) -> PlanFile:
 async def _show(session: Invocation, plan: ReassignmentPlan, rate: int | None) -> None:
     session.show(_document(plan), lambda: plan_view(plan), move_names(plan.moves))
     session.warn(*plan.warnings)
+    if plan.moves and await is_autopilot_on(session.target):
+        session.warn(
+            "the autopilot neither balances nor replaces the replicas of reassigned partitions. After the "
+            f"moves, hand each topic back: `kraft autopilot release {shlex.quote(plan.moves[0].topic)}`."
+        )
     if rate is not None:
         session.warn(*await throttle_warnings(session.target, plan.moves))
 

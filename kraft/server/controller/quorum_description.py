@@ -8,9 +8,16 @@ from uuid import UUID
 from kraft.process.clock import Clock
 from kraft.server.controller.service import ControllerService
 from kraft.server.quorum.driver import QuorumDriver
-from kraft.server.quorum.status import VoterStatus
+from kraft.server.quorum.status import QuorumStatus, VoterStatus
 from metadata.calls import QuorumDescription, QuorumReplica
-from metadata.image import BrokerImage
+from metadata.image import BrokerImage, MetadataImage
+
+
+def present_learners(status: QuorumStatus, image: MetadataImage) -> list[VoterStatus]:
+    """The learners, without the stopped nodes that were unregistered. The quorum forgets those only later."""
+    return [
+        each for each in status.learners if each.is_linked or each.node_id not in image.unregistered_brokers
+    ]
 
 
 class QuorumDescriber:
@@ -54,7 +61,10 @@ class QuorumDescriber:
             )
 
         voters = [controller(each, addresses[each.node_id], is_learner=False) for each in status.voters]
-        learners = [controller(each, (each.host, each.port), is_learner=True) for each in status.learners]
+        learners = [
+            controller(each, (each.host, each.port), is_learner=True)
+            for each in present_learners(status, self._service.image)
+        ]
         controllers = {each.node_id for each in (*voters, *learners)}
         brokers = self._service.image.brokers
         observers = [

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.versions.admin import UpgradeType
 from kraft.process.events import Events
+from kraft.server.controller.quorum_description import present_learners
 from kraft.server.controller.service import ControllerService
 from kraft.server.quorum.driver import QuorumDriver
 from kraft.server.quorum.status import VoterStatus
@@ -94,7 +95,7 @@ class QuorumSeats:
                 was_removed=voter_rules.was_removed(marks, each.node_id, each.directory_id),
                 is_returning=voter_rules.is_returning(marks, each.node_id),
             )
-            for each in sorted(status.learners, key=lambda each: each.node_id)
+            for each in sorted(present_learners(status, self._service.image), key=lambda each: each.node_id)
         )
         linked = {each.node_id for each in status.learners if each.is_linked}  # no other can catch up
         is_changing = (

@@ -109,7 +109,8 @@ def change_partition(
     else:
         state = _elect(partition, before, change, rules, brokers)
     if state.isr != isr:
-        state = _without_replaced(state, brokers)
+        state = _without_replaced(state, brokers, rules.min_isr)
+        enough = min(rules.min_isr, len(state.assignment.replicas))
     if not rules.keeps_elr and state.isr:
         state = state._replace(elr=())
     if len(state.isr) >= enough:
@@ -138,9 +139,9 @@ def _with_eligible(partition: PartitionImage, change: Change, assignment: Replic
     return _State(isr, elr, partition.last_known_elr, partition.leader, recovery, assignment, ())
 
 
-def _without_replaced(state: _State, brokers: Brokers) -> _State:
-    """A leader from outside the ISR replaces the old replica of its machine, as a new member does."""
-    assignment, _ = replaced_on_machines(state.assignment, state.isr, brokers.registered)
+def _without_replaced(state: _State, brokers: Brokers, min_isr: int) -> _State:
+    """A leader from outside the ISR replaces old replicas, as a new member does. No other change may come."""
+    assignment, _ = settled(*replaced_on_machines(state.assignment, state.isr, brokers.registered), min_isr)
     gone = set(state.assignment.replicas).difference(assignment.replicas)
     return state._replace(
         assignment=assignment,

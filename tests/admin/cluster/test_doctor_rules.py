@@ -162,6 +162,17 @@ def test_a_sound_cluster_has_no_finding(given):
     assert apply_rules(given) == ()
 
 
+def test_the_autopilot_is_left_to_spread_the_replicas():
+    given = evidence(survey(brokers=RACKS, topics=orders((1, 2), 50)), has_autopilot=True)
+    found = {each.rule: each.command for each in apply_rules(given)}
+    assert found["one-rack"] == "kraft autopilot"
+    found = {
+        each.rule: each.command
+        for each in apply_rules(evidence(survey(topics=orders((1, 2), 50)), has_autopilot=True))
+    }
+    assert found["uneven-replicas"] == "kraft autopilot"
+
+
 @pytest.mark.parametrize(
     ("members", "epoch", "changes"), [("a", 1, 0), ("abcd", 4, 1), ("b", None, 2), ("a", 5, 4)]
 )

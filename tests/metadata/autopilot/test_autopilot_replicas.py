@@ -195,7 +195,7 @@ def test_the_last_good_replica_stays() -> None:
     world.start(2, 3)
     world.lose(1)
     world.ask(SetDrain(1))
-    assert (world.rest(), obstacles(world)) == ([], [(ObstacleKind.NO_LEADER, 1)])
+    assert (world.rest(), obstacles(world)) == ([], [(ObstacleKind.NO_REPLICA_UP, 1)])
     world.heartbeat(1)
     world.steer()
     assert (world.partition().replicas, world.partition().isr) == ((2, 1), (1,))

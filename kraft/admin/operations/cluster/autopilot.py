@@ -18,7 +18,7 @@ from kafkawire.private.autopilot import (
     TopicChoice,
 )
 from kafkawire.private.call import Nothing
-from kraft.admin.operations.errors import FailureKind, OperationError
+from kraft.admin.operations.errors import FAILURES, FailureKind, OperationError
 from kraft.admin.operations.private_calls import ask_private
 from kraft.admin.operations.requests import retry_while_unavailable
 from kraft.admin.operations.target import Target
@@ -42,6 +42,15 @@ async def describe_autopilot(target: Target) -> AutopilotStatus:
         if error.kind is FailureKind.UNAVAILABLE:
             error.next_step = "Start a majority of the controllers, and see `kraft cluster`."
         raise
+
+
+async def is_autopilot_on(target: Target) -> bool:
+    """Whether the autopilot looks after the cluster, even if paused. False if the cluster does not tell."""
+    try:
+        status = await ask_private(target, DESCRIBE_AUTOPILOT, Nothing(), subject=_SUBJECT)
+    except FAILURES:
+        return False
+    return status.state != "off"
 
 
 async def pause_autopilot(target: Target, *, paused: bool) -> None:

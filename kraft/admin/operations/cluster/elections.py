@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
@@ -22,6 +23,8 @@ from kraft.admin.operations.requests import ask_controller, timeout_ms
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import PartitionKey, fetch_topics, select_partitions
 from kraft.client.cluster import Partition
+
+NONE_ALIVE: Final = "no replica is alive"
 
 
 class PlannedElection(msgspec.Struct, frozen=True):
@@ -47,6 +50,14 @@ class ElectionPlan(msgspec.Struct, frozen=True):
     def possible(self) -> list[PlannedElection]:
         """The elections without an obstacle."""
         return [each for each in self.elections if each.obstacle is None]
+
+
+def restart_empty_advice(broker: int | str) -> str:
+    """The steps for partitions whose replicas are all lost."""
+    return (
+        f"If the brokers are gone for good, run `kraft reassign plan --drain {broker} --execute`, "
+        "and then `kraft elect --unclean --execute`. The partitions then restart empty."
+    )
 
 
 async def plan_elections(
@@ -118,6 +129,4 @@ def _unclean(topic: str, partition: Partition, live: Collection[int]) -> Planned
     if partition.leader >= 0:
         return None
     candidate = next((each for each in partition.replicas if each in live), -1)
-    return PlannedElection(
-        topic, partition.index, -1, candidate, "no replica is alive" if candidate < 0 else None
-    )
+    return PlannedElection(topic, partition.index, -1, candidate, NONE_ALIVE if candidate < 0 else None)

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS
 from kraft.admin.operations.access.acls import has_authorizer
+from kraft.admin.operations.cluster.autopilot import is_autopilot_on
 from kraft.admin.operations.cluster.certificates import read_certificate
 from kraft.admin.operations.cluster.features import FeatureList, list_features
 from kraft.admin.operations.cluster.log_dirs import list_log_dirs
@@ -145,6 +146,7 @@ async def _with_details(target: Target, evidence: Evidence, now_ms: int, gaps: l
         evidence,
         configs={each.name: each.values() for each in configs.resources} if configs else {},
         moves=moves or (),
+        has_autopilot=not evidence.lacks_quorum and await is_autopilot_on(target),
         certificates=[each for each in presented if each is not None],
         now_ms=now_ms,
         authorizers=await has_authorizer(target, reachable) if reachable[1:] else {},

@@ -82,6 +82,7 @@ class Evidence(msgspec.Struct, frozen=True):
     """Whether each broker enforces ACLs."""
     queues: Sequence[QueueDetails] = ()
     unsupported_clients: Sequence[UnsupportedClient] = ()
+    has_autopilot: bool = False
 
 
 def partly_covered(advice: str, covered: int, subjects: int, noun: str) -> str:

@@ -13,6 +13,7 @@ from kraft.admin.operations.cluster.diagnosis import (
     unfollowed_advice,
     unfollowed_leaders,
 )
+from kraft.admin.operations.cluster.elections import restart_empty_advice
 from kraft.admin.operations.cluster.overview import LaggingPartition, count_machines
 from kraft.admin.operations.doctor.findings import Evidence, Finding, Severity, topic_flags, topics_advice
 from kraft.admin.operations.reassignment.throttling import LIST_KEYS
@@ -75,6 +76,11 @@ def _next_for_leaders(evidence: Evidence, found: Sequence[LaggingPartition]) -> 
         if "fenced" not in (own := {states.get(node) for node in each.replicas}) and own & _UNFENCED
     ]
     steps = steps or ["All replicas run: read the active controller's log."]
+    # While a broker is registered, `broker-down` leads to a drain, which names the same steps.
+    registered = {each.node_id for each in evidence.overview.brokers if each.address}
+    orphans = [each for each in leaderless if registered.isdisjoint(each.replicas)]
+    if orphans and not evidence.lacks_quorum and _live_count(evidence):
+        steps.append(restart_empty_advice(orphans[0].replicas[0]))
     if not stuck or evidence.lacks_quorum:
         return " ".join(steps), "kraft brokers list"
     steps.append("The last resort is an unclean election, which may lose records.")
@@ -131,7 +137,7 @@ def replication_factors(evidence: Evidence) -> Iterator[Finding]:
     names = tuple(each.name for each in evidence.topics if _factor(each) == 1)
     if names and _live_count(evidence) > 1:
         summary = f"{counted(len(names), 'topic')} with one replica: a lost disk loses records."
-        advice = topics_advice("Add replicas.", names)
+        advice = _growth_advice(evidence, "Add replicas.", names)
         yield Finding("one-replica", "note", summary, names, advice, _grow(evidence, names))
 
 
@@ -146,7 +152,7 @@ def min_insync_replicas(evidence: Evidence) -> Iterator[Finding]:
     for (is_low, factor), listed in sorted(risky.items()):
         names = tuple(listed)
         if factor < SAFE_FACTOR <= _live_count(evidence):
-            advice = topics_advice(f"Use three replicas with {MIN_ISR}=2.", names)
+            advice = _growth_advice(evidence, f"Use three replicas with {MIN_ISR}=2.", names)
             command = _grow(evidence, names)
         elif factor < SAFE_FACTOR <= count_machines(evidence.overview.brokers):
             advice, command = (
@@ -209,12 +215,7 @@ def leaders(evidence: Evidence) -> Iterator[Finding]:
         )
         summary = "Replicas or preferred leaders are spread unevenly."
         yield Finding(
-            "uneven-replicas",
-            "note",
-            summary,
-            subjects,
-            "Even out the brokers.",
-            "kraft reassign plan --by count",
+            "uneven-replicas", "note", summary, subjects, *_spread(evidence, "Even out the brokers.", "count")
         )
 
 
@@ -233,9 +234,7 @@ def racks(evidence: Evidence) -> Iterator[Finding]:
     )
     if names:
         summary = f"{counted(len(names), 'topic')} with all replicas of a partition in one rack."
-        yield Finding(
-            "one-rack", "note", summary, names, "Spread the replicas.", "kraft reassign plan --by rack"
-        )
+        yield Finding("one-rack", "note", summary, names, *_spread(evidence, "Spread the replicas.", "rack"))
 
 
 def throttles(evidence: Evidence) -> Iterator[Finding]:
@@ -258,6 +257,26 @@ def _factor(topic: CachedTopic) -> int:
 
 def _live_count(evidence: Evidence) -> int:
     return count_machines(each for each in evidence.overview.brokers if each.state in _UNFENCED)
+
+
+def _spread(evidence: Evidence, advice: str, measure: str) -> tuple[str, str]:
+    """The advice and the command. A reassignment would take the partitions away from the autopilot."""
+    if not evidence.has_autopilot:
+        return advice, f"kraft reassign plan --by {measure}"
+    advice = (
+        "The autopilot spreads the replicas, by their number and size. "
+        "It leaves those that a user has placed, until `kraft autopilot release` hands their topic back."
+    )
+    return advice, "kraft autopilot"
+
+
+def _growth_advice(evidence: Evidence, step: str, names: tuple[str, ...]) -> str:
+    if evidence.has_autopilot:
+        step = (
+            f"The autopilot grows only topics that named no replication factor. For the others: {step} "
+            "Then hand each topic back with `kraft autopilot release`."
+        )
+    return topics_advice(step, names)
 
 
 def _grow(evidence: Evidence, names: tuple[str, ...]) -> str:

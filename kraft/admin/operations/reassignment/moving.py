@@ -50,6 +50,14 @@ async def cancel_moves(target: Target, moves: Sequence[PartitionMove]) -> None:
     await _alter(target, moves, cancel=True)
 
 
+async def without_source(target: Target, moves: Sequence[PartitionMove]) -> list[PartitionMove]:
+    """The moves that cannot copy, because the brokers of all former replicas are down."""
+    live = target.cluster.brokers.keys()
+    suspects = [each for each in moves if live.isdisjoint(each.before)]
+    current = partitions_by_key(await fetch_topics(target, topics_of(suspects))) if suspects else {}
+    return [each for each in suspects if each.key in current and current[each.key].leader < 0]
+
+
 async def follow_moves(
     target: Target, moves: Sequence[PartitionMove], report: Callable[[int, int], None]
 ) -> list[PartitionMove]:
