@@ -20,23 +20,27 @@ from kraft.server.controller import service as service_module
 from kraft.server.controller.service import ControllerService
 from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.driver import QuorumDriver
+from logstore.invariants import ViolatedInvariantError
+from metadata.controller import controller
 from metadata.controller.commands.all_commands import (
+    AllocateProducerIds,
     AlterConfigOp,
     AlterConfigsResource,
     BrokerHeartbeat,
     ConfigAlteration,
     CreateTopics,
     CreateTopicsReply,
+    EmptyReply,
     IncrementalAlterConfigs,
     NewTopic,
     RegisterBroker,
     RegisterBrokerReply,
     Reply,
 )
-from metadata.controller.decision import ControllerConfig
+from metadata.controller.decision import ControllerConfig, Decision
 from metadata.levels import BROKER_FEATURES
 from metadata.log import CommittedBatch, Leadership
-from metadata.records import ConfigResourceType, Endpoint, PeerEndpoint
+from metadata.records import ConfigResourceType, Endpoint, PeerEndpoint, ProducerIdsRecord
 from metadata.serde import MAX_RECORD_BYTES
 
 CLUSTER = "a-cluster"
@@ -402,3 +406,19 @@ async def test_a_restarted_controller_does_not_log_old_changes(caplog: pytest.Lo
     standby.start()
     await quorum.until(lambda: standby.service.image.is_active(1))
     assert caplog.messages.count("broker.is") == 2, "registered, then unfenced"
+
+
+async def test_records_that_violate_an_invariant_are_never_proposed(monkeypatch: pytest.MonkeyPatch) -> None:
+    quorum = Quorum()
+    service = (await quorum.active()).service
+    registered = await quorum.reply_of(service.execute(registration()))
+    assert isinstance(registered, RegisterBrokerReply)
+    allocation = AllocateProducerIds(1, registered.broker_epoch)
+    await quorum.reply_of(service.execute(allocation))
+    before = service.image
+    backwards = Decision([ProducerIdsRecord(1, registered.broker_epoch, 0)], EmptyReply())
+    monkeypatch.setattr(controller, "allocate_producer_ids", lambda *_: backwards)
+    with pytest.raises(ViolatedInvariantError, match="a producer id is given out once"):
+        await quorum.reply_of(service.execute(allocation))
+    await quorum.reply_of(service.execute(registration(2)))
+    assert service.image.next_producer_id == before.next_producer_id > 0

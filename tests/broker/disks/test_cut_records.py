@@ -66,6 +66,13 @@ def test_the_copies_survive_a_power_cut_and_never_pass_for_the_log(storage: Memo
     assert (log.size, len(kept_offsets(storage))) == (0, 2)
 
 
+def test_a_full_disk_takes_no_copy_and_still_truncates(storage: MemoryStorage) -> None:
+    replica = with_ten_committed(storage)
+    storage.capacity = 10 * len(BATCH)
+    replica.truncate_to_agreement(EpochEnd(0, 4))
+    assert (any(kept_offsets(storage)), replica.log.end_offset) == (False, 4)
+
+
 @pytest.mark.parametrize(
     ("limit", "value", "kept"),
     [
