@@ -17,12 +17,16 @@ from kraft.server.broker.disks.stray_logs import StrayLogs
 from kraft.server.broker.peers.registration import registration
 from metadata.controller import brokers
 from metadata.controller.commands.all_commands import RegisterBroker
-from metadata.controller.partitions import former_isr
+from metadata.controller.partitions import best_copy, former_isr
 from metadata.records import MetadataRecord
 
 
 def _agree(*_: object) -> bool:
     return True
+
+
+def _first_in_rank(_: object, logs: Mapping[int, object]) -> int:
+    return next(iter(logs))
 
 
 def _find_nothing(*_: object) -> None:
@@ -47,6 +51,7 @@ MUTANTS: Mapping[str, Mutant] = {
         (
             (brokers, "has_directories", _agree),
             (former_isr, "has_directories", _agree),
+            (best_copy, "best_log", _first_in_rank),
         ),
         Scenario(operation=LAST_DISK),
     ),
