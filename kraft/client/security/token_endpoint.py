@@ -23,6 +23,8 @@ from kraft.client.security.tls import client_context
 from kraft.client.security.tokens import IssuerBusyError
 
 MAX_ANSWER_BYTES = 256 * 1024
+_OF_PROXIES = frozenset({403, 404, 405, 407, 500, 502, 503, 504})
+"""The statuses by which a proxy refuses a request that has no tunnel."""
 
 
 class _Grant(msgspec.Struct):
@@ -88,13 +90,16 @@ class TokenEndpoint:
         """A machine's proxy may be meant for other programs, so its failure leads to a direct connection."""
         parts = urlsplit(url)
         try:
-            if proxy := proxy_for(url, os.environ):
-                return self._post(parts, proxy)
+            proxy = proxy_for(url, os.environ)
+            response = proxy and self._post(parts, proxy)
         except (SecurityError, ValueError):
             with suppress(SecurityError):
                 return self._post(parts, None)
             raise
-        return self._post(parts, None)
+        if response and parts.scheme == "http" and response[0] in _OF_PROXIES:
+            with suppress(SecurityError):
+                return self._post(parts, None)
+        return response or self._post(parts, None)
 
     def _post(self, url: SplitResult, proxy: Proxy | None) -> tuple[int, HTTPMessage, bytes]:
         try:

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 import pytest
 from aiohttp import web
-from aiohttp.test_utils import TestServer
+from aiohttp.test_utils import RawTestServer, TestServer
 from cryptography import x509
 
 from kraft.admin.operations.tokens import ENDPOINT, with_token_function
@@ -157,6 +157,22 @@ async def test_a_dead_proxy_is_named_and_keeps_nobody_from_a_provider_in_reach(
     assert "hush" not in reason
     monkeypatch.setenv("https_proxy", f"socks5://{dead}")
     assert await ask(provider["https"], trusted) == "served"
+
+
+@BOTH
+@pytest.mark.parametrize("scheme", ["http", "https"])
+@pytest.mark.parametrize("status", [403, 407, 503])
+async def test_a_proxy_that_refuses_keeps_nobody_from_a_provider_in_reach(
+    provider: dict[str, str], ask: Ask, scheme: str, status: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def refuse(_: web.BaseRequest) -> web.Response:
+        return web.Response(status=status, text="<html>")
+
+    async with RawTestServer(refuse) as proxy:
+        monkeypatch.setenv("KAFKA_OPTS", ALSO_FOR_LOOPBACK)
+        monkeypatch.setenv(f"{scheme}_proxy", f"{HOST}:{proxy.port}")
+        assert await ask(provider[scheme], ROOT.certificate_pem) == "served"
+        assert str(status) in await ask(f"{scheme}://{HOST}:{reserve_port(HOST)}/", ROOT.certificate_pem)
 
 
 @pytest.mark.parametrize(
