@@ -254,6 +254,33 @@ async def test_slow_strangers_give_way_and_members_stay(
     assert await member.is_served()
 
 
+@pytest.mark.parametrize("is_stalling", [False, True])
+async def test_the_time_that_the_broker_takes_does_not_count_against_a_login(
+    start: Any, logged: Any, monkeypatch: pytest.MonkeyPatch, is_stalling: bool
+) -> None:
+    monkeypatch.setattr(logins, "MAX_STRANGERS", 2)
+    monkeypatch.setattr(logins, "PATIENCE", 20.0)
+    node, steps = await start(), asyncio.Queue[Any]()
+    first = await node.connect()
+    for _ in range(login.STEPS_OF_LOGIN * is_stalling):
+        await first.call(ApiKey.API_VERSIONS, 0)
+    with monkeypatch.context() as busy:
+        busy.setattr(login_queue.LoginQueue, "add", lambda _, step: steps.put_nowait(step))
+        shaking = asyncio.create_task(first.handshake("PLAIN"))
+        step = await steps.get()
+    silent = await node.connect()
+    await silent.handshake("PLAIN")
+    node.clock.ahead += logins.PATIENCE
+    assert await (await node.logged_in("PLAIN", "bob", "b")).is_served()
+    step()
+    await asyncio.gather(shaking, return_exceptions=True)
+    served, displaced = (silent, first) if is_stalling else (first, silent)
+    assert await displaced.rest() == b""
+    await served.exchange(b"\0ann\0a")
+    assert await served.is_served()
+    assert len(logged(FAILED)) == 1
+
+
 async def test_the_buffers_of_a_closed_stranger_need_no_garbage_collector(
     start: Any, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
 ) -> None:

@@ -55,6 +55,8 @@ MIN_REAUTHENTICATION_GAP: Final = 1.0
 _HANDSHAKE_KEY: Final = ApiKey.SASL_HANDSHAKE.to_bytes(2)
 _ANSWERED: Final = (ApiKey.API_VERSIONS, ApiKey.SASL_HANDSHAKE, ApiKey.METADATA)
 """The requests with which clients go on after a refusal that they have not understood."""
+STEPS_OF_LOGIN: Final = 6
+"""Requests that a login may need. The time of further requests counts as the client's."""
 _LONGEST_TIMER: Final = 10 * 365 * 86_400.0
 
 
@@ -69,8 +71,8 @@ class SharedByLogins(msgspec.Struct, frozen=True):
     memory: RequestMemory
     report: LoginReport
     admitted: dict[Login, Identity] = {}
-    strangers: dict[Login, float] = {}
-    """The open connections that have never logged in, with the times of their opening, oldest first."""
+    strangers: dict[Login, None] = {}
+    """The open connections that have never logged in, oldest first."""
 
 
 class _Phase(Enum):
@@ -107,12 +109,16 @@ class Login:
         self._may_repeat_at = 0.0
         self._arrived = 0.0
         """When the frame that is being worked on arrived."""
+        self._steps = 0
+        self._began = 0.0
+        """The time of the opening, plus the seconds in which the client has waited for the broker."""
 
     # -- the connection's events ------------------------------------------------------------------
 
     def opened(self, connection: ClientConnection) -> None:
         self._connection = connection
-        self._shared.strangers[self] = self._shared.clock.monotonic()
+        self._began = self._shared.clock.monotonic()
+        self._shared.strangers[self] = None
         self._start_deadline()
 
     def lost(self) -> None:
@@ -140,6 +146,7 @@ class Login:
             self._end(Refused(f"a frame of {len(frame)} bytes; at most {self.max_frame} are allowed"))
         else:
             self._arrived = self._shared.clock.monotonic()
+            self._steps += 1
             self._slot = connection.defer(hold=True)
             self._later(partial(self._take, memoryview(bytes(frame))))
 
@@ -147,6 +154,11 @@ class Login:
         """Close the connection, because its credential is gone."""
         self._shared.report.revoked(self._connection.session)
         self._close()
+
+    def client_seconds(self, now: float) -> float:
+        """The time that the client has taken. A busy broker does not make a client slow."""
+        is_waiting = self._slot is not None and self._phase is not _Phase.ENDED
+        return (self._arrived if is_waiting and self._steps <= STEPS_OF_LOGIN else now) - self._began
 
     def displace(self) -> None:
         """Close the connection of a stranger at once, to make room for another."""
@@ -335,6 +347,8 @@ class Login:
             self._set_timer(self._settings.timeout, self._connection.abort)
 
     def _send(self, parts: Sequence[ResponsePart]) -> None:
+        now = self._shared.clock.monotonic()
+        self._began = now - self.client_seconds(now)
         slot, self._slot = self._slot, None
         assert slot is not None, "each frame has one response"
         slot.send(parts)

@@ -62,9 +62,9 @@ class Logins:
         """Wait until a login may begin. Slow clients give way, so they cannot keep others out."""
         strangers = self._shared.strangers if self._shared else {}
         while len(strangers) >= MAX_STRANGERS:
-            oldest, since = next(iter(strangers.items()))
-            if self._clock.monotonic() - since >= PATIENCE:
-                oldest.displace()
+            now = self._clock.monotonic()
+            if slow := next((each for each in strangers if each.client_seconds(now) >= PATIENCE), None):
+                slow.displace()
             else:
                 await asyncio.sleep(_ROOM_CHECK_INTERVAL)
 
