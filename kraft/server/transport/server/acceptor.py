@@ -114,12 +114,10 @@ class Acceptor:
                 first = await first_byte(connection)
             if first == _TLS_HANDSHAKE:
                 await self._greet_tls(connection, remote)
-            elif first == _KAFKA_FRAME:
-                opening = Opening()
+            elif first:
+                opening = Opening()  # if this task is cancelled, uvloop closes the transport unnoticed
                 await loop.connect_accepted_socket(lambda: opening, _moved(connection))
                 await self._route(opening, remote)
-            elif first:
-                await loop.connect_accepted_socket(self._serve, _moved(connection))
 
     async def _greet_tls(self, connection: socket.socket, remote: str) -> None:
         if self._tls is None:
