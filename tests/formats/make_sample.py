@@ -108,6 +108,8 @@ async def _make(archive: Path) -> None:
         assert all(expected["stored"].values()), expected["stored"]
         expected["since format 3"] = stored_state.describe_format_3(directory)
         assert all(expected["since format 3"].values()), expected["since format 3"]
+        expected["since format 7"] = stored_state.describe_format_7(directory)
+        assert all(expected["since format 7"].values()), expected["since format 7"]
         expected["since format 4"] = await secured_sample.make(directory)
         expected["since format 5"] = await managed_sample.make(directory)
         assert all(expected["since format 5"].values()), expected["since format 5"]

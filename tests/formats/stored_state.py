@@ -15,6 +15,7 @@ from kraft.server.quorum.storage.stored import QuorumStore
 from logstore.checkpoints import read_offsets
 from logstore.compaction.purges import stored_purge
 from logstore.disk.storage import LocalStorage
+from logstore.manifest import MANIFEST, read_manifest
 from metadata.controller.partitions.former_isr import LOST
 from metadata.image import MetadataImage
 from metadata.loader import MetadataLoader
@@ -91,6 +92,21 @@ def describe_format_5(directory: Path) -> dict[str, Any]:
             topic.name: [topic.origin.name, *sorted(topic.placed)]
             for topic, _, _ in image.topics.partitions()
         },
+    }
+
+
+def describe_format_7(directory: Path) -> dict[str, Any]:
+    """The state that format 7 has added, as JSON has it. An unreadable manifest would pass for none."""
+    listings = {
+        str(path.parent.relative_to(directory)): read_manifest(LocalStorage(), str(path.parent))
+        for path in directory.glob(f"broker-[12]/*/{MANIFEST}")
+    }
+    return {
+        "manifests": {
+            log: listing and [listing.start, *(each.base_offset for each in listing.closed), listing.active]
+            for log, listing in listings.items()
+        },
+        "synced": [path.name for path in directory.glob("controller-101/*/quorum-synced")],
     }
 
 

@@ -51,6 +51,8 @@ async def test_a_released_format_opens_whole(tmp_path: Path) -> None:
         assert stored_state.describe(tmp_path) == expected.pop("stored")
     if expected.pop("version", None):
         assert stored_state.describe_format_3(tmp_path) == expected.pop("since format 3")
+    if "since format 7" in expected:
+        assert stored_state.describe_format_7(tmp_path) == expected.pop("since format 7")
     if "since format 4" in expected:
         await secured_sample.check(tmp_path, expected.pop("since format 4"))
     expected.pop("since format 5", None)  # see test_founded_node.py
