@@ -25,6 +25,7 @@ from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import NewRecord
 from kraft.client.cluster import Backoff, ClusterClient, Leader
 from kraft.client.connections import CONNECTION_FAILURES, Connection, watched
+from kraft.client.consuming.watched_topics import DELAY_PREFIX
 from kraft.client.errors import OutcomeUnknownError as OutcomeUnknownError  # noqa: PLC0414
 from kraft.client.producing.batch_queue import BatchQueue
 from kraft.client.producing.batches import Delivery, PendingBatch, Producer
@@ -372,7 +373,7 @@ class Lane:
             if code is not ErrorCode.UNKNOWN_SERVER_ERROR:  # that error does not prove that nothing is stored
                 self._sealed[0].attempts -= 1
             is_denied = code is ErrorCode.TOPIC_AUTHORIZATION_FAILED
-            reason = "WRITE on the topic is denied" if is_denied else error_name(result.error_code)
+            reason = _denial(self.topic) if is_denied else error_name(result.error_code)
             return KafkaError(code, f"{self.topic}-{self.partition}: {result.error_message or reason}")
         base_offset = -1 if result.error_code else result.base_offset
         self._last_progress, self._window = asyncio.get_running_loop().time(), MAX_IN_FLIGHT
@@ -410,3 +411,9 @@ async def refresh_if_possible(cluster: ClusterClient, topic: str) -> None:
         await cluster.refresh([topic])
     except (KafkaError, *CONNECTION_FAILURES):
         return
+
+
+def _denial(topic: str) -> str:
+    if topic.startswith(DELAY_PREFIX):
+        return f"WRITE is denied on this delay topic, or on {topic.removeprefix(DELAY_PREFIX)!r}"
+    return "WRITE on the topic is denied"

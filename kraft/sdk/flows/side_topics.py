@@ -25,17 +25,17 @@ class SideTopics:
 
     def __init__(self, runtime: ClientRuntime) -> None:
         self._runtime = runtime
-        self._creators: dict[str, Callable[[], Awaitable[None]]] = {}
+        self._creators: dict[str, Callable[[], Awaitable[bool]]] = {}
         self._writes: Counter[str] = Counter()
         self._task: asyncio.Task[None] | None = None
         runtime.on_close(self._close)
 
     async def ensure(
         self, name: str, served: str, config: Mapping[str, str], *, extra_bytes: int = 0
-    ) -> None:
-        """Create the topic if it is missing, and remember its settings for `restoring`."""
+    ) -> bool:
+        """Create the topic if it is missing, and say whether it was. Keeps the settings for `restoring`."""
         self._creators[name] = partial(_create, self._runtime, name, served, config, extra_bytes)
-        await self._creators[name]()
+        return await self._creators[name]()
 
     @contextmanager
     def restoring(self, topics: Iterable[str]) -> Iterator[None]:
@@ -67,7 +67,7 @@ class SideTopics:
 
 async def _create(
     runtime: ClientRuntime, name: str, served: str, config: Mapping[str, str], extra_bytes: int
-) -> None:
+) -> bool:
     """Create a missing topic that has one partition and is as durable as the `served` topic.
 
     The new topic accepts records that are `extra_bytes` larger.
@@ -77,7 +77,7 @@ async def _create(
         if name not in cluster.topics:
             await cluster.refresh([name])
         if name in cluster.topics:
-            return
+            return False
         limits = await admin.effective_configs(served, ["min.insync.replicas", "max.message.bytes"])
         limits["max.message.bytes"] = str(min(int(limits["max.message.bytes"]) + extra_bytes, 2**31 - 1))
         await runtime.partition_count(served)
@@ -90,6 +90,7 @@ async def _create(
             if error.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
                 raise
     await runtime.partition_count(name)
+    return True
 
 
 @contextmanager

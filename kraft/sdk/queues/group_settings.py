@@ -202,10 +202,22 @@ async def _dead_letter_prefix(cluster: ClusterClient) -> str | None:
 async def _prepare_topic(runtime: ClientRuntime, name: str, served: str) -> None:
     config = {_ENABLED: "true", "cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
     await runtime.cluster.refresh([name])
-    await runtime.part(SideTopics).ensure(name, served, config, extra_bytes=REASON_BYTES)
-    described = await _describe(runtime.cluster, _TOPIC, name, [_ENABLED])
-    if [each.value for each in described] != ["true"]:
-        await _alter(runtime.cluster, _TOPIC, name, {_ENABLED: "true"})
+    was_missing = await runtime.part(SideTopics).ensure(name, served, config, extra_bytes=REASON_BYTES)
+    needed = "DESCRIBE_CONFIGS"
+    try:
+        described = await _describe(runtime.cluster, _TOPIC, name, [_ENABLED])
+        needed = "ALTER_CONFIGS"
+        if [each.value for each in described] != ["true"]:
+            await _alter(runtime.cluster, _TOPIC, name, {_ENABLED: "true"})
+    except KafkaError as error:
+        if error.code not in DENIED:
+            raise
+        if not was_missing:  # a new topic is enabled already
+            raise SecurityError(
+                f"{error.code.name}: cannot enable topic {name!r} for dead letters. "
+                f"Ask the cluster's operator for {needed} on that topic.",
+                error.code,
+            ) from None
 
 
 def _describing(kind: int, name: str, keys: list[str] | None) -> DescribeConfigsRequest:

@@ -11,6 +11,9 @@ import kraft
 import kraft.sync
 from coordinator.share.acknowledgements import REJECT
 from kafkawire.errors import ErrorCode
+from kraft.admin.operations.access.acl_selection import AclSelection
+from kraft.admin.operations.access.explanation import explain_access
+from kraft.admin.operations.target import Target
 from kraft.launch.local_cluster import plan_cluster
 from tests.forked_nodes import forked_cluster
 from tests.node.shares.share_members import (
@@ -145,14 +148,61 @@ def test_a_delayed_record_needs_the_right_to_write_its_topic(node: GuardedNode) 
     assert wire.produce("kraft-delayed.payments", batch_of(b"later")).error_code == 0
 
 
-def operator(node: GuardedNode) -> kraft.sync.Client:
-    return kraft.sync.connect(
-        "{}:{}".format(*node.address),
-        security_protocol="SASL_PLAINTEXT",
-        sasl_mechanism="PLAIN",
-        sasl_username="admin",
-        sasl_password="secret",
-    )
+def settings_of(node: GuardedNode, user: str) -> dict[str, str]:
+    return {
+        "bootstrap.servers": "{}:{}".format(*node.address),
+        "security.protocol": "SASL_PLAINTEXT",
+        "sasl.mechanism": "PLAIN",
+        "sasl.username": user,
+        "sasl.password": "secret",
+    }
+
+
+def operator(node: GuardedNode, user: str = "admin") -> kraft.sync.Client:
+    return kraft.sync.connect(settings_of(node, user))
+
+
+async def test_a_denied_delay_names_the_topic_that_it_serves(node: GuardedNode) -> None:
+    topic = Queue(node.admin).topic
+    create_topic(node.admin, delays := f"kraft-delayed.{topic}")
+    user, _ = node.user(("WRITE", "TOPIC", delays), ("DESCRIBE", "TOPIC", topic))
+    async with kraft.connect(settings_of(node, user)) as k:
+        with pytest.raises(kraft.SecurityError, match=f"WRITE is denied .* on '{topic}'"):
+            await k.topic(topic).send(b"later", after=60)
+    asked = AclSelection([user], [("topic", delays)], ["write"])
+    async with Target(settings_of(node, "admin")) as target:
+        assert f"only with WRITE on {topic}," in (await explain_access(target, asked)).doubts[-1]
+        create_acls(node.admin, rule(user, "WRITE", "TOPIC", topic))
+        assert not any(topic in each for each in (await explain_access(target, asked)).doubts)
+
+
+def worker_of(node: GuardedNode, queue: Queue, letters: str) -> str:
+    """A user with the rights that each worker needs to set a dead letter topic."""
+    of_group = [(each, "GROUP", queue.group) for each in ("READ", "ALTER_CONFIGS")]
+    return node.user(*of_group, ("READ", "TOPIC", queue.topic), ("WRITE", "TOPIC", letters))[0]
+
+
+def test_a_worker_sets_the_dead_letter_topic_that_it_may_create(node: GuardedNode) -> None:
+    queue = Queue(node.admin)
+    user = worker_of(node, queue, letters := f"dlq.{queue.topic}")
+    create_acls(node.admin, rule(user, "CREATE", "TOPIC", letters))
+    create_acls(node.admin, rule(user, "DESCRIBE_CONFIGS", "TOPIC", queue.topic))
+    with operator(node, user) as k, k.topic(queue.topic).queue(queue.group, dead_letter=letters) as worker:
+        assert worker.dead_letter == letters
+
+
+def test_a_worker_names_each_right_that_it_lacks_on_a_dead_letter_topic(node: GuardedNode) -> None:
+    queue = Queue(node.admin)
+    create_topic(node.admin, letters := f"dlq.{queue.topic}")
+    user = worker_of(node, queue, letters)
+    with operator(node, user) as k:
+        jobs = k.topic(queue.topic)
+        for right in ("DESCRIBE_CONFIGS", "ALTER_CONFIGS"):
+            with pytest.raises(kraft.SecurityError, match=f"'{letters}'.* for {right} on that topic"):
+                jobs.queue(queue.group, dead_letter=letters).open()
+            create_acls(node.admin, rule(user, right, "TOPIC", letters))
+        with jobs.queue(queue.group, dead_letter=letters) as worker:
+            assert worker.dead_letter == letters
 
 
 def origin(topic: str, prefix: str = "kraft.failure.") -> list[tuple[str, bytes]]:

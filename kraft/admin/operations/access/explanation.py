@@ -17,6 +17,7 @@ from kraft.admin.operations.access.acls import codes_of, list_acls
 from kraft.admin.operations.configs.reading import ConfigScope, describe_configs
 from kraft.admin.operations.errors import OperationError, invalid
 from kraft.admin.operations.target import Target
+from kraft.client.consuming.watched_topics import DELAY_PREFIX
 
 _SUPER_USERS: Final = "super.users"
 _ALLOW_EVERYONE: Final = "allow.everyone.if.no.acl.found"
@@ -60,7 +61,24 @@ async def explain_access(target: Target, asked: AclSelection) -> Explanation:
             raise invalid("an action has one operation and one resource", "Name both without * and all.")
     acls = await list_acls(target)
     settings, doubts = await authorizer_settings(target)
-    return Explanation(tuple(explain(actions, acls, settings)), doubts)
+    decided = tuple(explain(actions, acls, settings))
+    return Explanation(decided, (*doubts, *dict.fromkeys(_delay_doubts(actions, acls, settings))))
+
+
+def _delay_doubts(actions: Sequence[Acl], acls: Sequence[Acl], settings: dict[str, str]) -> Iterator[str]:
+    """The right that kraft-node demands for a delay topic, and Apache Kafka does not."""
+    for action in actions:
+        name = action.resource_name
+        while (action.operation, action.resource_type) == ("write", "topic") and name.startswith(
+            DELAY_PREFIX
+        ):
+            name = name.removeprefix(DELAY_PREFIX)
+            served = msgspec.structs.replace(action, resource_name=name)
+            if not all(each.allowed for each in explain([served], acls, settings)):
+                yield (
+                    f"kraft-node allows WRITE on {action.resource_name} only with WRITE on {name}, "
+                    f"which {action.principal} lacks"
+                )
 
 
 def explain(

@@ -89,10 +89,10 @@ async def dead_letter_topic(target: Target, queue: str) -> str:
     """The name of a queue's dead letter topic. Raises OperationError if the queue has none."""
     found = await describe_configs(target, ConfigScope.GROUP, [queue], [DEAD_LETTER_TOPIC])
     if not (name := found.resources[0].values().get(DEAD_LETTER_TOPIC)):
-        advice = "Name one with `kraft queues alter --dead-letters`."
+        advice = "Name one with `kraft queues alter QUEUE --dead-letters TOPIC`."
         raise OperationError(FailureKind.NOT_FOUND, f"queue {queue!r} has no dead letter topic", advice)
     if not await require_topics(target, [name], missing_ok=True):
-        advice = "Create it with `kraft queues alter --dead-letters`."
+        advice = f"Create it with `kraft queues alter QUEUE --dead-letters {name}`."
         raise OperationError(
             FailureKind.NOT_FOUND, f"the dead letter topic of {queue!r} does not exist", advice
         )
