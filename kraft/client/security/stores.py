@@ -12,7 +12,7 @@ from kraft.client.errors import SettingsError
 from kraft.client.security import jks
 
 if TYPE_CHECKING:
-    from cryptography.x509 import Certificate
+    from cryptography.x509 import Certificate, Name
 
 _JCEKS_MAGIC: Final = b"\xce\xce\xce\xce"
 # The repeated group is atomic, because Python 3.11.2 (Debian 12) keeps a part of a failed repetition.
@@ -115,12 +115,20 @@ def _read_pkcs12(
 def _own_chain(certificates: list[Certificate]) -> list[Certificate]:
     """The first certificate and its issuers, in order. The file may have trusted certificates too."""
     chain, others = certificates[:1], certificates[1:]
-    while chain and (last := chain[-1]).issuer != last.subject:
-        issuers = [each for each in others if each.subject == last.issuer and each not in chain]
+    while chain and (issuer := _canonical((last := chain[-1]).issuer)) != _canonical(last.subject):
+        issuers = [each for each in others if _canonical(each.subject) == issuer and each not in chain]
         if not issuers:
             break
         chain.append(next((each for each in issuers if _has_signed(each, last)), issuers[0]))
     return chain
+
+
+def _canonical(name: Name) -> list[set[tuple[str, str]]]:
+    """A name as Java and OpenSSL compare it: without regard to case and repeated blanks (RFC 5280)."""
+    return [
+        {(each.oid.dotted_string, " ".join(str(each.value).casefold().split())) for each in part}
+        for part in name.rdns
+    ]
 
 
 def _has_signed(issuer: Certificate, certificate: Certificate) -> bool:

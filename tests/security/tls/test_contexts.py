@@ -115,6 +115,17 @@ def test_only_the_keys_own_chain_leaves_a_pkcs12_store() -> None:
     assert authority("partner").certificate_pem in trust_store_as_pem(store, "store", None)
 
 
+def test_a_pkcs12_chain_links_names_without_regard_to_case_and_blanks() -> None:
+    root, is_authority = authority("ours"), x509.BasicConstraints(ca=True, path_length=None)
+    issuing = signed(root, "Issuing  CA", is_authority)
+    respelled = Identity(signed(root, "issuing ca", is_authority).certificate, issuing.key)
+    own = signed(respelled, "node")
+    others = [root.certificate, issuing.certificate]
+    store = pkcs12.serialize_key_and_certificates(b"a", own.key, own.certificate, others, NoEncryption())
+    chain = x509.load_pem_x509_certificates(key_store_as_pem(store, "store", None, None).encode())
+    assert chain == [each.certificate for each in (own, issuing, root)]
+
+
 def test_an_extension_that_java_accepts_does_not_stop_a_node(tmp_path: Path) -> None:
     no_authority_with_a_path_length = x509.UnrecognizedExtension(
         x509.OID_BASIC_CONSTRAINTS, bytes.fromhex("3003020100")
