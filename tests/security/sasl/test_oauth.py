@@ -131,6 +131,15 @@ def test_a_token_may_name_its_key_by_a_thumbprint(field: str, *, has_certificate
     assert "names none of 6 keys" in verdict({}).reason
 
 
+@pytest.mark.parametrize(("of_key", "of_token"), [("x5t", "x5t#S256"), ("x5t#S256", "x5t")])
+def test_a_thumbprint_of_another_kind_does_not_rule_out_a_key(of_key: str, of_token: str) -> None:
+    (own,) = json.loads(key_set("old"))["keys"]
+    keys = parse_key_set(json.dumps({"keys": [own | {of_key: "one"}]}).encode())
+    payload = jwt.api_jws.decode(token(), options={"verify_signature": False})
+    signed = jwt.api_jws.encode(payload, KEYS["old"], "ES256", {of_token: "other"})
+    assert verify(signed, keys, CONFIG, NOW * 1000) == Identity("User:ann", (NOW + 600) * 1000)
+
+
 def test_only_strong_public_keys_for_signatures_are_kept() -> None:
     (good,) = json.loads(key_set("old"))["keys"]
     weak = jwt.algorithms.RSAAlgorithm.to_jwk(rsa.generate_private_key(65537, 1024).public_key(), True)

@@ -36,7 +36,8 @@ _ALGORITHMS: Final = {
 """The algorithms of each key type or curve."""
 _ACCEPTED: Final = frozenset(each for algorithms in _ALGORITHMS.values() for each in algorithms)
 _PUBLIC_FIELDS: Final = ("kty", "crv", "n", "e", "x", "y")
-_DIGESTS: Final = ("sha1", "sha256")
+_THUMBPRINTS: Final = {"x5t": "sha1", "x5t#S256": "sha256"}
+"""The digest of each kind of thumbprint."""
 _LAST_SECOND: Final = 2**40
 
 
@@ -46,8 +47,8 @@ class PublicKey(NamedTuple):
     key_id: str | None
     algorithms: tuple[str, ...]
     key: Any
-    thumbprints: frozenset[str] = frozenset()
-    """Of the key's certificate: `x5t` and `x5t#S256`, without padding."""
+    thumbprints: frozenset[tuple[str, str]] = frozenset()
+    """The kind and the value of each known thumbprint of the key's certificate, without padding."""
 
 
 class _Header(msgspec.Struct):
@@ -89,12 +90,13 @@ def _public_key(described: dict[str, Any]) -> PublicKey | None:
     return PublicKey(key_id, algorithms, key, _thumbprints(described))
 
 
-def _thumbprints(described: dict[str, Any]) -> frozenset[str]:
-    found = [described.get("x5t"), described.get("x5t#S256")]
+def _thumbprints(described: dict[str, Any]) -> frozenset[tuple[str, str]]:
+    found = [(kind, described.get(kind)) for kind in _THUMBPRINTS]
     with suppress(LookupError, TypeError, ValueError):
         certificate = b64decode(described["x5c"][0])
-        found += (urlsafe_b64encode(hashlib.new(each, certificate).digest()).decode() for each in _DIGESTS)
-    return frozenset(each.rstrip("=") for each in found if isinstance(each, str))
+        for kind, digest in _THUMBPRINTS.items():
+            found.append((kind, urlsafe_b64encode(hashlib.new(digest, certificate).digest()).decode()))
+    return frozenset((kind, value.rstrip("=")) for kind, value in found if isinstance(value, str))
 
 
 def lacks_key(token: str, keys: Sequence[PublicKey]) -> bool:
@@ -132,14 +134,13 @@ def _header(token: str) -> _Header:
 
 
 def _named(header: _Header, keys: Sequence[PublicKey]) -> list[PublicKey]:
-    """The keys that the header names. If no key has its thumbprint, those whose thumbprints are unknown."""
+    """The keys that the header names. If no key has its thumbprint, those without one of that kind."""
     if header.kid is not None:
         return [each for each in keys if each.key_id == header.kid]
-    given = {each.rstrip("=") for each in (header.x5t, header.x5t_s256) if each}
-    if not given:
-        return list(keys)
-    return [each for each in keys if each.thumbprints & given] or [
-        each for each in keys if not each.thumbprints
+    values = zip(_THUMBPRINTS, (header.x5t, header.x5t_s256), strict=True)
+    given = {kind: value.rstrip("=") for kind, value in values if value}
+    return [each for each in keys if not each.thumbprints.isdisjoint(given.items())] or [
+        each for each in keys if all(kind not in given for kind, _ in each.thumbprints)
     ]
 
 
