@@ -58,6 +58,8 @@ def parse_config_value(key: str, text: str) -> str:
 
 def format_config_value(key: str, value: str) -> str:
     """A value or a byte rate in the largest unit that keeps it exact: `7d`, `1GiB`. Other values stay."""
+    if key.endswith("_byte_rate") and value == str(_INT64_MAX + 1):
+        return str(_INT64_MAX)  # a quota is a double, which rounds Java's Long.MAX_VALUE up
     units: dict[str, int] = {}
     if key.endswith(".ms"):
         units = {unit: _MILLISECONDS[unit] for unit in ("d", "h", "min", "s")}

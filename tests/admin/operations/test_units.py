@@ -92,3 +92,8 @@ def test_a_capital_m_is_not_taken_for_minutes(text: str) -> None:
         with pytest.raises(OperationError):
             parse(text)
     assert parse_time("6 Min AGO") == parse_time("-6m")
+
+
+def test_the_largest_byte_rate_can_be_read_again() -> None:
+    stored = float(2**63 - 1)
+    assert float(units.parse_size(units.format_config_value("producer_byte_rate", f"{stored:.0f}"))) == stored
