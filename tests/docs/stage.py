@@ -20,6 +20,7 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import create_topic
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import HOST, ClusterPlan, NodePlan, plan_cluster
+from kraft.process.certificates import Validity, make_authority
 from tests.admin.commands.clients.scenes import fill_topic, join_classic, open_transaction
 from tests.admin.queues.scenes import fail_one_task
 from tests.admin.records.registry import SubjectRegistry, avro_record, serving_registry
@@ -97,6 +98,9 @@ class Stage:
             self._registry = await self._stack.enter_async_context(serving_registry(self._registry_port))
             self._registry.add("orders-value", {"schema": avro_record(id="long", status=("string", "new"))})
 
+    async def add_own_authority(self) -> None:
+        (self.plan.directory / "own.pem").write_text(make_authority("company", Validity.days(30)).pem)
+
     async def add_second_cluster(self) -> None:
         await self._second.start(self._second.plan.nodes)
         with editing_contexts() as stored:
@@ -163,6 +167,7 @@ PREPARATIONS: dict[str, Callable[[Stage], Awaitable[None]]] = {
     "a producer with this transactional.id": Stage.add_transaction,
     "an ongoing transaction": Stage.add_transaction,
     "a registry": Stage.add_registry,
+    "your authority": Stage.add_own_authority,
     "a second cluster": Stage.add_second_cluster,
     "a cluster made by --init": Stage.add_founded_cluster,
     "two contexts": Stage.add_second_cluster,
