@@ -40,7 +40,7 @@ class Batches(Protocol[B_co]):
 
     @property
     def can_be_repaired(self) -> bool:
-        """Whether unreadable records may come back from another replica."""
+        """Whether unreadable records may come back, as from another replica."""
 
     def at(self, offset: int) -> B_co | None:
         """The first batch that ends after `offset`, if there is one.

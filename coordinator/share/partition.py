@@ -3,8 +3,8 @@
     AVAILABLE -> ACQUIRED -> WRITING -> finished, ARCHIVING, BACKING_OFF or AVAILABLE
     ARCHIVING -> WRITING -> finished
 
-An unreadable record holds back no other. While another replica may repair the log, the record is BACKING_OFF
-between attempts, and keeps its deliveries. Otherwise each attempt counts as a delivery that has failed.
+An unreadable record holds back no other. While the record may come back, it is BACKING_OFF between
+attempts, and keeps its deliveries. Otherwise each attempt counts as a delivery that has failed.
 
 Acquisitions and renewals are only in memory. Every other change takes effect when its write has succeeded.
 One write is in flight at a time, and changes collect meanwhile. A failed write undoes the acknowledgements of

@@ -46,7 +46,7 @@ class UnverifiedRange(msgspec.Struct):
     """The unverified bytes `start` to `end` of a segment, starting at a batch, and below `end_offset`.
 
     The preceding batch spans `previous` to `next_offset`. `truncations` is the log's truncation count at that
-    time.
+    time. With `is_retry` the segment counts as damaged, and is verified all the same.
     """
 
     segment: Segment
@@ -56,6 +56,7 @@ class UnverifiedRange(msgspec.Struct):
     next_offset: int
     truncations: int
     start: int = 0
+    is_retry: bool = False
 
     def restart_if_truncated(self, truncations: int) -> None:
         """Restart after a truncation, since `start` may now lie inside another batch."""
@@ -135,6 +136,20 @@ class Integrity:
         self._mark_unverified(self.content.segments.all)
         self._distrust(self.content.segments.active)
 
+    def retry_failed_reads(self) -> None:
+        """Have the damaged segments verified again if reads have failed. A whole segment is then intact."""
+        segments = self.content.segments
+        for base_offset, offset in self.damaged.items() if segments.files.has_failed_reads else ():
+            segment = segments.all[segments.holding(base_offset)]
+            span = self.unverified.get(segment.file)
+            if span is None or not (span.is_retry or span.next_offset == offset):
+                self._mark_unverified((segment,))
+            if segment.hole is None and segment.file in self.unverified:
+                self.unverified[segment.file].is_retry = True
+
+    def _is_due(self, span: UnverifiedRange) -> bool:
+        return span.is_retry or span.segment.base_offset not in self.damaged
+
     @property
     def needs_scrub(self) -> bool:
         """Whether `scrub` has unverified segments or leader epochs to check."""
@@ -144,7 +159,7 @@ class Integrity:
             return True
         if not self.unverified:  # the scrubber asks every log once a second
             return False
-        return any(span.segment.base_offset not in self.damaged for span in self.unverified.values())
+        return any(map(self._is_due, self.unverified.values()))
 
     @property
     def has_findings(self) -> bool:
@@ -380,7 +395,7 @@ class Integrity:
         files = {segment.file for segment in self.content.segments.all}
         self.unverified = {file: span for file, span in self.unverified.items() if file in files}
         for span in self.unverified.values():
-            if span.segment.base_offset not in self.damaged:
+            if self._is_due(span):
                 changes = self._changes
                 with contextlib.closing(self._scrub_range(span, chunk)) as steps:
                     for step in steps:
@@ -428,10 +443,10 @@ class Integrity:
             except KafkaError:
                 header = None
             if header is None or not self.fits(header, segment, reader.position - header.size):
-                self._mark_damaged(segment, span.next_offset)
+                self._end_scrub(span, span.next_offset)
                 return
             if header.base_offset < span.next_offset:
-                self._mark_damaged(segment, span.previous)  # this batch or its predecessor has a wrong offset
+                self._end_scrub(span, span.previous)  # this batch or its predecessor has a wrong offset
                 span.restart()  # so that readers verify the predecessor
                 return
             span.previous, span.next_offset, span.start = (
@@ -442,10 +457,19 @@ class Integrity:
             yield None
         is_short = reader.position >= segment.size and span.next_offset < segment.next_offset
         if is_short and self._needs_whole_end(segment):
-            self._mark_damaged(segment, span.next_offset)
+            self._end_scrub(span, span.next_offset)
             span.restart()  # an unverified read ends with its last batch, and not with the segment
         elif self.unverified.get(segment.file) is span:  # unless it was marked unverified again
             del self.unverified[segment.file]
+            self._end_scrub(span, None)
+
+    def _end_scrub(self, span: UnverifiedRange, damaged_at: int | None) -> None:
+        """Record the result of a verification. The result of a retry replaces the earlier finding."""
+        if span.is_retry:
+            span.is_retry = False
+            self.damaged.pop(span.segment.base_offset, None)
+        if damaged_at is not None:
+            self._mark_damaged(span.segment, damaged_at)
 
     def readable_from(self) -> int | None:
         """An offset after all known damage, from which the log can be read. None if nothing is unreadable.

@@ -154,6 +154,7 @@ class SegmentFile:
         except StorageError as error:
             if self._files.must_read or not self._files.is_repairable or not is_disk_failure(error):
                 raise
+        self._files.has_failed_reads = True
         self.report_damage()
         return b""
 
@@ -220,6 +221,7 @@ class SegmentFiles:
         "_reading",
         "_unsynced",
         "directory",
+        "has_failed_reads",
         "is_repairable",
         "is_retired",
         "must_read",
@@ -234,6 +236,8 @@ class SegmentFiles:
         """Whether the paths may belong to another log by now."""
         self.is_repairable = False
         """Whether a missing file or a failed read is damage, and no StorageError."""
+        self.has_failed_reads = False
+        """Whether a failed read has passed as damage. Such bytes may be intact, and readable again later."""
         self.must_read = False
         self.suspects: dict[SegmentFile, None] = {}
         """The files in which a reader has met damage, until the log's `Integrity` takes them."""

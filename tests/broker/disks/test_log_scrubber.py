@@ -218,3 +218,25 @@ async def test_a_log_whose_repairs_are_slow_and_fail_starves_no_other() -> None:
     async with asyncio.timeout(10), running(scrubber_of(here, peer, clock).run()):
         await peer.done.wait()
     assert asked[:2] == [here.first.key[0], KEY[0]]
+
+
+async def test_a_log_without_sources_recovers_from_failed_reads(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(log_scrubber, "POLL_INTERVAL", 0.0)
+    has_recovered = asyncio.Event()
+
+    class Recovering(DamagedBroker):
+        def report_health(self, partition: LocalReplica, health: int, now: float) -> None:
+            super().report_health(partition, health, now)
+            storage.fail_reads(0)
+            if health == Health.INTACT:
+                has_recovered.set()
+
+    here: Any = Recovering()
+    storage = here.partition.log.integrity.content.segments.files.storage
+    storage.flip_bit(f"data/t-0/{0:020d}.log", 8 * 80)  # intact again
+    storage.fail_reads(1000, path=".log")
+    settings = ScrubberSettings(interval=math.inf, bytes_per_second=math.inf)
+    scrubber = LogScrubber(here, here, lambda _: None, Clock(), settings, lambda _: None, pytest.fail)
+    async with asyncio.timeout(10), running(scrubber.run()):
+        await has_recovered.wait()
+    assert not here.partition.log.integrity.damaged

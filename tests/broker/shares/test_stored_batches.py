@@ -148,3 +148,19 @@ def test_with_other_replicas_a_damaged_task_and_its_letter_await_the_repair() ->
     queue.flip(place)
     queue.now += REPAIR_PAUSE
     assert (queue.fetch(), queue.letters(1)) == ([(1, 1)], {1: b"damaged"})
+
+
+def test_with_one_replica_tasks_outlast_a_disk_whose_reads_fail_for_a_while() -> None:
+    queue = Queue()
+    for value in (b"a", b"b", b"c"):
+        queue.send(value)
+    storage = queue.bench.brokers[1].host.storage
+    storage.fail_reads(10**6, path=".log")
+    for _ in range(4 * queue.settings.delivery_count_limit):
+        queue.now += REPAIR_PAUSE
+        assert queue.fetch() == []
+    assert not list(queue.core.dead_records())
+    assert queue.letters(0) == {}
+    storage.fail_reads(0)
+    queue.now += REPAIR_PAUSE
+    assert queue.fetch() == [(0, 1), (1, 1), (2, 1)]

@@ -110,6 +110,27 @@ def test_a_read_that_fails_once_leaves_no_damage_unverified(do_all: DoAll) -> No
     assert not harmed.log.integrity.is_suspect
 
 
+@pytest.mark.parametrize("number", [0, -1])
+@pytest.mark.parametrize("is_flipped", [False, True])
+def test_damage_by_failed_reads_ends_when_the_segment_verifies(
+    do_all: DoAll, number: int, is_flipped: bool
+) -> None:
+    harmed, _ = running()
+    integrity = harmed.log.integrity
+    if is_flipped:
+        harm(harmed, "flip", number)
+    harm(harmed, "bad sector", number)
+    integrity.mark_all_unverified()
+    for _ in range(2):
+        verify_all(harmed.log, do_all)
+        assert list(integrity.damaged) == [base_of(harmed, number)]
+        assert not integrity.needs_scrub
+        integrity.retry_failed_reads()
+    harmed.storage.fail_reads(0)
+    verify_all(harmed.log, do_all)
+    assert bool(integrity.damaged) == integrity.is_suspect == is_flipped
+
+
 def test_a_truncation_does_not_drop_what_it_fails_to_read() -> None:
     harmed, _ = running()
     harm(harmed, "bad sector", 1)

@@ -247,6 +247,7 @@ class LogScrubber:
             self._events.warning("log.repaired", **_name(partition), source=source)
             self._on_repaired(partition)
             return
+        partition.log.integrity.retry_failed_reads()
         if refused:
             self._back_off(partition)
 

@@ -11,8 +11,11 @@ from replication.partition import LocalReplica
 
 
 def can_be_repaired(replica: LocalReplica) -> bool:
-    """Whether another replica may have the records that this leader cannot read. Raises KafkaError."""
-    return bool(replica.leads().followers)
+    """Whether unreadable records may return: from a follower, or from a disk that works again.
+
+    Raises KafkaError.
+    """
+    return bool(replica.leads().followers) or replica.log.integrity.content.segments.files.has_failed_reads
 
 
 def end_of_unreadable(log: Log, offset: int) -> int:
