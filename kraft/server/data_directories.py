@@ -118,10 +118,14 @@ def claim_directories(
     return DirectoryIds(cluster_id, ids, unusable, may_go_offline)
 
 
-def check_stays_secure(config: NodeConfig) -> None:
-    """Raise FormatError if a node without logins and TLS would serve the data of a node from `--secure`."""
+def check_stays_secure(config: NodeConfig, *, is_first_start: bool = False) -> None:
+    """Raise FormatError if a node without logins would serve the data of a node from `--secure`.
+
+    A configured node with TLS may have such files of its own. So TLS is enough, except for a member's first
+    start.
+    """
     marks = (f"{config.metadata_dir}/{each}" for each in SECURE_MARKS)
-    uses_tls = any(each.uses_tls for each in config.network.protocols.values())
+    uses_tls = not is_first_start and any(each.uses_tls for each in config.network.protocols.values())
     # A plain node beside a membership goes on after an `--init --secure` that has never served.
     has_membership = os.path.exists(f"{config.metadata_dir}/{MEMBERSHIP_FILE}")
     if not (config.needs_login or uses_tls or has_membership) and all(map(os.path.exists, marks)):

@@ -175,6 +175,9 @@ def test_a_secure_directory_never_starts_open() -> None:
     Path("data/membership.json").unlink()
     with pytest.raises(FormatError, match="data of a secure cluster"):
         enter("--init")
+    tls = "--set ssl.keystore.type=PEM --set ssl.keystore.location=data/certificates/nodes/node.pem"
+    with pytest.raises(FormatError, match="data of a secure cluster"):
+        enter(f"--init {tls} --set listener.security.protocol.map=CLIENTS:SSL")
     with pytest.raises(FormatError, match="with --init --secure"):
         claim_directories(LocalStorage(), plain)
     assert read_membership("data") is None

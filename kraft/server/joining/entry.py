@@ -203,7 +203,7 @@ def _first_start(start: Start) -> Membership:
     if draft.is_secure:
         _secure_files(start).check_hosts(config)
     else:
-        check_stays_secure(config)
+        check_stays_secure(config, is_first_start=True)
     if token is None:
         asyncio.run(check_ports(config.network))
         founded = _found(start, config, draft, owner)
