@@ -292,6 +292,28 @@ BUGS = {
         "broker/peers/test_neighbours.py",
         "test_only_the_registered_process_of_a_broker_is_answered",
     ),
+    # Queues without an intact majority, which the simulation of damage never meets.
+    "read-hides-a-loss": PlantedEdit(
+        "coordinator.share_state.shard:ShareStateShard.read",
+        "change, share.log_epoch, now_ms",
+        "change, leader_epoch, now_ms",
+        "coordinator/share_state/test_share_state.py",
+        "test_only_a_write_or_a_reset_changes_the_epoch_to_whose_log_the_offsets_belong[0-500]",
+    ),
+    "corrupt-batch-stops-a-queue": PlantedEdit(
+        "coordinator.share.acquisition:Acquisition._batch_at",
+        "error.code is ErrorCode.CORRUPT_MESSAGE",
+        "False",
+        "broker/shares/test_stored_batches.py",
+        "test_with_one_replica_only_the_damaged_tasks_end_as_letters[-2-False-1]",
+    ),
+    "setup-remembered-by-name": PlantedEdit(
+        "kraft.sdk.queues.prepared_topics:PreparedTopics._may_fetch",
+        "self._ids.get(topic) == place.topic_id.bytes",
+        "topic in self._ids",
+        "sdk/queues/test_in_virtual_time.py",
+        "test_a_worker_sets_its_group_up_again_for_a_new_topic_of_the_same_name",
+    ),
     # Segments, transactions and KIP-848 groups.
     "deleted-files-stay": PlantedEdit(
         "kraft.server.broker.disks.durability:Durability.run",
