@@ -28,10 +28,13 @@ CONTROLLER_DOWN = 0.5
 """Seconds in which the other controllers exchange the entries that a stopped controller has acknowledged."""
 FREQUENT_SNAPSHOTS = {"snapshot_interval_records": 30}
 """Quorum settings that give the controllers snapshots within one history."""
+_TOPIC_ID = ".topic-id"
 
 
 def kind_of(path: str) -> str:
-    """A file's name, without the offset that begins it."""
+    """A file's name, without the offset or the topic id that begins it."""
+    if path.endswith(_TOPIC_ID):
+        return _TOPIC_ID
     return path.rpartition("/")[2].lstrip("0123456789-")
 
 

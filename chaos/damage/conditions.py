@@ -23,6 +23,10 @@ COMPANIONS: Mapping[str, tuple[float, float, float]] = {
     "kill": (2.0, 6.0, 0.6),
     "kill-machine": (2.5, 6.0, 0.7),
     "kill-controller": (3.0, 7.0, 0.75),
+    "kill-coordinators": (3.0, 7.0, 0.85),
+    "power-cut-all": (3.0, 8.0, 0.5),
+    "full-disk": (2.5, 6.0, 0.85),
+    "one-way-cut": (2.0, 5.0, 0.85),
     "leave": (2.5, 7.0, 0.7),
     "pause": (2.5, 6.0, 0.75),
     "cut": (2.0, 5.0, 0.75),
@@ -37,7 +41,10 @@ COMPANIONS: Mapping[str, tuple[float, float, float]] = {
     "stay-away": (3.0, 7.0, 0.8),
     "throttle": (2.5, 6.0, 0.9),
 }
-"""The faults that destroy no data. They take no account of the damage."""
+"""The faults that destroy no data. They take no account of the damage.
+
+`power-cut-all` takes place only where every batch is synced.
+"""
 
 CLIENTS: Mapping[str, float] = {"keepers": 0.6, "queues": 0.5, "compacted-queues": 0.6, "backlogs": 0.5}
 """The share of the histories with each kind of client. A queue is compacted only beside keepers."""

@@ -38,6 +38,7 @@ from chaos.simulation.planting import Mutant
 from chaos.simulation.scenario import RANDOM, Scenario
 from kafkawire.aliases import TopicIdPartition
 from logstore.recovery import repair
+from metadata.controller import brokers
 from replication.partition import LocalReplica
 
 FREQUENT_EXPIRY = dict.fromkeys(
@@ -51,6 +52,7 @@ FREQUENT_EXPIRY = dict.fromkeys(
 )
 """The settings of a history with wrong clocks. Nothing is old enough to expire by a right clock."""
 LARGE_SEGMENTS = Mutant("every segment is too large for a repair", ((repair, "MAX_SPAN", 0),))
+SHORT_RIVAL_WAIT = Mutant("three simulated broker sessions", ((brokers, "RIVAL_WAIT", 6.0),))
 SHORTER = 0.6
 """The share of a plan's length that a history takes. The faults are frequent, and the end is long."""
 NOTICED = 2.5
@@ -74,7 +76,8 @@ class DamageHistory(ClusterHistory):
 
     def run(self) -> Judgement:
         """See `ClusterHistory`."""
-        with LARGE_SEGMENTS.applied() if self._climate.repairs_fail else nullcontext():
+        repairs = LARGE_SEGMENTS.applied() if self._climate.repairs_fail else nullcontext()
+        with SHORT_RIVAL_WAIT.applied(), repairs:
             return super().run()
 
     def _new_invariants(self) -> DamageInvariants:
