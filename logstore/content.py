@@ -21,7 +21,7 @@ from logstore.disk.storage import Storage, StorageError, StorageFullError, Synca
 from logstore.durability import LogSyncState
 from logstore.epochs import EpochCache, EpochStart
 from logstore.invariants import violated
-from logstore.manifest import MANIFEST, NEW_LOG, Listing, write_manifest
+from logstore.manifest import MANIFEST, NEW_LOG, Listing, mark_first, write_manifest
 from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import note_batch, restore_producers
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
@@ -211,6 +211,11 @@ class LogContent:
                 and (path := f"{self.directory}/{MANIFEST}") not in self.durability.unsynced
             ):
                 self.durability.unsynced.append(path)
+
+    def _mark_first(self, old: int, new: int) -> None:
+        if old != new and (self._has_manifest or self.config.keeps_manifest):
+            mark_first(self._storage, self.directory, old, new)
+            self.durability.names_changed = True
 
     # Growing.
 
@@ -416,7 +421,10 @@ class LogContent:
             self.last_written = None
             self.durability.lower(offset)
             self._record(NEW_LOG)
+            first = self.segments.first_offset
+            self._mark_first(first, max(first, offset))
             self.segments.reset(offset, self.config, self.now_ms)
+            self._mark_first(max(first, offset), offset)
             self.snapshots.remove_after(-1)
             self.producers = ProducerStates()
             self.start_offset = self.end_offset = self.cleaned_to = offset
@@ -447,6 +455,7 @@ class LogContent:
                 high_watermark=high_watermark,
             )
         self.advance_start(self.segments.all[count].base_offset)  # records the removal
+        self._mark_first(self.segments.first_offset, self.segments.all[count].base_offset)
         self.segments.remove_first(count)
         self.producers.forget_deleted_gap(self.segments.first_offset)
 

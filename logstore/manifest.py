@@ -7,6 +7,8 @@ The file `log-manifest` has the CRC-32C of its second line in hexadecimal, and t
 - The file is replaced by a rename, and synced with the log. A power cut is assumed to keep a prefix of a
   directory's changes, so the manifest is then true or unreadable. An unreadable manifest counts as missing.
 - A log of one segment that starts at offset 0 has no manifest.
+- An empty file `<offset>.first` names the first segment, unless that is at 0. A name survives a power cut and
+  a full disk, so the mark tells a removal from a loss when the manifest is gone.
 
 A release before 0.6.0 would leave the file stale. So a log begins its manifest only with
 `LogConfig.keeps_manifest`.
@@ -14,16 +16,19 @@ A release before 0.6.0 would leave the file stale. So a log begins its manifest 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import contextlib
+from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 import msgspec
 from crc32c import crc32c
 
+from logstore.disk.files import offset_in_name, path_of
 from logstore.disk.storage import Storage, StorageFullError
 from logstore.segments.segment import Segment
 
 MANIFEST: Final = "log-manifest"
+FIRST: Final = ".first"
 _SHORT: Final = -1
 
 
@@ -94,6 +99,23 @@ def write_manifest(storage: Storage, directory: str, listing: Listing, *, durabl
         storage.remove(path)
         return False
     return True
+
+
+def marked_first(names: Iterable[str]) -> int:
+    """The base offset of the first segment, by the mark among a log's file names."""
+    return max((offset_in_name(name, FIRST) or 0 for name in names), default=0)
+
+
+def mark_first(storage: Storage, directory: str, old: int, new: int) -> None:
+    """Move the mark of the first segment, which must never lie before that segment. Raises StorageError."""
+    old_path, new_path = path_of(directory, old, FIRST), path_of(directory, new, FIRST)
+    with contextlib.suppress(StorageFullError):  # retention must go on
+        if not new:
+            storage.remove(old_path)
+        elif not storage.exists(old_path):
+            storage.open(new_path, create=True).close()
+        else:
+            storage.rename(old_path, new_path)
 
 
 def _checksum(body: str) -> str:

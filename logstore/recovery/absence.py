@@ -26,22 +26,23 @@ from logstore.segments.segment import Segment
 class Expected:
     """What a log must have, by its manifest `listing` and by the checkpointed log start offset.
 
-    `start_is_exact` is whether that checkpoint was written after the log's last change.
+    `removed_to` stands in for a lost manifest: no segment past that offset was removed. None if unknown.
     """
 
-    def __init__(self, listing: Listing | None, log_start: int, *, start_is_exact: bool) -> None:
+    def __init__(self, listing: Listing | None, log_start: int, removed_to: int | None) -> None:
         self._listing = listing or NEW_LOG
         self._closed = {each.base_offset: each for each in self._listing.closed}
-        self._knows_start = start_is_exact or listing is not None
         self.start = max(log_start, self._listing.start)
+        recorded = removed_to if listing is None else 0
+        self._known_start = None if recorded is None else max(self.start, recorded)
         self.purged_to = self._listing.purged_to
 
     def missing_first_segment(self, bases: Sequence[int]) -> int | None:
         """The base offset of the segment with the log start, if all of `bases` lie past the log start."""
-        if not self._knows_start or not bases or bases[0] <= self.start:
+        start = self._known_start
+        if start is None or not bases or bases[0] <= start:
             return None
-        holding = (base for base, each in self._closed.items() if base <= self.start < each.next_offset)
-        return next(holding, self.start)
+        return next((base for base, each in self._closed.items() if base <= start < each.next_offset), start)
 
     def was_short(self, base_offset: int) -> bool:
         """Whether an earlier start has found a hole in the segment."""

@@ -33,8 +33,8 @@ from logstore.disk.files import (
     offset_in_name,
 )
 from logstore.disk.storage import Storage, StorageError, StorageFullError
-from logstore.epochs import EpochCache
-from logstore.manifest import Listing, read_manifest
+from logstore.epochs import EpochCache, EpochStart
+from logstore.manifest import Listing, marked_first, read_manifest
 from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import note_stored_batch, restore_producers
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
@@ -106,7 +106,7 @@ class LogLoader:
         self._noted = 0
         self._purged_to: int | None = None
         self._listing: Listing | None = None
-        self._expected = Expected(None, 0, start_is_exact=False)
+        self._expected = Expected(None, 0, None)
 
     def begin(self) -> LoadedLog:
         """Create a log in a new, empty directory. Raises StorageError."""
@@ -116,11 +116,12 @@ class LogLoader:
         """See `Log.open`; raises StorageError."""
         self._storage.make_directory(self._directory)
         self._listing = read_manifest(self._storage, self._directory)
-        self._expected = Expected(self._listing, log_start, start_is_exact=start_is_exact)
+        known = read_epochs(self._storage, self._directory)
+        removed_to = log_start if start_is_exact else self._removed_to(known)
+        self._expected = Expected(self._listing, log_start, removed_to)
         lost_start_to = self._open_segments()
         if not clean:  # no power cut takes a whole file, so the segments after a missing start stay
             recovery_point = max(recovery_point, lost_start_to)
-        known = read_epochs(self._storage, self._directory)
         self._known_epochs = EpochCache(known or ())
         self._recovery_point = recovery_point
         trusted = self._trusted_segments(recovery_point, clean)
@@ -156,6 +157,13 @@ class LogLoader:
             epochs_unsaved,
             self._listing,
         )
+
+    def _removed_to(self, epochs: list[EpochStart] | None) -> int | None:
+        """Where the log begins by its mark. The epochs show the removals from before the log had a mark."""
+        if self._listing is not None or not self._config.keeps_manifest:
+            return None
+        marked = marked_first(self._storage.list(self._directory))
+        return max(marked, epochs[0].start_offset if epochs else 0)
 
     def _open_segments(self) -> int:
         """Open the segments, with an empty one for a missing start. Returns the end of that one, else 0."""
@@ -293,14 +301,17 @@ class LogLoader:
                 self._drop_from(number + 1, segment.next_offset, recovery_point)
                 break
         if self._segments[-1] in self._corrupt:
-            self._roll_corrupt_segment(producers)
+            self._roll_corrupt_segment(producers, epochs)
         for segment in self._segments[first:-1]:
             self._unsynced += segment.seal()
         return producers
 
-    def _roll_corrupt_segment(self, producers: ProducerStates) -> None:
+    def _roll_corrupt_segment(self, producers: ProducerStates, epochs: EpochCache) -> None:
         """Roll a corrupt active segment, since only closed segments can be repaired."""
         rotten = self._segments[-1]
+        self._keep_epochs_of_gap(
+            epochs, rotten.next_offset, self._recovery_point - 1, self._known_epochs.latest
+        )
         rotten.next_offset = max(rotten.next_offset, self._recovery_point)
         self._unsynced.append(self._snapshots.save(rotten.next_offset, producers))
         self._segments.append(self._open(rotten.next_offset))

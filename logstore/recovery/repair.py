@@ -20,6 +20,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, headers, placeholder_at
 from logstore.compaction.cleaned_segment import BatchReader, CleanedSegment
 from logstore.content import LogContent
+from logstore.epochs import NO_EPOCH, EpochCache
 from logstore.producers.producers import ProducerStates
 from logstore.recovery.integrity import Integrity
 from logstore.recovery.producer_rebuild import ProducerRebuild
@@ -60,6 +61,8 @@ class Repair:
         self._end = old[0].base_offset
         """The end offset of the new segment so far."""
         self._aborted: list[AbortedTransaction] = []
+        self._forgotten = EpochCache()
+        """The epochs before the log's first known epoch, which were lost with their checkpoint."""
         self.next_offset = self._end
         self.up_to = old[-1].next_offset
         self._log_start = content.start_offset
@@ -145,6 +148,8 @@ class Repair:
                 or not check_crc(records, position, header)
             ):
                 raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"no valid batch at {self.next_offset}")
+            if self._content.epochs.epoch_at(header.last_offset) == NO_EPOCH < header.partition_leader_epoch:
+                self._forgotten.assign(header.partition_leader_epoch, self._end)
             self._end = self.next_offset = header.next_offset
             yield from self._write(header, bytes(records[position : position + header.size]))
         if next_offset <= self.next_offset and not records:
@@ -185,6 +190,8 @@ class Repair:
             run(self._content.snapshots.rewrite(self._old[0].base_offset, ProducerStates()))
         self._content.swap(self._old)
         self._integrity.forget(self._old)
+        if earlier := self._forgotten.entries:
+            self._content.replace_epochs(EpochCache([*earlier, *self._content.epochs.entries]))
         if self._compacted:
             self._content.purges.count += 1
             self._content.cleaned_to = min(self._content.cleaned_to, self._old[0].base_offset)

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from chaos.simulation.disk import CuttableStorage, PowerCutError
 from kafkawire.errors import KafkaError
 from kafkawire.records import headers
+from logstore.checkpoints import LEADER_EPOCHS
 from logstore.config import LogConfig
 from logstore.disk.files import read_whole, write_whole
 from logstore.log import Log
@@ -128,6 +129,40 @@ def test_a_lost_start_is_a_hole_until_its_repair(
         assert log.integrity.damaged
     repair(log, healthy.log, do_all)
     assert batches_of(log) == batches_of(healthy.log)
+
+
+@pytest.mark.parametrize("is_lost", [True, False])
+@pytest.mark.parametrize("deleted", [0, 2])
+def test_a_lost_start_is_told_from_retention_without_manifest_and_epochs(
+    do_all: DoAll, deleted: int, is_lost: bool
+) -> None:
+    harmed, healthy = filled(LISTED, LISTED)
+    for each in (harmed, healthy):
+        each.log.apply_retention(LATER_MS, bases(each.log)[deleted])
+    start = stop(harmed, "killed after a sync")
+    for path in (MANIFEST_PATH, f"{DIRECTORY}/{LEADER_EPOCHS}", *harmed.segments()[: 3 * is_lost]):
+        harmed.storage.remove(path)
+    log = start()
+    assert (log.start_offset, bool(log.integrity.damaged)) == (healthy.log.start_offset, is_lost)
+    if is_lost:
+        repair(log, healthy.log, do_all)
+    assert batches_of(log) == batches_of(healthy.log)
+    assert log.epoch_starts(0, log.end_offset, 9) == healthy.log.epoch_starts(0, log.end_offset, 9)
+
+
+def test_retention_from_before_the_level_raises_no_alarm_after_a_kill() -> None:
+    (replica,) = filled(SMALL)
+    assert replica.log.apply_retention(LATER_MS, bases(replica.log)[2])
+    replica.config = LISTED
+    assert not stop(replica, "killed")().integrity.damaged
+
+
+def test_a_cut_active_segment_keeps_the_epochs_of_its_synced_batches() -> None:
+    harmed, healthy = filled(*[replace(LISTED, segment_bytes=2**20)] * 2)
+    start = stop(harmed, "clean")
+    harmed.storage.open(harmed.segments()[0]).truncate(30)
+    log = start()
+    assert log.epoch_starts(0, log.end_offset, 9) == healthy.log.epoch_starts(0, log.end_offset, 9)
 
 
 def test_an_exact_checkpoint_shows_a_lost_start_without_a_manifest() -> None:
