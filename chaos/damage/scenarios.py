@@ -7,7 +7,9 @@ from collections.abc import Mapping
 from chaos.cluster.scenarios import small_cluster
 from chaos.damage.files import FLIP, REMOVE
 from chaos.simulation.scenario import Scenario
+from logstore.checkpoints import LEADER_EPOCHS
 from logstore.disk.files import LOG
+from logstore.manifest import MANIFEST
 
 
 def _small(faults: Mapping[str, float], *harms: str, repairs_fail: bool = False, **shape: object) -> Scenario:
@@ -30,3 +32,6 @@ MOVING_COMPACTED_LOGS = _small({"drain": 2.0, "kill": 3.0}, producers=0, rare_cl
 COMPACTED_BACKLOGS = _small({}, producers=0, rare_clients=(*_COMPACTED_QUEUE, "backlogs"))
 REVERTED_FOUNDERS = _small({"revert-founder": 1.0, "change-voters": 0.7})
 FULL_QUEUES = _small({"no-space": 10.0}, producers=0, rare_clients=("queues", "backlogs"))
+_LISTS = (LOG, MANIFEST, LEADER_EPOCHS)
+_RESTARTS = _small({"damage-stopped": 0.7, "elect": 0.7, "cut-power": 3.0})
+LOST_MANIFESTS = Scenario(_RESTARTS.shape, {**_RESTARTS.climate, "rotting": _LISTS})

@@ -22,6 +22,7 @@ def test_no_history_loses_a_record() -> None:
     ("name", "harm"),
     [
         ("LOST_SEGMENTS", "remove a stopped broker's .log"),
+        ("LOST_MANIFESTS", "harms mended"),
         ("RUNNING_ROT", "flip a running broker's .log"),
         ("FAILING_REPAIRS", "harms mended"),
         ("REVERTS", "a machine was reverted"),
