@@ -27,8 +27,8 @@ def damaged_to_drop(leader: LeaderRole, log: Log, min_isr: int) -> frozenset[int
         fit = isr.members - leader.damaged.keys() - leader.full
         are_known = all(leader.followers[each].end_offset >= 0 for each in fit)
         return isr.members - fit if fit and are_known else frozenset()
-    leaving = frozenset(each for each in isr.members if awaits_new_copy(leader, log, each))
-    return leaving if len(isr.members - leaving) >= min_isr else frozenset()
+    waiting = sorted(each for each in isr.members if awaits_new_copy(leader, log, each))
+    return frozenset(waiting[: max(0, len(isr.members) - min_isr)])
 
 
 def awaits_new_copy(leader: LeaderRole, log: Log, follower_id: int) -> bool:

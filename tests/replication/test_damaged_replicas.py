@@ -170,3 +170,36 @@ def test_a_leader_names_the_followers_that_cannot_repair_an_offset(make_bench: M
     bench.fetch(2, 1, times=2)
     assert [followers_without(bench.leader(1), offset) for offset in (3, 4)] == [(), (3,)]
     assert followers_without(bench.partition(2).role, 4) == ()
+
+
+def test_followers_beyond_repair_take_turns_if_the_writes_need_one(make_bench: MakeBench) -> None:
+    bench = filled(make_bench)
+    rot(bench, 2, 1)
+    rot(bench, 3, 2)
+    for _ in range(2):
+        settle(bench, dict.fromkeys((2, 3), Health.BEYOND_REPAIR))
+    assert (len(bench.state().isr), bench.log_of(2), bench.log_of(3)) == (3, WHOLE, WHOLE)
+    assert not any(bench.partition(each).log.integrity.damaged for each in (2, 3))
+
+
+def test_the_stop_of_a_leader_that_no_follower_can_pass_frees_the_partition(make_bench: MakeBench) -> None:
+    """The doctor's advice. The leader's epoch begins past a damaged batch that only the leader has."""
+    bench = filled(make_bench)
+    for follower in (2, 3):
+        bench.fence(follower)
+    bench.hear()
+    bench.produce(1, acks=1)
+    rot(bench, 1, 4)
+    for step in (bench.fence, bench.unfence):
+        step(1)
+        bench.hear()
+    for follower in (2, 3):
+        bench.unfence(follower)
+    bench.hear()
+    settle(bench)
+    assert followers_without(bench.leader(1), 4) == (2, 3)
+    for step in (bench.fence, bench.unfence):
+        step(1)
+        bench.hear()
+    settle(bench)
+    assert (len(bench.state().isr), bench.log_of(1)) == (3, WHOLE)

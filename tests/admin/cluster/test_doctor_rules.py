@@ -312,3 +312,9 @@ def test_brokers_that_agree_about_the_authorizer_are_no_finding(has_one):
 
 def test_a_certificate_with_more_than_a_month_left_is_no_finding():
     assert apply_rules(evidence(certificates=[BrokerCertificate(1, "CN=b1", 31 * 86_400_000)])) == ()
+
+
+def test_only_followers_that_end_before_the_damage_are_advised_to_go_on_without_the_leader():
+    (stuck,) = apply_rules(evidence(directories=damaged_on(1, lacking=(2, 3)) + INTACT))
+    (everywhere,) = apply_rules(evidence(directories=damaged_on(1, 2, 3)))
+    assert ["kraft elect --unclean" in each.advice for each in (stuck, everywhere)] == [True, False]

@@ -18,6 +18,10 @@ _RESTORE = (
     "Replicas that are damaged at different offsets repair each other. If this lasts, stop the broker and "
     "restore the segment's file from a backup."
 )
+_WITHOUT_LEADER = (
+    "The other replicas end before the damage. To give up the records past their ends instead, stop the "
+    "damaged broker, and start it once another replica leads. If none does, run kraft elect --unclean."
+)
 
 
 def damaged_replicas(evidence: Evidence) -> Iterator[Finding]:
@@ -55,12 +59,18 @@ def _is_lost(replicas: Iterable[int], logs: Mapping[int, DamagedLog], up: set[in
     return set(replicas) <= set(logs) | (lacking & up)
 
 
+def _first_steps(lost: _Damage) -> str:
+    """A truncation cannot pass the high watermark, which stands while no follower gets past the damage."""
+    has_shorter_logs = any(log.lacking for log in lost[min(lost)].values())
+    return f"{_RESTORE} {_WITHOUT_LEADER}" if has_shorter_logs else _RESTORE
+
+
 def _without_intact_state(lost: _Damage) -> Finding:
     """A coordinator loads its whole partition or nothing, and no client may truncate that partition."""
     summary = f"{counted(len(lost), 'partition')} of coordinators without an intact replica."
     advice = (
-        f"{_RESTORE} Or give up the partition's groups, offsets or transactions: stop the brokers of all its "
-        "replicas, move the partition's directories away, and start the brokers."
+        f"{_first_steps(lost)} Or give up the partition's groups, offsets or transactions: stop the brokers "
+        "of all its replicas, move the partition's directories away, and start the brokers."
     )
     command = f"kraft topics describe {min(lost)[0]}"
     return Finding("records-damaged", "critical", summary, _subjects(lost), advice, command)
@@ -86,8 +96,8 @@ def _without_intact_replica(lost: _Damage) -> Finding:
     offset = min(each.readable_from for each in lost[topic, partition].values())
     summary = f"{counted(len(lost), 'partition')} with damaged records, and without an intact replica."
     advice = (
-        f"{_RESTORE} Or give up the damaged records and all before them, with this command and --execute. "
-        "A compacted topic needs cleanup.policy=compact,delete and retention.ms=-1 for that."
+        f"{_first_steps(lost)} Or give up the damaged records and all before them, with this command and "
+        "--execute. A compacted topic needs cleanup.policy=compact,delete and retention.ms=-1 for that."
     )
     command = f"kraft topics truncate {shlex.quote(topic)} --partition {partition} --before-offset {offset}"
     advice = partly_covered(advice, 1, len(lost), "partition")
