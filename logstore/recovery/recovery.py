@@ -104,6 +104,8 @@ class LogLoader:
         """Whether the batches have confirmed or corrected the epochs."""
         self._corrupt: list[Segment] = []
         self._noted = 0
+        self._may_have_gaps = config.compacts
+        """Whether the log is compacted, or its recovered batches show that it once was."""
         self._purged_to: int | None = None
         self._listing: Listing | None = None
         self._expected = Expected(None, 0, None)
@@ -383,6 +385,7 @@ class LogLoader:
                 break
             if epoch > epochs.latest:
                 self._begin_epoch(epochs, header, segment.next_offset)
+            self._may_have_gaps = self._may_have_gaps or header.base_offset > segment.next_offset
             segment.note(header.size, header.next_offset, header.largest_timestamp)
             if aborted is not None:
                 segment.aborted.append(aborted)
@@ -415,7 +418,7 @@ class LogLoader:
         return correct_epoch(segment, position, header, self._known_epochs.epoch_at(header.base_offset))
 
     def _is_misplaced(self, segment: Segment, position: int, header: BatchHeader) -> bool:
-        """Whether a synced batch has a wrong offset or epoch. The checksum covers neither field."""
+        """Whether a batch has a wrong offset, or is synced and has a wrong epoch. No checksum covers them."""
         if header.base_offset >= self._recovery_point and header.base_offset == segment.next_offset:
             return False
         known = self._known_epochs.epoch_at(header.base_offset)
@@ -426,7 +429,10 @@ class LogLoader:
         if segment.next_offset < self._recovery_point <= header.base_offset and not self._config.compacts:
             return True  # a batch ended at the recovery point
         following = next(scan_valid(segment.file, position + header.size, segment.file.size()), None)
-        return following is not None and segment.next_offset <= following[1].base_offset < header.next_offset
+        if following is None:  # a wrong offset would lengthen the log, which would then win an election
+            is_unsynced_end = segment is self._segments[-1] and segment.next_offset >= self._recovery_point
+            return is_unsynced_end and not self._may_have_gaps
+        return segment.next_offset <= following[1].base_offset < header.next_offset
 
     @staticmethod
     def _write_again(segment: Segment, offset: int) -> None:

@@ -55,6 +55,37 @@ def test_a_flipped_bit_in_any_byte_of_a_header_is_repaired(
         assert {each.producer_id: each.last_sequence for each in log.producers} == producers, byte
 
 
+@pytest.mark.parametrize("config", [SMALL, LogConfig()])
+@pytest.mark.parametrize("place", ["middle", "last"])
+def test_a_flipped_base_offset_never_lengthens_a_log_that_was_not_synced(
+    config: LogConfig, place: str
+) -> None:
+    """The longest log is elected, and the intact replicas would then store the batch a second time."""
+    (healthy,) = filled(config)
+    wanted = batches_of(healthy.log)
+    for bit in range(64):
+        (replica,) = filled(config)
+        path = replica.segments()[-1]
+        replica.log.close(clean=False)
+        replica.storage.flip_bit(path, 8 * batch_at(replica, path, place) + bit)
+        log = replica.open()
+        assert log.end_offset < healthy.log.end_offset, bit
+        log.append_as_follower(b"".join(wanted[log.end_offset :]))
+        assert batches_of(log) == wanted, bit
+
+
+@pytest.mark.parametrize(("config", "kept"), [(COMPACTED, [0, 1, 4]), (SMALL, [0, 2, 4])])
+def test_a_last_batch_may_follow_a_gap_in_a_log_that_is_or_was_compacted(
+    config: LogConfig, kept: list[int]
+) -> None:
+    (leader,) = filled(config)
+    wanted = [batches_of(leader.log)[number] for number in kept]
+    follower = Replica(config)
+    follower.log.append_as_follower(b"".join(wanted))
+    follower.log.close(clean=False)
+    assert batches_of(follower.open()) == wanted
+
+
 @pytest.mark.parametrize("config", [SMALL, COMPACTED])
 @pytest.mark.parametrize("clean", [True, False])
 @pytest.mark.parametrize("kind", [".index", ".timeindex", ".snapshot", "leader-epoch-checkpoint"])
