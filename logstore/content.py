@@ -201,6 +201,8 @@ class LogContent:
     def _record(self, listing: Listing, *, durable: bool = False) -> None:
         if not self._has_manifest and (listing == NEW_LOG or not self.config.keeps_manifest):
             return
+        if not self._has_manifest:  # the first segments may have gone before the log had a mark
+            mark_first(self._storage, self.directory, self.segments.first_offset, self.segments.first_offset)
         if listing != self._listing:
             is_written = write_manifest(self._storage, self.directory, listing, durable=durable)
             self._has_manifest = is_written and listing != NEW_LOG

@@ -114,7 +114,7 @@ def mark_first(storage: Storage, directory: str, old: int, new: int) -> None:
             storage.remove(old_path)
         elif not storage.exists(old_path):
             storage.open(new_path, create=True).close()
-        else:
+        elif old != new:
             storage.rename(old_path, new_path)
 
 

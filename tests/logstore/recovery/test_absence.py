@@ -364,3 +364,16 @@ def test_a_search_by_time_does_not_pass_over_a_hole() -> None:
     assert run(harmed.log.offset_for_time(NOW_MS + missing - 1, up_to=end))
     with pytest.raises(KafkaError, match=f"from offset {missing} are missing"):
         run(harmed.log.offset_for_time(NOW_MS + missing, up_to=end))
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_retention_from_before_the_level_is_no_loss_after_a_power_cut(seed: int) -> None:
+    """The power cut may take the first manifest and the epochs, and the checkpoint lags."""
+    (replica,) = filled(SMALL, storage=CuttableStorage(random.Random(seed)))
+    sync(replica.log)
+    replica.log.apply_retention(LATER_MS, 15)
+    replica.config = replica.log.config = LISTED
+    replica.log.advance_start(replica.log.start_offset + 1)
+    replica.storage.crash()
+    log = replica.open(recovery_point=replica.log.recovery_point)
+    assert (log.integrity.damaged, bases(log)) == ({}, bases(replica.log))
