@@ -82,6 +82,7 @@ class LeaderRole:
         "in_sync",
         "is_isr_settled",
         "is_proposal_sent",
+        "lacks_producers",
         "local_id",
         "maximal",
         "offline",
@@ -107,6 +108,8 @@ class LeaderRole:
         self.retry_isr_at = 0.0
         self.full: set[int] = set()
         """The replicas whose disks are full, the leader included; see `full_replicas`."""
+        self.lacks_producers = False
+        """Whether damage hid batches from the producer state when the leadership began."""
         self.reserve_taken = 0
         """Bytes of dead letters that were appended since the partition ran out of room."""
         self.damaged: dict[int, int] = {}
@@ -206,12 +209,13 @@ class LeaderRole:
         followers = self.followers.items()
         return [broker for broker, each in followers if self._is_caught_up(each, local_end, now, lag)]
 
-    def proposes_to_add(self, broker: int, high_watermark: int, now: float) -> bool:
+    def proposes_to_add(self, broker: int, high_watermark: int, now: float, *, has_all: bool = False) -> bool:
         """Move to PendingExpand if `broker` may join the ISR.
 
-        The broker must have reached both the high watermark and the start of this leader epoch (KIP-320). It
-        must be alive under the broker epoch of its fetch (KIP-841, KIP-903). An expansion that has not been
-        sent yet takes the broker along, which halves the changes after the start of a large cluster.
+        The broker must have reached both the high watermark and the start of this leader epoch (KIP-320),
+        unless it `has_all` committed records for another reason. It must be alive under the broker epoch of
+        its fetch (KIP-841, KIP-903). An expansion that has not been sent yet takes the broker along, which
+        halves the changes after the start of a large cluster.
         """
         isr = self.isr
         is_open = isinstance(isr, CommittedIsr) or (
@@ -220,7 +224,7 @@ class LeaderRole:
         if not is_open or broker in self.maximal or now < self.retry_isr_at:
             return False
         follower = self.followers[broker]
-        if follower.end_offset < max(high_watermark, self.start_offset):
+        if follower.end_offset < max(high_watermark, 0 if has_all else self.start_offset):
             return False
         if self.broker_epochs(broker) != follower.broker_epoch or broker in self.offline:
             return False

@@ -18,7 +18,13 @@ from logstore.preparation import LongPreparation
 from metadata.image import PartitionImage
 from replication.activity import PartitionActivity
 from replication.client_read import ClientRead
-from replication.damaged_replicas import awaits_new_copy, damaged_to_drop, may_be_emptied
+from replication.damaged_replicas import (
+    awaits_new_copy,
+    could_store_twice,
+    damaged_to_drop,
+    is_stuck_at_uncommitted,
+    may_be_emptied,
+)
 from replication.fetches.fetch_messages import Health
 from replication.follower import FollowerRole, OfflineRole, agreed_end
 from replication.full_replicas import replicas_to_drop, why_no_room, withholds_records
@@ -188,6 +194,7 @@ class LocalReplica:
             )
             if self.is_full:
                 role.full.add(self.local_id)
+            role.lacks_producers = self.log.producers.incomplete and self.log.config.keeps_manifest
             self._set_role(role)
             self.notify_watchers()
         role.eligible, role.offline = image.elr, image.offline
@@ -240,6 +247,12 @@ class LocalReplica:
         leader = self.check_append(acks)
         if leader.full:  # some replica's disk is full
             self._check_room(leader, now, uses_reserve=uses_reserve or origin is Origin.COORDINATOR)
+        if (
+            leader.lacks_producers
+            and origin is not Origin.COORDINATOR
+            and could_store_twice(leader, self.log)
+        ):
+            raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "the leader's log is damaged, and it hands over")
         appended = self.log.append_as_leader(records, leader.epoch, now_ms, origin=origin)
         if isinstance(appended, LogAppendInfo) and not appended.duplicate:
             if self.activity.idle_checks:  # the partition was idle, and needs its periodic checks again
@@ -543,7 +556,8 @@ class LocalReplica:
         ):
             return False
         joins_at = self.log.end_offset if broker in leader.full else self.high_watermark
-        return leader.proposes_to_add(broker, joins_at, now)
+        has_all = bool(leader.damaged) and is_stuck_at_uncommitted(leader, self.log, broker)
+        return leader.proposes_to_add(broker, joins_at, now, has_all=has_all)
 
     def reconsider_isr(self, now: float) -> None:
         """Propose caught-up followers for the ISR, after a broker's return or a rejected change."""

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from kafkawire.errors import KafkaError
 from logstore.steps import run
@@ -75,6 +76,35 @@ def test_a_damaged_leader_hands_over_and_stays_in_sync(
     rot(bench, 1, 1)
     settle(bench)
     assert (bench.state().leader, len(bench.state().isr), is_emptied(bench, 1)) == (2, replicas, False)
+
+
+def test_an_uncommitted_batch_that_a_lone_leader_cannot_read_does_not_stop_the_partition(
+    make_bench: MakeBench,
+) -> None:
+    bench = filled(make_bench)
+    bench.produce(1)
+    bench.fence(2, 3, 1)
+    for number in (1, 2, 3):
+        bench.unfence(number)
+        bench.hear()
+    assert bench.state().isr == (1,)
+    rot(bench, 1, 4)
+    settle(bench)
+    assert (bench.state().leader != 1, len(bench.state().isr), bench.log_of(1)) == (True, 3, WHOLE)
+
+
+def test_a_leader_that_may_have_forgotten_a_batch_takes_no_records_while_it_can_hand_over(
+    make_bench: MakeBench,
+) -> None:
+    bench = filled(make_bench)
+    log = bench.partition(2).log
+    log.config = replace(log.config, keeps_manifest=True)
+    log.producers.note_gap(3, 4)
+    rot(bench, 2, 3)
+    bench.fence(1)
+    bench.hear()
+    with pytest.raises(KafkaError, match="hands over"):
+        bench.produce(2)
 
 
 def test_the_successor_is_intact(make_bench: MakeBench) -> None:
@@ -184,22 +214,20 @@ def test_followers_beyond_repair_take_turns_if_the_writes_need_one(make_bench: M
 
 def test_the_stop_of_a_leader_that_no_follower_can_pass_frees_the_partition(make_bench: MakeBench) -> None:
     """The doctor's advice. The leader's epoch begins past a damaged batch that only the leader has."""
-    bench = filled(make_bench)
-    for follower in (2, 3):
-        bench.fence(follower)
+    bench = filled(make_bench, replicas=2)
+    bench.fence(2)
     bench.hear()
     bench.produce(1, acks=1)
     rot(bench, 1, 4)
     for step in (bench.fence, bench.unfence):
         step(1)
         bench.hear()
-    for follower in (2, 3):
-        bench.unfence(follower)
+    bench.unfence(2)
     bench.hear()
     settle(bench)
-    assert followers_without(bench.leader(1), 4) == (2, 3)
+    assert followers_without(bench.leader(1), 4) == (2,)
     for step in (bench.fence, bench.unfence):
         step(1)
         bench.hear()
     settle(bench)
-    assert (len(bench.state().isr), bench.log_of(1)) == (3, WHOLE)
+    assert (len(bench.state().isr), bench.log_of(1)) == (2, WHOLE)
