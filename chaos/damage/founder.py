@@ -37,9 +37,11 @@ class RevertedFounder(DamageFaults):
 
     def _take_image(self) -> None:
         leader = self._leader()
-        if leader is None or leader.driver.voters.ids == (self._founder.node_id,):
+        if leader is not None:
+            if leader.driver.voters.ids != (self._founder.node_id,):
+                return
             self._early_image = storage_of(self._founder).image()
-            self._after(ROUND, self._take_image)
+        self._after(ROUND, self._take_image)
 
     def _revert_founder(self) -> str | None:
         founder, leader, image = self._founder, self._leader(), self._early_image
