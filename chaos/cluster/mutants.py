@@ -170,7 +170,9 @@ def _anybody_is_eligible(*_: object) -> bool:
     return True
 
 
-def _add_any_caught_up_replica(self: LeaderRole, broker: int, high_watermark: int, now: float) -> bool:
+def _add_any_caught_up_replica(
+    self: LeaderRole, broker: int, high_watermark: int, now: float, **_: bool
+) -> bool:
     isr, end = self.isr, self.followers[broker].end_offset
     if not isinstance(isr, CommittedIsr) or broker in isr.members or now < self.retry_isr_at:
         return False

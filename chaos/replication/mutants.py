@@ -91,7 +91,7 @@ def _fetched_by_any_incarnation(
     return _fetched_by(self, follower_id, latest, claimed_epoch, offset, last_epoch, now)
 
 
-def _add_if_eligible(self: LeaderRole, broker: int, high_watermark: int, now: float) -> bool:
+def _add_if_eligible(self: LeaderRole, broker: int, high_watermark: int, now: float, **_: bool) -> bool:
     isr = self.isr
     if isinstance(isr, PendingExpand | PendingShrink) or broker in isr.members or now < self.retry_isr_at:
         return False
@@ -114,7 +114,7 @@ def _leader_end(self: LeaderRole, local_end: int, now: float, lag: float, join_w
     return local_end
 
 
-def _add_at_once(self: LeaderRole, broker: int, high_watermark: int, now: float) -> bool:
+def _add_at_once(self: LeaderRole, broker: int, high_watermark: int, now: float, **_: bool) -> bool:
     del high_watermark
     isr = self.isr
     if isinstance(isr, PendingExpand | PendingShrink) or broker in isr.members or now < self.retry_isr_at:
