@@ -37,6 +37,8 @@ class DamageInvariants(ReplicationInvariants):
         """See `ReplicationInvariants`. No intact copy may lose its first records."""
         partitions = list(partitions)
         for each in partitions:
+            directory = log_directory(each.topic, each.index)
+            self._cluster.storage(each).forget_appended(directory, each.log.end_offset)
             if each.log.start_offset and each.topic != SHARE_GROUP_STATE and not self._is_harmed(each):
                 raise ViolationError(f"an intact copy has deleted up to {each.log.start_offset}: {each!r}")
         super().observe(partitions, after_power_cut=after_power_cut)

@@ -42,12 +42,17 @@ class DamageableStorage(CuttableStorage):
         super().write(path, inode, position, data)
         if not path.endswith(LOG):
             return
-        batches = self.appended.setdefault(path.rpartition("/")[0], {})
+        directory = path.rpartition("/")[0]
         with contextlib.suppress(KafkaError):  # a controller's journal has another format
             for start, header in headers(data):
-                while batches and next(reversed(batches)) >= header.base_offset:
-                    batches.popitem()
-                batches[header.base_offset] = data[start : start + header.size]
+                self.forget_appended(directory, header.base_offset)
+                self.appended[directory][header.base_offset] = data[start : start + header.size]
+
+    def forget_appended(self, directory: str, offset: int) -> None:
+        """Forget a log's batches from `offset` on. A compacted copy may later leave a gap there."""
+        batches = self.appended.setdefault(directory, {})
+        while batches and next(reversed(batches)) >= offset:
+            batches.popitem()
 
     def paths(self) -> list[str]:
         """The paths of all files."""
