@@ -36,8 +36,10 @@ from logstore.segments.segment import Segment
 from logstore.segments.slices import LogSlice
 from logstore.steps import LogSteps
 
-MAX_VERIFIED_BYTES = 1 << 20
+MAX_VERIFIED_BYTES = 4 << 20
 """Limit of the bytes that a read verifies and returns. The first batch may be larger."""
+_WINDOW_OF_SMALL_BATCHES = 1 << 20
+"""The same limit for batches so small that MAX_VERIFIED_BATCHES ends the read earlier."""
 MAX_VERIFIED_BATCHES = 480
 """Limit of the batches that a read verifies and returns."""
 
@@ -258,15 +260,13 @@ class Integrity:
 
     def _valid_prefix(self, found: LogSlice, segment: Segment) -> tuple[int, int, int]:
         """The bytes of valid batches, their end offset, and the first base offset."""
-        size = min(found.size, MAX_VERIFIED_BYTES)
-        data = found.file.read_at(found.position, size + BATCH_OVERHEAD)
         try:
-            first = read_header(data)
-            if size < first.size <= found.size:
-                size = first.size
-                data = found.file.read_at(found.position, size + BATCH_OVERHEAD)
+            first = read_header(found.file.read_at(found.position, BATCH_OVERHEAD))
         except KafkaError:
             return 0, -1, -1
+        window = min(max(first.size * MAX_VERIFIED_BATCHES, _WINDOW_OF_SMALL_BATCHES), MAX_VERIFIED_BYTES)
+        size = min(found.size, max(window, first.size))
+        data = found.file.read_at(found.position, size + BATCH_OVERHEAD)
         ends, view, epochs = [(0, -1)], memoryview(data)[:size], self.content.epochs
         while len(data) - (position := ends[-1][0]) >= BATCH_OVERHEAD:
             try:

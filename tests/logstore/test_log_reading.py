@@ -69,6 +69,14 @@ def test_a_read_stays_in_one_segment(open_log: OpenLog) -> None:
     assert [log.read(offset, 10_000, up_to=6).next_offset for offset in range(6)] == [2, 2, 4, 4, 6, 6]
 
 
+def test_a_verified_read_returns_as_many_large_batches_as_a_fresh_read(open_log: OpenLog) -> None:
+    log = open_log()
+    fill(log, 4, size=900_000)
+    assert log.read(0, 4_000_000, up_to=4).next_offset == 4
+    log.integrity.mark_all_unverified()
+    assert log.read(0, 4_000_000, up_to=4).next_offset == 4
+
+
 def test_a_read_of_the_tail_touches_no_file(open_log: OpenLog, memory: MemoryStorage) -> None:
     log = open_log()
     fill(log, 100)

@@ -272,7 +272,7 @@ def test_malformed_bytes_are_refused(data: bytes) -> None:
 
 def line_with_epochs_in_a_gap(*, has_level: bool) -> Line:
     """The leader's epochs 0, 1 and 2 begin at 0, 3 and 6. A release before 0.6.0 has left offsets 0 and 9."""
-    line = Line()
+    line = Line(cleanup_policy="compact")
     bench, log = line.bench, line.bench.partition(LEADER).log
     for epoch in (0, 0, 0, 1, 1, 1, 2, 2, 2, 2):
         log.append_as_leader(build_batch([(1, b"k", b"v")]), epoch, 1)
