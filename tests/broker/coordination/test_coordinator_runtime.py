@@ -384,6 +384,20 @@ async def test_after_a_failed_append_the_shard_is_loaded_again(scene: Scene) -> 
         assert await scene.runtime.observe(0, value(b"a")) == 1, "and not the 2 that was never written"
 
 
+async def test_a_shard_on_a_full_disk_is_loaded_again_only_after_a_pause(scene: Scene) -> None:
+    scene.lead()
+    await scene.runtime.submit(0, count(b"a"))
+    scene.replica.storage.capacity = 0
+    await error_of(scene.runtime.submit(0, count(b"a")))
+    loaded = scene.followed.events.pop(0)
+    async with running(scene.runtime.run()):
+        await run_callbacks()
+        assert await error_of(scene.runtime.observe(0, value(b"a"))) is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
+        await scene.followed.wait_for(loaded)
+        assert await scene.runtime.observe(0, value(b"a")) == 1
+    assert scene.failures == []
+
+
 async def test_after_somebody_elses_batch_the_shard_is_loaded_again(scene: Scene, clock: Any) -> None:
     scene.lead()
     await scene.runtime.submit(0, count(b"a"))

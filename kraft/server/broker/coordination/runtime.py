@@ -120,11 +120,15 @@ class NoObserver:
 
 
 class _Loading(msgspec.Struct, frozen=True):
-    """The log is being replayed; `failed` is set if the replay has failed."""
+    """The log is being replayed; `failed` is set if the replay has failed.
+
+    The replay begins after `delay` seconds.
+    """
 
     partition: LocalReplica
     epoch: int
     failed: bool = False
+    delay: float = 0.0
 
 
 class CoordinatorRuntime(Generic[S]):
@@ -262,8 +266,8 @@ class CoordinatorRuntime(Generic[S]):
             if index not in self._states:
                 self._begin(index, partition)
 
-    def _begin(self, index: int, partition: LocalReplica) -> None:
-        loading = _Loading(partition, partition.leader_epoch)
+    def _begin(self, index: int, partition: LocalReplica, delay: float = 0.0) -> None:
+        loading = _Loading(partition, partition.leader_epoch, delay=delay)
         self._states[index] = loading
         if partition.log.start_offset == partition.log.end_offset:
             self._activate(loading, self._make_shard(index, loading.epoch))
@@ -292,7 +296,8 @@ class CoordinatorRuntime(Generic[S]):
         if self._states.get(index) is host:
             self._unload(index, host)
             if _leads(host.partition, host.epoch):
-                self._begin(index, host.partition)
+                # A loaded shard resumes its owed work at once, which would meet the full disk again.
+                self._begin(index, host.partition, BACKOFF if isinstance(failure, StorageFullError) else 0.0)
         if isinstance(failure, StorageError) and not isinstance(failure, StorageFullError):
             self._world.on_failure(failure)
 
@@ -342,6 +347,8 @@ class CoordinatorRuntime(Generic[S]):
         return earliest
 
     async def _load(self, loading: _Loading) -> None:
+        if loading.delay:
+            await asyncio.sleep(loading.delay)
         backoff = BACKOFF
         while await self._load_once(loading):
             await asyncio.sleep(backoff)  # a corrupt segment is about to be repaired
