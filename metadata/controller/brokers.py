@@ -138,8 +138,8 @@ def check_not_ahead(view: View, command: BrokerHeartbeat) -> Generator[Sequence[
         yield [NoOpRecord()]
         raise KafkaError(
             ErrorCode.STALE_BROKER_EPOCH,
-            f"the broker has applied metadata up to offset {known}, and the "
-            f"controllers, restored from an older copy, have them up to {view.image.offset}",
+            "the controllers were recovered or restored, and may lack metadata that this broker has seen: "
+            f"their log ends at offset {view.image.offset}, before {known}. Start this node again.",
         )
 
 

@@ -58,8 +58,10 @@ def test_a_broker_that_has_applied_more_than_there_is_must_begin_anew(cluster):
     """The broker's image has topics unknown to these controllers, and their histories may diverge."""
     ahead = BrokerHeartbeat(1, cluster.epochs[1], cluster.image.offset + 1)
     before = cluster.image.next_offset
-    with pytest.raises(KafkaError, match="STALE_BROKER_EPOCH"):
+    with pytest.raises(KafkaError, match="STALE_BROKER_EPOCH") as refused:
         cluster.ask(ahead)
+    assert "may lack metadata that this broker has seen" in refused.value.message
+    assert refused.value.message.endswith("Start this node again.")
     assert cluster.controller.log[before:] == [NoOpRecord()]
 
 
