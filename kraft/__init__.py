@@ -78,10 +78,10 @@ _MOVED = {
         ("kraft.launch.secure", "kraft.process", "certificate_folder client_forms"),
         ("kraft.console", "kraft.server", "gateway"),
         ("kraft.console.gateway", "kraft.admin.console", "handover"),
-        ("kraft.client", "kraft.client.producing", "batches lanes outbox partitioning producer"),
-        ("kraft.client", "kraft.client.producing", "transaction_requests transactions"),
-        ("kraft.client", "kraft.client.consuming", "assignor consumer decoding fetcher"),
-        ("kraft.client", "kraft.client.consuming", "group_consumer membership offset_lookup"),
+        ("kraft.client", "kraft.client.producing", "batches lanes outbox partitioning transaction_requests"),
+        ("kraft.client", "kraft.client.consuming", "assignor decoding fetcher membership offset_lookup"),
+        ("kraft.client.producing", "kraft.client", "producer transactions"),
+        ("kraft.client.consuming", "kraft.client", "consumer group_consumer"),
     )
     for name in names.split()
 } | {

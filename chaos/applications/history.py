@@ -23,7 +23,7 @@ from chaos.cluster.plan import Plan
 from chaos.cluster.simulation import POLL_INTERVAL, ClusterHistory
 from chaos.simulation.scenario import Scenario
 from kraft.client.cluster import ClusterClient
-from kraft.client.consuming.consumer import EARLIEST, LATEST, Consumer, ConsumerOptions, TopicPartition
+from kraft.client.consumer import EARLIEST, LATEST, Consumer, ConsumerOptions, TopicPartition
 from kraft.sdk.typed_topic import TypedTopic
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.peers.isolation import isolation_timeout

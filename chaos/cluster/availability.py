@@ -19,8 +19,8 @@ from typing import NamedTuple
 from chaos.cluster.clients.clients import ClientSurroundings, Writer
 from chaos.cluster.machines.cuts import CONTROLLER_CUTS, NodeCut
 from kraft.client.cluster import ClusterClient
+from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.lanes import ProducerOptions
-from kraft.client.producing.producer import IdempotentProducer
 from metadata.image import PartitionImage
 
 WRITE_BOUND = 10.0

@@ -31,10 +31,10 @@ from kafkawire.errors import KafkaError
 from kraft.client.admin import Admin
 from kraft.client.cluster import Backoff, ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
-from kraft.client.consuming.consumer import EARLIEST, LATEST, Consumer, TopicPartition
+from kraft.client.consumer import EARLIEST, LATEST, Consumer, TopicPartition
+from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
 from kraft.client.producing.partitioning import partition_for_key
-from kraft.client.producing.producer import IdempotentProducer
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
 
 TOPIC = "lines"

@@ -22,7 +22,7 @@ from chaos.simulation.scenario import RANDOM, Scenario
 from kafkawire.errors import KafkaError
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
-from kraft.client.producing.producer import IdempotentProducer
+from kraft.client.producer import IdempotentProducer
 from metadata.image import MetadataImage
 
 FilesByBroker = Mapping[int, Mapping[str, bytes]]

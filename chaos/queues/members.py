@@ -13,7 +13,7 @@ from chaos.queues.tap import TappedCluster
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.share_groups.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
-from kraft.client.consuming.consumer import LATEST, Consumer, ConsumerOptions, TopicPartition
+from kraft.client.consumer import LATEST, Consumer, ConsumerOptions, TopicPartition
 from kraft.client.coordinators import Coordinator, CoordinatorType
 from kraft.client.sharing.deliveries import Delivery, Outcome
 from kraft.client.sharing.member import ShareMember, ShareOptions

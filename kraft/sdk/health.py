@@ -15,8 +15,8 @@ from kraft.sdk.flows.durations import Duration, seconds
 
 if TYPE_CHECKING:
     from kraft.client.cluster import ClusterClient
-    from kraft.client.consuming.group_consumer import GroupConsumer
     from kraft.client.consuming.topic_consumer import TopicConsumer
+    from kraft.client.group_consumer import GroupConsumer
     from kraft.sdk.runtime import ClientRuntime
 
 ReaderState = Literal["reading", "joining", "stalled", "failed"]
@@ -130,8 +130,8 @@ def _brokers(cluster: ClusterClient) -> tuple[BrokerHealth, ...]:
 
 def _reader(consumer: GroupConsumer | TopicConsumer, poll_interval: float) -> tuple[ReaderHealth, str | None]:
     """A reader's health, and its problem."""
-    from kraft.client.consuming.group_consumer import GroupConsumer
     from kraft.client.consuming.membership import Fenced, Member
+    from kraft.client.group_consumer import GroupConsumer
 
     state: ReaderState = "reading"
     group = problem = None

@@ -22,10 +22,10 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import NewRecord
 from kraft.client.cluster import ClusterClient
 from kraft.client.errors import OutcomeUnknownError
+from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.batches import RECORD_OVERHEAD, Delivery, PendingBatch, headers_size, record_size
 from kraft.client.producing.outbox import HeaderList, wall_clock_ms
 from kraft.client.producing.partitioning import partition_for_key, partitions_for_keys
-from kraft.client.producing.producer import IdempotentProducer
 from kraft.sdk.errors import CLOSED, BufferFullError, ClientClosedError, RecordTooLargeError, explain
 from kraft.sdk.failure_callbacks import FailureCallback, FailureCallbacks, check_callback
 from kraft.sdk.flows.durations import Duration, seconds

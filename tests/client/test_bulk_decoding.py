@@ -19,7 +19,7 @@ from kafkawire.batches.uniform_runs import uniform_runs
 from kafkawire.errors import KafkaError
 from kafkawire.records import BATCH_OVERHEAD, build_batch, read_header
 from kraft.client.cluster import ClusterClient
-from kraft.client.consuming.consumer import Consumer, ConsumerOptions, TopicPartition
+from kraft.client.consumer import Consumer, ConsumerOptions, TopicPartition
 
 FIELDS = st.sampled_from([None, *(b"\x81" * size for size in (0, 1, 2, 63, 64, 600, 8192))])
 HEADERS = st.sampled_from([[], [], [("a", b"b"), ("c", None)]])

@@ -15,10 +15,10 @@ from kafkawire.records import records
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient, ClusterOptions, parse_bootstrap
 from kraft.client.connections import DisconnectedError
-from kraft.client.consuming.consumer import EARLIEST, LATEST, Consumer, ConsumerOptions, TopicPartition
+from kraft.client.consumer import EARLIEST, LATEST, Consumer, ConsumerOptions, TopicPartition
+from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
 from kraft.client.producing.partitioning import murmur2, partition_for_key
-from kraft.client.producing.producer import IdempotentProducer
 
 TOPIC = "t"
 SMALL = ProducerOptions(batch_size=200, linger=0.0)

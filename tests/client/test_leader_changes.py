@@ -11,10 +11,10 @@ import pytest
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kraft.client.cluster import ClusterClient, ClusterOptions
-from kraft.client.consuming.consumer import EARLIEST, Consumer, ConsumerOptions, TopicPartition
+from kraft.client.consumer import EARLIEST, Consumer, ConsumerOptions, TopicPartition
 from kraft.client.errors import TruncatedError
+from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.lanes import ProducerOptions
-from kraft.client.producing.producer import IdempotentProducer
 
 TOPIC = "t"
 FIRST = TopicPartition(TOPIC, 0)

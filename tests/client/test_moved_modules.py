@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib
 import pickle
+import re
 from pathlib import Path
 
 import pytest
@@ -12,11 +13,11 @@ import kraft
 
 
 def test_an_old_name_gives_the_same_module() -> None:
-    old = importlib.import_module("kraft.client.producer")
-    new = importlib.import_module("kraft.client.producing.producer")
+    old = importlib.import_module("kraft.client.producing.producer")
+    new = importlib.import_module("kraft.client.producer")
     assert old is new
     assert old.__spec__ is not None
-    assert old.__spec__.name == "kraft.client.producing.producer"
+    assert old.__spec__.name == "kraft.client.producer"
     assert importlib.reload(old) is new
 
 
@@ -34,8 +35,9 @@ def test_every_released_path_resolves(old: str, new: str) -> None:
 
 
 def test_classes_are_the_same_under_both_names() -> None:
-    from kraft.client.consumer import Consumer as Old
-    from kraft.client.consuming.consumer import Consumer as New
+    from kraft.client.consuming.consumer import Consumer as Old
+
+    from kraft.client.consumer import Consumer as New
 
     assert Old is New
     assert pickle.loads(pickle.dumps(New)) is Old
@@ -62,7 +64,14 @@ def test_a_module_that_uses_a_renamed_class_keeps_the_old_name(module: str, old:
     assert names[old] is names[new]
 
 
-@pytest.mark.parametrize("name", ["producer", "transactions", "consumer", "group_consumer"])
-def test_type_checkers_find_the_documented_modules(name):
-    stub = Path(kraft.__file__).parent / "client" / f"{name}.pyi"
-    assert f"from {importlib.import_module(f'kraft.client.{name}').__name__} import *" in stub.read_text()
+def test_the_modules_that_the_manual_teaches_exist_as_files() -> None:
+    """Editors and type checkers do not run import hooks."""
+    root = Path(kraft.__file__).parent.parent
+    pages = [root / "README.md", *root.glob("docs/**/*.md"), *root.glob("examples/**/*.py")]
+    imports = re.compile(r"^\s*(?:from|import) ((?:kraft|kafkawire)(?:\.\w+)+)", re.MULTILINE)
+    taught = {name for page in pages for name in imports.findall(page.read_text(encoding="utf-8"))}
+    taught |= {f"kraft.client.{name}" for name in ("producer", "transactions", "consumer", "group_consumer")}
+    paths = {name: root / name.replace(".", "/") for name in taught}
+    assert [
+        name for name, path in paths.items() if not (path.is_dir() or path.with_suffix(".py").exists())
+    ] == []

@@ -13,7 +13,7 @@ from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode
 from kafkawire.records import build_batch
 from kraft.client.cluster import ClusterClient
-from kraft.client.consuming.consumer import EARLIEST, Consumer, ConsumerOptions, TopicPartition
+from kraft.client.consumer import EARLIEST, Consumer, ConsumerOptions, TopicPartition
 from kraft.client.consuming.offset_lookup import Found
 
 FIRST, SECOND = TopicPartition("t", 0), TopicPartition("t", 1)

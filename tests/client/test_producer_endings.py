@@ -11,8 +11,8 @@ from kafkawire.errors import KafkaError
 from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.connections import dial_tcp
 from kraft.client.errors import OutcomeUnknownError, SecurityError
+from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.lanes import ProducerOptions, closed
-from kraft.client.producing.producer import IdempotentProducer
 
 TOPIC = "t"
 IMPATIENT = ClusterOptions(connect_timeout=0.5, metadata_timeout=0.1)

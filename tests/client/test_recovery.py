@@ -15,9 +15,9 @@ from kafkawire.records import build_batch
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.connections import DisconnectedError
-from kraft.client.consuming.consumer import Consumer, TopicPartition
+from kraft.client.consumer import Consumer, TopicPartition
+from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.lanes import ProducerOptions
-from kraft.client.producing.producer import IdempotentProducer
 
 TOPIC = "t"
 FIRST = TopicPartition(TOPIC, 0)

@@ -22,9 +22,9 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.messages import request_class
 from kraft.client.cluster import ClusterClient, describe_topics
-from kraft.client.consuming.consumer import EARLIEST, LATEST, Consumer, TopicPartition
+from kraft.client.consumer import EARLIEST, LATEST, Consumer, TopicPartition
+from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
-from kraft.client.producing.producer import IdempotentProducer
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
 from kraft.testing.observer import Observer
 

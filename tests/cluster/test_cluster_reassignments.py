@@ -11,8 +11,8 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.messages import request_class
 from kraft.client.cluster import ClusterClient
-from kraft.client.consuming.consumer import Consumer, ConsumerOptions, TopicPartition
-from kraft.client.producing.transactions import TransactionalProducer
+from kraft.client.consumer import Consumer, ConsumerOptions, TopicPartition
+from kraft.client.transactions import TransactionalProducer
 
 pytestmark = [
     pytest.mark.xdist_group("cluster"),

@@ -13,7 +13,7 @@ import pytest
 
 from kafkawire.errors import ErrorCode
 from kraft.client.cluster import ClusterClient
-from kraft.client.producing.producer import IdempotentProducer
+from kraft.client.producer import IdempotentProducer
 
 pytestmark = [
     pytest.mark.xdist_group("cluster"),

@@ -14,7 +14,7 @@ import pytest
 
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
-from kraft.client.producing.producer import IdempotentProducer
+from kraft.client.producer import IdempotentProducer
 from kraft.launch.children import StartError
 from kraft.launch.local_cluster import ClusterPlan, LocalCluster, plan_cluster
 from kraft.testing.observer import Observer

@@ -11,7 +11,7 @@ import pytest
 
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
-from kraft.client.producing.producer import IdempotentProducer
+from kraft.client.producer import IdempotentProducer
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import ClusterPlan, NodePlan
 from kraft.server.broker.disks.closed_logs import CLOSED_LOGS

@@ -17,7 +17,7 @@ from kafkawire.records import build_batch
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
-from kraft.client.consuming.consumer import Consumer, TopicPartition
+from kraft.client.consumer import Consumer, TopicPartition
 from kraft.launch.children import limit_files
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
 

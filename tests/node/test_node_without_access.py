@@ -17,8 +17,8 @@ import pytest
 
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
-from kraft.client.consuming.consumer import Consumer, TopicPartition
-from kraft.client.producing.producer import IdempotentProducer
+from kraft.client.consumer import Consumer, TopicPartition
+from kraft.client.producer import IdempotentProducer
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
 

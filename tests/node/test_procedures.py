@@ -15,7 +15,7 @@ from kafkawire.protocol.topics.alter_partition_reassignments import AlterPartiti
 from kafkawire.records import headers
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
-from kraft.client.producing.producer import IdempotentProducer
+from kraft.client.producer import IdempotentProducer
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import HOST, plan_cluster
 from kraft.testing.observer import Observer

@@ -15,7 +15,7 @@ from kafkawire.frequent.fetch_client import decode_fetch_response, encode_fetch_
 from kafkawire.records import headers
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
-from kraft.client.producing.producer import IdempotentProducer
+from kraft.client.producer import IdempotentProducer
 from replication.partition import LocalReplica
 
 TOPIC = "alone"

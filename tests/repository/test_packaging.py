@@ -206,9 +206,7 @@ def test_the_server_is_found_inside_the_wheel(installed: Path, tmp_path: Path) -
 
 
 def test_the_client_does_not_pull_in_the_server(installed: Path, tmp_path: Path) -> None:
-    program = (
-        "import sys, kraft.client.producing.producer; print(sorted({n.split('.')[0] for n in sys.modules}))"
-    )
+    program = "import sys, kraft.client.producer; print(sorted({n.split('.')[0] for n in sys.modules}))"
     loaded = run(installed / "python", "-c", program, cwd=tmp_path).stdout
     for package in (*SERVER, "aiohttp", "pysyncobj", "typer", "rich"):
         assert f"'{package}'" not in loaded

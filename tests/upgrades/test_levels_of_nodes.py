@@ -12,7 +12,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.groups.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from kraft.client.cluster import ClusterClient, ClusterOptions
-from kraft.client.producing.transactions import TransactionalProducer
+from kraft.client.transactions import TransactionalProducer
 from kraft.launch.children import StartError, concurrently
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
 from logstore.checkpoints import read_meta_properties

@@ -30,11 +30,11 @@ from chaos.simulation.virtual_time import EPOCH_MS
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.connections import Connection
-from kraft.client.consuming.consumer import LATEST, Consumer, ConsumerOptions, Fetched, TopicPartition
+from kraft.client.consumer import LATEST, Consumer, ConsumerOptions, Fetched, TopicPartition
 from kraft.client.errors import AbortableTransactionError, FatalTransactionError
+from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
-from kraft.client.producing.producer import IdempotentProducer
-from kraft.client.producing.transactions import TransactionalProducer
+from kraft.client.transactions import TransactionalProducer
 
 FIRST_CLIENT = 1001
 KEYS = 4

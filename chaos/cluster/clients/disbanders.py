@@ -19,10 +19,10 @@ from kafkawire.frequent.group_traffic import CommittedPartition, CommittedTopic,
 from kafkawire.protocol.groups.delete_groups import DeleteGroupsRequest
 from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
-from kraft.client.consuming.consumer import TopicPartition
-from kraft.client.consuming.group_consumer import GroupConsumer
+from kraft.client.consumer import TopicPartition
 from kraft.client.consuming.membership import GroupOptions
 from kraft.client.coordinators import Coordinator, CoordinatorType
+from kraft.client.group_consumer import GroupConsumer
 
 EVERY = 8.0
 """Mean seconds between two groups."""

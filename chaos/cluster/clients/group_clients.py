@@ -19,13 +19,13 @@ from chaos.judge.history import (
 )
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.cluster import ClusterClient
-from kraft.client.consuming.consumer import EARLIEST, Fetched, TopicPartition
+from kraft.client.consumer import EARLIEST, Fetched, TopicPartition
 from kraft.client.consuming.fetcher import FetchOptions
-from kraft.client.consuming.group_consumer import GroupConsumer
 from kraft.client.consuming.membership import GroupOptions
 from kraft.client.errors import AbortableTransactionError, FatalTransactionError, OutcomeUnknownError
+from kraft.client.group_consumer import GroupConsumer
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
-from kraft.client.producing.transactions import TransactionalProducer, TransactionOptions
+from kraft.client.transactions import TransactionalProducer, TransactionOptions
 
 READERS = "readers"
 COPIERS = "copiers"

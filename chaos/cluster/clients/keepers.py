@@ -11,10 +11,10 @@ from kafkawire.errors import KafkaError
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
-from kraft.client.consuming.consumer import LATEST, Consumer, ConsumerOptions, TopicPartition
+from kraft.client.consumer import LATEST, Consumer, ConsumerOptions, TopicPartition
 from kraft.client.errors import AbortableTransactionError, FatalTransactionError
 from kraft.client.producing.lanes import ProducerOptions
-from kraft.client.producing.transactions import TransactionalProducer, TransactionOptions
+from kraft.client.transactions import TransactionalProducer, TransactionOptions
 
 TOPIC = "accounts"
 CONFIGS = {"cleanup.policy": "compact", "segment.ms": "400"}

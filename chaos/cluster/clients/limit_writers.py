@@ -12,9 +12,9 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
-from kraft.client.consuming.consumer import TopicPartition
+from kraft.client.consumer import TopicPartition
 from kraft.client.coordinators import Coordinator, CoordinatorType
-from kraft.client.producing.producer import IdempotentProducer
+from kraft.client.producer import IdempotentProducer
 
 TOPIC = "t" * 249
 GROUP = "g" * 32767

@@ -17,7 +17,7 @@ from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.errors import AbortableTransactionError
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
-from kraft.client.producing.transactions import TransactionalProducer, TransactionOptions
+from kraft.client.transactions import TransactionalProducer, TransactionOptions
 
 PIONEERS = "pioneers"
 """The transactional id."""

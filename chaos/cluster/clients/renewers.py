@@ -26,7 +26,7 @@ from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.connections import CONNECTION_FAILURES
-from kraft.client.consuming.consumer import TopicPartition
+from kraft.client.consumer import TopicPartition
 from kraft.client.coordinators import Coordinator, CoordinatorType
 
 TOPIC = "renewed"

@@ -16,7 +16,7 @@ from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.producing.lanes import ProducerOptions
-from kraft.client.producing.transactions import TransactionalProducer, TransactionOptions
+from kraft.client.transactions import TransactionalProducer, TransactionOptions
 
 SETTINGS = {
     **SHORT_LOCKS,

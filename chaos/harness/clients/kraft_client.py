@@ -18,9 +18,9 @@ from chaos.judge.history import Outcome, encode_value
 from chaos.queues.queue import headers_of
 from kafkawire.errors import KafkaError
 from kraft.client.connections import CONNECTION_FAILURES
-from kraft.client.consuming.consumer import EARLIEST, LATEST, Consumer, TopicPartition
+from kraft.client.consumer import EARLIEST, LATEST, Consumer, TopicPartition
+from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.lanes import Acknowledged
-from kraft.client.producing.producer import IdempotentProducer
 
 FAILURES = (KafkaError, *CONNECTION_FAILURES)
 

@@ -14,12 +14,12 @@ from chaos.judge.history import Outcome, Read, encode_value
 from kafkawire.errors import KafkaError
 from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
-from kraft.client.consuming.consumer import EARLIEST, LATEST, Consumer, TopicPartition
-from kraft.client.consuming.group_consumer import GroupConsumer, Partitions
+from kraft.client.consumer import EARLIEST, LATEST, Consumer, TopicPartition
 from kraft.client.consuming.membership import GroupOptions
 from kraft.client.errors import AbortableTransactionError, OutcomeUnknownError
+from kraft.client.group_consumer import GroupConsumer, Partitions
 from kraft.client.producing.batches import Delivery
-from kraft.client.producing.transactions import Dead, TransactionalProducer, TransactionOptions
+from kraft.client.transactions import Dead, TransactionalProducer, TransactionOptions
 
 BATCH = 500
 POLL = 0.2

@@ -7,7 +7,7 @@ import math
 from collections.abc import Collection
 
 from kraft.client.cluster import ClusterClient
-from kraft.client.consuming.consumer import Consumer
+from kraft.client.consumer import Consumer
 from kraft.client.consuming.fetcher import Fetched, FetchOptions
 from kraft.client.consuming.offset_lookup import Found, TopicPartition
 from kraft.client.consuming.watched_topics import TopicSelection, WatchedTopics

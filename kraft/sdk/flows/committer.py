@@ -24,9 +24,9 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.bell import Bell
 from kraft.client.cluster import describe_topics
 from kraft.client.connections import CONNECTION_FAILURES
-from kraft.client.consuming.group_consumer import GroupConsumer
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.errors import OutcomeUnknownError
+from kraft.client.group_consumer import GroupConsumer
 from kraft.client.retries import Backoff
 from kraft.sdk.errors import ClientClosedError, explained
 from kraft.sdk.flows.writer import BURST_BYTES, TransactionWriter, encoded_size, explain_failure, is_transient

@@ -9,8 +9,8 @@ from contextlib import AsyncExitStack
 from typing import Generic
 
 from kafkawire.errors import KafkaError
-from kraft.client.consuming.group_consumer import Partitions
 from kraft.client.consuming.offset_lookup import TopicPartition
+from kraft.client.group_consumer import Partitions
 from kraft.sdk.errors import CLOSED, ClientClosedError, CommitFailedError, explained
 from kraft.sdk.flows.committer import ProgressCommitter
 from kraft.sdk.flows.writer import BURST_TIMEOUT_MS, TransactionWriter, unique_id

@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Any, ClassVar, Generic
 
 import msgspec
 
-from kraft.client.consuming.group_consumer import Partitions
 from kraft.client.consuming.offset_lookup import TopicPartition
+from kraft.client.group_consumer import Partitions
 from kraft.client.producing.batches import headers_size, record_size
 from kraft.sdk.errors import CLOSED, ClientClosedError, HandlerError, HandlerTimeoutError, UsageError
 from kraft.sdk.flows.dead_letters import REASON_BYTES, dead_letter

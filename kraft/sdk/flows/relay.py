@@ -22,9 +22,9 @@ from typing import NamedTuple
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.cluster import describe_topics
 from kraft.client.connections import CONNECTION_FAILURES
-from kraft.client.consuming.group_consumer import Partitions
 from kraft.client.consuming.offset_lookup import LATEST, TopicPartition
 from kraft.client.consuming.watched_topics import DELAY_PREFIX
+from kraft.client.group_consumer import Partitions
 from kraft.client.retries import RESTARTS, Backoff
 from kraft.sdk.errors import UnknownTopicError
 from kraft.sdk.flows.delay_format import delay_topic, tombstone, unwrapped

@@ -10,7 +10,7 @@ from datetime import datetime
 
 from kafkawire.errors import ErrorCode
 from kraft.client.errors import AbortableTransactionError, FatalTransactionError, OutcomeUnknownError
-from kraft.client.producing.transactions import Dead
+from kraft.client.transactions import Dead
 from kraft.sdk.errors import (
     CLOSED,
     ClientClosedError,

@@ -12,7 +12,7 @@ from kraft.client.consuming.membership import GroupMetadata
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.errors import AbortableTransactionError, FatalTransactionError, OutcomeUnknownError
 from kraft.client.producing.batches import headers_size, record_size
-from kraft.client.producing.transactions import Broken, Open, Ready, TransactionalProducer, TransactionOptions
+from kraft.client.transactions import Broken, Open, Ready, TransactionalProducer, TransactionOptions
 from kraft.sdk.closing import cleanup_timeout, close_timeout
 from kraft.sdk.errors import explain, explained
 from kraft.sdk.flows.side_topics import SideTopics

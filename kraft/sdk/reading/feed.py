@@ -13,9 +13,9 @@ from functools import cache
 from typing import TYPE_CHECKING, Generic
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.client.consuming.group_consumer import GroupConsumer
 from kraft.client.consuming.topic_consumer import TopicConsumer
 from kraft.client.consuming.watched_topics import TopicSelection
+from kraft.client.group_consumer import GroupConsumer
 from kraft.sdk.closing import cleanup_timeout
 from kraft.sdk.errors import (
     CLOSED,

@@ -12,9 +12,9 @@ from typing import Generic
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.cluster import ClusterClient
-from kraft.client.consuming.group_consumer import GroupConsumer, Partitions
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.consuming.watched_topics import TopicSelection
+from kraft.client.group_consumer import GroupConsumer, Partitions
 from kraft.sdk.closing import CloseLimit, cleanup_timeout, close_timeout
 from kraft.sdk.errors import CommitFailedError, explained
 from kraft.sdk.reading.handout import Handout

@@ -11,7 +11,7 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import create_topic
 from kraft.admin.operations.topics.lookup import require_topic
 from kraft.admin.operations.topics.offsets import list_offsets
-from kraft.client.consuming.consumer import EARLIEST, LATEST, Consumer, ConsumerOptions, TopicPartition
+from kraft.client.consumer import EARLIEST, LATEST, Consumer, ConsumerOptions, TopicPartition
 from tests.admin.support import PATIENCE, until
 
 EPOCH = 1_700_000_000_000

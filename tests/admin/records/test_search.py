@@ -12,7 +12,7 @@ from kraft.admin.operations.records.producing import produce_records
 from kraft.admin.operations.records.query import MAX_LAST, RecordFilter, RecordQuery, parse_position
 from kraft.admin.operations.records.scanning import scan
 from kraft.admin.operations.records.search import find_records, read_record, search_records
-from kraft.client.producing.transactions import TransactionalProducer
+from kraft.client.transactions import TransactionalProducer
 from tests.admin.records.stored import fill, numbered, transactions_ended
 
 

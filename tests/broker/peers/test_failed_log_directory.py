@@ -21,7 +21,7 @@ from kafkawire.protocol.records.list_offsets import ListOffsetsRequest
 from kafkawire.protocol.topics.alter_replica_log_dirs import AlterReplicaLogDirsRequest
 from kafkawire.protocol.topics.create_topics import CreateTopicsRequest
 from kraft.client.cluster import ClusterClient
-from kraft.client.producing.producer import IdempotentProducer
+from kraft.client.producer import IdempotentProducer
 from kraft.launch.local_cluster import HOST, plan_cluster
 from kraft.server.config import ConfigError, build_config
 from kraft.server.config.sources import from_assignments

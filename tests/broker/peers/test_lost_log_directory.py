@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from kraft.client.cluster import ClusterClient
-from kraft.client.producing.producer import IdempotentProducer
+from kraft.client.producer import IdempotentProducer
 from kraft.launch.local_cluster import plan_cluster
 from kraft.testing.observer import Observer
 from tests.own_nodes import OwnNodes

@@ -12,12 +12,12 @@ from kafkawire.errors import KafkaError
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.client.consuming.fetcher import FetchOptions
-from kraft.client.consuming.group_consumer import GroupConsumer, Partitions
 from kraft.client.consuming.membership import GroupOptions
 from kraft.client.consuming.offset_lookup import EARLIEST, TopicPartition
 from kraft.client.coordinators import Coordinator, CoordinatorType
-from kraft.client.producing.producer import IdempotentProducer
-from kraft.client.producing.transactions import TransactionalProducer, TransactionOptions
+from kraft.client.group_consumer import GroupConsumer, Partitions
+from kraft.client.producer import IdempotentProducer
+from kraft.client.transactions import TransactionalProducer, TransactionOptions
 
 
 async def write(cluster: ClusterClient, topic: str) -> None:

@@ -14,11 +14,11 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.cluster import ClusterClient
 from kraft.client.consuming.fetcher import FetchOptions
-from kraft.client.consuming.group_consumer import GroupConsumer
 from kraft.client.consuming.membership import GroupOptions
 from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, TopicPartition
+from kraft.client.group_consumer import GroupConsumer
+from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.lanes import ProducerOptions
-from kraft.client.producing.producer import IdempotentProducer
 
 QUICK = FetchOptions(max_wait=0.05)
 

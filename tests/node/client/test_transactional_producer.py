@@ -12,14 +12,14 @@ import pytest
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.cluster import ClusterClient
 from kraft.client.connections import Connection, dial_tcp
-from kraft.client.consuming.consumer import Consumer, ConsumerOptions
+from kraft.client.consumer import Consumer, ConsumerOptions
 from kraft.client.consuming.fetcher import FetchOptions
-from kraft.client.consuming.group_consumer import GroupConsumer
 from kraft.client.consuming.membership import GroupOptions
 from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, TopicPartition
 from kraft.client.errors import AbortableTransactionError, FatalTransactionError, OutcomeUnknownError
+from kraft.client.group_consumer import GroupConsumer
 from kraft.client.producing.lanes import ProducerOptions
-from kraft.client.producing.transactions import Dead, Ready, TransactionalProducer, TransactionOptions
+from kraft.client.transactions import Dead, Ready, TransactionalProducer, TransactionOptions
 
 SMALL = ProducerOptions(linger=0.0, batch_size=200)
 LEVELS = pytest.mark.parametrize("level", [1, 2])

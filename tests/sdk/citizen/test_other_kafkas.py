@@ -18,7 +18,7 @@ from kraft.admin.operations.requests import ask_broker
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.offsets import list_offsets
 from kraft.client.cluster import ClusterClient
-from kraft.client.consuming.consumer import LATEST, Consumer, ConsumerOptions
+from kraft.client.consumer import LATEST, Consumer, ConsumerOptions
 from kraft.client.consuming.offset_lookup import OffsetLookup
 from kraft.client.retries import RetryPolicy
 from tests.sdk.citizen.gateway import PATIENCE, Gateway, until

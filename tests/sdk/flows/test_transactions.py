@@ -10,7 +10,7 @@ import pytest
 import kraft
 from kraft.client.errors import AbortableTransactionError
 from kraft.client.producing.lanes import ProducerOptions
-from kraft.client.producing.transactions import TransactionalProducer
+from kraft.client.transactions import TransactionalProducer
 from kraft.sdk.flows.transactions import MAX_OPEN
 from tests.background import running
 from tests.sdk.flows.stored import values

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from typing import Any
 
 import kraft
-from kraft.client.consuming.group_consumer import GroupConsumer
 from kraft.client.consuming.membership import GroupOptions
+from kraft.client.group_consumer import GroupConsumer
 
 PATIENCE = 40
 

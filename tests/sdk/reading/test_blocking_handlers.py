@@ -13,8 +13,8 @@ import pytest
 
 import kraft
 from kraft.client.cluster import ClusterClient
-from kraft.client.consuming.group_consumer import GroupConsumer
 from kraft.client.consuming.membership import GroupOptions, Joining, Member
+from kraft.client.group_consumer import GroupConsumer
 from kraft.launch.local_cluster import plan_cluster
 from tests.forked_nodes import forked_cluster
 from tests.sdk.reading.steps import PATIENCE, Numbers, serve, share, stored, take

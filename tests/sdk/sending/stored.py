@@ -4,7 +4,7 @@ import asyncio
 
 from kafkawire.records import DecodedRecord
 from kraft.client.cluster import ClusterClient
-from kraft.client.consuming.consumer import Consumer, TopicPartition
+from kraft.client.consumer import Consumer, TopicPartition
 
 
 async def stored(bootstrap: str, topic: str, count: int) -> list[list[DecodedRecord]]:

@@ -9,7 +9,7 @@ import pytest
 
 import kraft
 from kraft.client.producing.partitioning import partition_for_key
-from kraft.client.producing.transactions import TransactionalProducer
+from kraft.client.transactions import TransactionalProducer
 from tests.sdk.sending.stored import stored, stored_values
 
 VALUES = [b"%050d" % number for number in range(3000)]

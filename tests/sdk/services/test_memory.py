@@ -9,7 +9,7 @@ from itertools import repeat
 import pytest
 
 import kraft
-from kraft.client.consuming.consumer import Consumer, ConsumerOptions
+from kraft.client.consumer import Consumer, ConsumerOptions
 from tests.sdk.reading.steps import PATIENCE
 
 pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("backlog")]

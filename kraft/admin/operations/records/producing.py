@@ -16,8 +16,8 @@ from kraft.admin.operations.records.partitioners import Partitioner
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import select_partitions
+from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
-from kraft.client.producing.producer import IdempotentProducer
 from kraft.sdk.settings.options import producer_options
 
 _CATCH_UP_SECONDS: Final = 0.1

@@ -19,8 +19,8 @@ from kraft.admin.operations.coordinators import Coordinators
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import create_topic
 from kraft.client.coordinators import CoordinatorType, top_error
-from kraft.client.producing.producer import IdempotentProducer
-from kraft.client.producing.transactions import TransactionalProducer, TransactionOptions
+from kraft.client.producer import IdempotentProducer
+from kraft.client.transactions import TransactionalProducer, TransactionOptions
 from tests.admin.support import PATIENCE, until
 
 FIRST_TIME = 1_700_000_000_000

@@ -23,7 +23,7 @@ from kraft.admin.operations.groups.observation import observe_groups
 from kraft.admin.operations.groups.offsets import commit_offsets
 from kraft.admin.operations.topics.changes import create_topic
 from kraft.admin.operations.topics.lookup import require_topic
-from kraft.client.producing.producer import IdempotentProducer
+from kraft.client.producer import IdempotentProducer
 from tests.admin.commands.clients.scenes import FIRST_TIME, join_classic, open_transaction
 from tests.admin.console.calling import console_of
 from tests.admin.records.stored import transactions_ended

@@ -26,10 +26,10 @@ from kraft.admin.operations.records.producing import close_quietly, writing_opti
 from kraft.admin.operations.records.scanning.merge import Match
 from kraft.admin.operations.records.scanning.scan import payload_size
 from kraft.admin.operations.target import Target
+from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.batches import Delivery
 from kraft.client.producing.lanes import ProducerOptions
-from kraft.client.producing.producer import IdempotentProducer
-from kraft.client.producing.transactions import Broken, Open, Ready, TransactionalProducer, TransactionOptions
+from kraft.client.transactions import Broken, Open, Ready, TransactionalProducer, TransactionOptions
 
 CHECKPOINT_RECORDS: Final = 10_000
 """Keeps an entry below 1 MB, even if each record is a run of its own."""
