@@ -51,7 +51,7 @@ TEST_MACHINE = 1000
 
 
 def draw_intervals(kinds: Collection[FaultKind], rng: random.Random) -> dict[str, float]:
-    """Choose at least one action of these kinds, as `ClusterClimate.every`."""
+    """Choose at least one action of these kinds, as `FaultRates.every`."""
     shares = {action: share for kind in sorted(kinds) for action, share in KINDS[kind].items()}
     chosen: list[str] = []
     while shares and not chosen:
@@ -68,13 +68,13 @@ class ApplicationFaults(Faults):
         super().__init__(*args)
         self.services: dict[int, Service] = {}
         """Services by machine."""
-        self._world = self._streams.world
+        self._simulator = self._streams.simulator
         self._has_begun = False
         self._aims = self._plan.chance("aims")
         self._aim_chance = self._aims.choice(AIM_CHANCES)
         self._aims_left = MAX_AIMED
         self._strandings = self._plan.chance("strandings")
-        self._may_strand = "crash-service" in self._climate.every and self._plan.seed % STRANDING_PERIOD == 0
+        self._may_strand = "crash-service" in self._rates.every and self._plan.seed % STRANDING_PERIOD == 0
         self._stranded: ApplicationLoop | None = None
         """The process whose records reach no broker."""
         self._target: StreamEnd | None = None
@@ -100,12 +100,12 @@ class ApplicationFaults(Faults):
         if not self._has_begun:
             self._has_begun = True
             super().begin()
-            self._world.call_at(self._world.now + self._plan.length, self.heal)
+            self._simulator.call_at(self._simulator.now + self._plan.length, self.heal)
 
     def heal(self) -> None:
         """See `Faults`. Silent connections stay silent, and a service's pause runs to its end."""
         self.timeline.event("the network and the nodes are healed")
-        self._streams.rates.clear()
+        self._streams.bandwidths.clear()
         for service in self.services.values():
             service.loop.skew = 0.0
         for machine in self._machines.values():
@@ -117,16 +117,16 @@ class ApplicationFaults(Faults):
         self.begin()
         if end.loop is self._stranded and key is ApiKey.OFFSET_COMMIT:
             occasion = f"just after it sent {APIS[key].name}"
-            self._world.call_at(self._world.now + self._shape.latency, self._end_stranding, occasion)
+            self._simulator.call_at(self._simulator.now + self._shape.latency, self._end_stranding, occasion)
         chance = self._aim_chance if end.machine in self.services or not self.services else AIM_CHANCES[0]
-        if self._climate.every and self._aims_left and self._aims.random() < chance:
+        if self._rates.every and self._aims_left and self._aims.random() < chance:
             self._aims_left -= 1
             delay = self._aims.uniform(0, 3 * self._shape.latency)
-            self._world.call_at(self._world.now + delay, self._strike, end, key)
+            self._simulator.call_at(self._simulator.now + delay, self._strike, end, key)
 
     def _strike(self, end: StreamEnd, key: ApiKey) -> None:
         self._target, self._occasion = end, f", just after {end.loop.name} sent {APIS[key].name}"
-        self.happen_now(self._aims.choice(list(self._climate.every)))
+        self.happen_now(self._aims.choice(list(self._rates.every)))
         self._target, self._occasion = None, ""
 
     # -- services ---------------------------------------------------------------------------------
@@ -140,7 +140,9 @@ class ApplicationFaults(Faults):
         if service and self._may_strand and not self._healed and self._strandings.random() < STRANDING_CHANCE:
             self._may_strand, self._stranded = False, service.loop
             self.timeline.event(f"the records of {service.name} get stuck on their way")
-            self._world.call_at(self._world.now + STRANDED_FOR, self._end_stranding, "while its records wait")
+            self._simulator.call_at(
+                self._simulator.now + STRANDED_FOR, self._end_stranding, "while its records wait"
+            )
         if end.loop is self._stranded:
             end.silent = end.other.silent = True
 
@@ -172,7 +174,7 @@ class ApplicationFaults(Faults):
     def _pause_service(self, service: Service) -> str:
         seconds = self._rng.choice(CLIENT_PAUSES)
         service.loop.pause()
-        self._world.call_at(self._world.now + seconds, service.loop.resume)
+        self._simulator.call_at(self._simulator.now + seconds, service.loop.resume)
         return f"is paused for {seconds:g} s"
 
     def _step_service_clock(self, service: Service) -> str:
@@ -194,7 +196,7 @@ class ApplicationFaults(Faults):
 
     def _slow_line(self) -> str:
         client, rate = self._client(), self._rng.choice(LINE_RATES)
-        self._streams.rates[client] = rate
+        self._streams.bandwidths[client] = rate
         return f"the connections of {self._name(client)} slow down to {rate // 1000} kB/s"
 
     def _reconnect(self) -> str:
@@ -229,8 +231,8 @@ class ApplicationFaults(Faults):
         self._length = ""
 
     def _lasting(self, undo: Callable[[], None]) -> None:
-        seconds = self._rng.expovariate(1.0 / self._climate.lasting)
-        self._world.call_at(self._world.now + seconds, undo)
+        seconds = self._rng.expovariate(1.0 / self._rates.lasting)
+        self._simulator.call_at(self._simulator.now + seconds, undo)
         self._length = f" for {seconds:.2f} s"
 
     def _end_all(self, victims: Sequence[Machine], *, power_lost: bool) -> str:

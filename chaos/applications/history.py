@@ -13,12 +13,11 @@ from chaos.applications.faults import TEST_MACHINE, ApplicationFaults, draw_inte
 from chaos.applications.processes import ApplicationLoop, Environment, Service
 from chaos.applications.report import FaultTimeline, awaits_of, summary_of, traceback_of
 from chaos.applications.traffic import Traffic
+from chaos.cluster.checks.committed_metadata import CommittedMetadata
 from chaos.cluster.clients.consumer_protocol_members import SETTINGS as CONSUMER_PROTOCOL_SETTINGS
 from chaos.cluster.machines.loops import Life
 from chaos.cluster.machines.nodes import KAFKA_PORT, host
-from chaos.cluster.machines.pace import longer_pauses
-from chaos.cluster.machines.shared_images import shared_images
-from chaos.cluster.metadata_truth import MetadataTruth
+from chaos.cluster.machines.shortcuts import longer_pauses, shared_images
 from chaos.cluster.plan import Plan
 from chaos.cluster.simulation import POLL_INTERVAL, ClusterHistory
 from chaos.simulation.scenario import Scenario
@@ -51,8 +50,8 @@ def _plan(seed: int, options: SimulationOptions) -> Plan:
         "lag": 3.0,
         "rare_clients": (),
     }
-    climate = {"every": draw_intervals(options.faults, Plan(seed).chance("kinds"))}
-    return Plan(seed, length=options.duration, scenario=Scenario(shape, climate))
+    rates = {"every": draw_intervals(options.faults, Plan(seed).chance("kinds"))}
+    return Plan(seed, length=options.duration, scenario=Scenario(shape, rates))
 
 
 class ApplicationHistory(ClusterHistory):
@@ -65,13 +64,13 @@ class ApplicationHistory(ClusterHistory):
         self.seed = seed
         self._options = options
         super().__init__(_plan(seed, options))
-        self.metadata = MetadataTruth(self.world.checks, lambda *_: None)
-        self._began = self.world.now
+        self.metadata = CommittedMetadata(self.simulator.checks, lambda *_: None)
+        self._began = self.simulator.now
         self.timeline = self._faults.timeline = FaultTimeline(lambda: self.now)
         session = int(self._settings()["group.consumer.session.timeout.ms"]) / 1000
-        self._traffic = Traffic(self.world, session, self._faults.aim)
+        self._traffic = Traffic(self.simulator, session, self._faults.aim)
         self._traffic.before_produce = self._faults.strand
-        brokers = tuple((host(each), KAFKA_PORT) for each in self._surroundings.bootstrap)
+        brokers = tuple((host(each), KAFKA_PORT) for each in self._context.bootstrap)
         self._environment = Environment(
             self._streams, self._traffic, self.timeline, brokers, self.plan.chance, self._fail
         )
@@ -99,7 +98,7 @@ class ApplicationHistory(ClusterHistory):
                 for machine in self._machines.values():
                     machine.start()
                 self._await("the cluster does not come up", 30.0, self._serves)
-                self._began = self.world.now
+                self._began = self.simulator.now
                 loop = ApplicationLoop(self._environment, "the test", TEST_MACHINE)
                 self._follow(loop.start(partial(main, self)))
                 for each in (loop, *(service.loop for service in self._faults.services.values())):
@@ -109,8 +108,8 @@ class ApplicationHistory(ClusterHistory):
         return None if self._problem is None else self.timeline.report(self._problem)
 
     def _follow(self, test: asyncio.Task[object]) -> None:
-        deadline = self.world.now + self._options.timeout
-        if not self.world.run(deadline, lambda: self._problem is not None or test.done()):
+        deadline = self.simulator.now + self._options.timeout
+        if not self.simulator.run(deadline, lambda: self._problem is not None or test.done()):
             tasks = {"the test": test} | {each.name: each.task for each in self._faults.services.values()}
             self._problem = "\n".join(
                 [
@@ -164,7 +163,7 @@ class ApplicationHistory(ClusterHistory):
     @property
     def now(self) -> float:
         """See `Simulation`."""
-        return self.world.now - self._began
+        return self.simulator.now - self._began
 
     def service(self, main: Callable[[], Awaitable[object]], *, instances: int = 1) -> None:
         """See `Simulation`."""
@@ -198,14 +197,17 @@ class ApplicationHistory(ClusterHistory):
         """See `Simulation`."""
         self._faults.begin()
         traffic = self._traffic
-        healed = idle = self.world.now
+        healed = idle = self.simulator.now
         grace = isolation_timeout(BrokerConfiguration(0, self._settings()))
-        while self.world.now < max(healed + grace + traffic.longest_session, idle, traffic.last_work) + quiet:
+        while (
+            self.simulator.now
+            < max(healed + grace + traffic.longest_session, idle, traffic.last_work) + quiet
+        ):
             await asyncio.sleep(POLL_INTERVAL)
             if any(self._unsettled()):
-                healed = self.world.now
+                healed = self.simulator.now
             elif any(self._pending()):
-                idle = self.world.now
+                idle = self.simulator.now
 
     async def values(self, topic: TypedTopic[K, V]) -> list[V]:
         """See `Simulation`."""

@@ -59,9 +59,9 @@ class ApplicationLoop(ProcessLoop):
     """The loop of one process of an application."""
 
     def __init__(self, environment: Environment, name: str, machine: int) -> None:
-        super().__init__(environment.streams.world, name, self._work_inline)
+        super().__init__(environment.streams.simulator, name, self._work_inline)
         self.machine = machine
-        self.rng = environment.chance(f"{name} {self.world.now}")
+        self.rng = environment.chance(f"{name} {self.simulator.now}")
         self.skew = 0.0
         """Seconds by which the wall clock is wrong."""
         self.signal_handlers: dict[int, Callable[[], object]] = {}
@@ -88,7 +88,7 @@ class ApplicationLoop(ProcessLoop):
 
     def wall_time(self) -> float:
         """See `time.time`."""
-        return EPOCH_MS / 1000 + self.world.now + self.skew
+        return EPOCH_MS / 1000 + self.simulator.now + self.skew
 
     async def create_connection(
         self, protocol_factory: Callable[[], asyncio.BaseProtocol], host: str = "", port: int = 0, **_: object
@@ -149,7 +149,7 @@ class Service:
         """Kill the process, and start another after a moment. No `finally` block runs."""
         self._exit(power_lost=power_lost)
         self.is_restarting = True
-        self.loop.world.call_at(self.loop.time() + self.loop.rng.uniform(*RESTART_DELAY), self._start)
+        self.loop.simulator.call_at(self.loop.time() + self.loop.rng.uniform(*RESTART_DELAY), self._start)
 
     def stop(self) -> None:
         """Call the handler of SIGTERM. Without a handler, cancel the main task, as Ctrl-C does."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import gc
 import json
+import logging
 import os
 import selectors
 import signal
@@ -20,10 +21,10 @@ from typing import NamedTuple
 from chaos.applications.ambient import capture_output, make_time_and_chance_virtual
 from chaos.applications.history import ApplicationHistory, Main
 from chaos.applications.report import stack_of
-from chaos.applications.warm_up import warm_up
 from kafkawire.errors import KafkaError
+from kraft.sdk.client import connect
 from kraft.testing.virtual.forks import Finish, ForkedCall
-from kraft.testing.virtual.simulation import SimulationOptions
+from kraft.testing.virtual.simulation import Simulation, SimulationOptions
 from metadata.configs.keys import broker_key
 from metadata.configs.types import parse_value
 
@@ -92,3 +93,26 @@ def _run(main: Main, options: SimulationOptions, seed: int, finish: Finish, *, a
     signal.signal(signal.SIGPROF if alone else signal.SIGALRM, check_progress)
     signal.setitimer(signal.ITIMER_PROF if alone else signal.ITIMER_REAL, STANDSTILL, STANDSTILL)
     finish(json.dumps(history.run_test(main)).encode())
+
+
+def warm_up() -> None:
+    """Run a short history without faults, so that the forked processes inherit imports and codecs."""
+    logging.disable()
+    options = SimulationOptions(frozenset(), duration=0, timeout=30, brokers=2, controllers=1, config={})
+    ApplicationHistory(0, options).run_test(_send_and_read)
+    logging.disable(logging.NOTSET)
+
+
+async def _send_and_read(_: Simulation) -> None:
+    async with connect("any-broker:9092") as client:
+        topic = client.topic("warm-up", value=int)
+        await topic.create()
+        await topic.send(0)
+        async with topic.read(group="warm-up") as records:
+            await anext(records)
+        async with client.transaction() as transaction:
+            await transaction.send(topic, 1)
+        async for step in topic.process(group="warm-up"):
+            if step.record.value == 2:  # the first transaction has committed
+                break
+            await step.send(topic, 2)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from chaos.cluster.machines.loops import World
+from chaos.cluster.machines.loops import Simulator
 from chaos.cluster.machines.streams import StreamEnd
 from kafkawire.apis import ApiKey
 from kafkawire.headers import parse_request_header
@@ -19,11 +19,13 @@ CLIENT_TIMEOUT = 35.0
 class Traffic:
     """The requests of all processes of an application. `on_write` gets the sender and the API of a write."""
 
-    def __init__(self, world: World, session: float, on_write: Callable[[StreamEnd, ApiKey], None]) -> None:
-        self._world = world
+    def __init__(
+        self, simulator: Simulator, session: float, on_write: Callable[[StreamEnd, ApiKey], None]
+    ) -> None:
+        self._simulator = simulator
         self._on_write = on_write
         self.before_produce: Callable[[StreamEnd], None] = lambda _: None
-        self.last_work = world.now
+        self.last_work = simulator.now
         """The time of the last write or join. A repeated commit of the same offsets does not count."""
         self.longest_session = session
         """The longest session timeout of any group member, in seconds. Classic members choose their own."""
@@ -34,17 +36,17 @@ class Traffic:
         """Note a request. `frame` begins after the size."""
         header = parse_request_header(frame)
         key, body = ApiKey(header.api_key), frame[header.body :]
-        self._last_requests[end] = self._world.now
+        self._last_requests[end] = self._simulator.now
         if key is ApiKey.JOIN_GROUP:
             session = decode_request(key, header.api_version, body).session_timeout_ms / 1000
             self.longest_session = max(self.longest_session, session)
-            self.last_work = self._world.now
+            self.last_work = self._simulator.now
         elif key is ApiKey.OFFSET_COMMIT:
             if (commit := hash(bytes(body))) in self._commits:
                 return
             self._commits.add(commit)
         if key in WRITES or (key in _OF_QUEUES and _acknowledges(key, header.api_version, body)):
-            self.last_work = self._world.now
+            self.last_work = self._simulator.now
             self._on_write(end, key)
 
     def sending(self, end: StreamEnd, frame: memoryview) -> None:
@@ -55,7 +57,7 @@ class Traffic:
     @property
     def is_stalled(self) -> bool:
         """Whether a client may still wait for a response on a silent connection."""
-        earliest = self._world.now - CLIENT_TIMEOUT
+        earliest = self._simulator.now - CLIENT_TIMEOUT
         return any(end.silent and not end.closed and at > earliest for end, at in self._last_requests.items())
 
 

@@ -16,7 +16,7 @@ import random
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from chaos.cluster.clients.clients import ClientSurroundings, Writer
+from chaos.cluster.clients.clients import ClientContext, Writer
 from chaos.cluster.machines.cuts import CONTROLLER_CUTS, NodeCut
 from kraft.client.cluster import ClusterClient
 from kraft.client.producer import IdempotentProducer
@@ -71,8 +71,8 @@ class Prober(Writer):
 
     _producer: IdempotentProducer
 
-    def __init__(self, surroundings: ClientSurroundings, number: int, partitions: Sequence[int]) -> None:
-        super().__init__(surroundings, number)
+    def __init__(self, context: ClientContext, number: int, partitions: Sequence[int]) -> None:
+        super().__init__(context, number)
         self._partitions = partitions
         self._rounds = 0
 

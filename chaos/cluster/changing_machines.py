@@ -8,7 +8,7 @@ from typing import Any
 from uuid import UUID
 
 from chaos.cluster import full_disks
-from chaos.cluster.climate import AUTOPILOT_KINDS, ClusterShape
+from chaos.cluster.conditions import AUTOPILOT_KINDS, ClusterShape
 from chaos.cluster.machines.nodes import Machine
 from chaos.cluster.voter_changes import VoterChanges
 from chaos.simulation.disk import DiskConditions
@@ -71,9 +71,9 @@ class ChangingMachines(VoterChanges):
 
     def quorum_problems(self) -> list[str]:
         """See `VoterChanges`. With the autopilot, the reasons why it has not come to rest."""
-        if self._climate.every.keys().isdisjoint(AUTOPILOT_KINDS):
+        if self._rates.every.keys().isdisjoint(AUTOPILOT_KINDS):
             return super().quorum_problems()
-        leader, image, now = self._leader(), self._image(), self._streams.world.now
+        leader, image, now = self._leader(), self._image(), self._streams.simulator.now
         if leader is None or leader.autopilot.rounds is None:
             return ["no autopilot runs"]
         voters, plan = leader.driver.voters.ids, leader.autopilot.rounds.plan
@@ -135,7 +135,7 @@ class ChangingMachines(VoterChanges):
         self._added += 1
         node_id, site = self._shape.brokers + self._added, next(iter(self._machines.values())).site
         machine = self._machines[node_id] = Machine(site, node_id, DiskConditions())
-        if full_disks.KIND in self._climate.every:
+        if full_disks.KIND in self._rates.every:
             machine.storage.capacity = full_disks.CAPACITY
         self.revive(machine)
         if KRAFT_VERSION not in self._image().features:

@@ -9,12 +9,12 @@ from typing import Any
 from uuid import UUID
 
 from chaos.cluster import full_disks
-from chaos.cluster.clients.caretakers import ALL_BROKERS
-from chaos.cluster.climate import ClusterClimate
-from chaos.cluster.interventions import Interventions
+from chaos.cluster.checks.invariants import ViolationError
+from chaos.cluster.clients.operator_client import ALL_BROKERS
+from chaos.cluster.conditions import FaultRates
 from chaos.cluster.machines.failing_disks import DISKS, FailingStorage
 from chaos.cluster.machines.nodes import Machine
-from chaos.replication.invariants import ViolationError
+from chaos.cluster.operator_faults import OperatorFaults
 from kafkawire.aliases import PartitionName
 
 ROUND = 0.5
@@ -30,13 +30,13 @@ MOVE_RATES = (2_000, 50_000)
 """Bytes per second."""
 
 
-def has_several_disks(climate: ClusterClimate) -> bool:
+def has_several_disks(rates: FaultRates) -> bool:
     """Whether each broker has the log directories `DISKS`. These share one capacity, so cannot be filled."""
-    kinds = climate.every.keys()
+    kinds = rates.every.keys()
     return not kinds.isdisjoint(("fail-directory", "move-logs")) and full_disks.KIND not in kinds
 
 
-class FailingDirectories(Interventions):
+class FailingDirectories(OperatorFaults):
     """Adds failures of log directories, and moves between the directories."""
 
     def __init__(self, *args: Any) -> None:
@@ -164,7 +164,7 @@ class FailingDirectories(Interventions):
         if rng.random() < 0.3:
             rate = {"replica.alter.log.dirs.io.max.bytes.per.second": str(rng.choice(MOVE_RATES))}
             self._configure_for_a_while("moves", {ALL_BROKERS: rate})
-        self.caretaker.take_on(partial(self.caretaker.move_logs, broker_id, targets))
+        self.operator.take_on(partial(self.operator.move_logs, broker_id, targets))
         return str(broker_id)
 
 

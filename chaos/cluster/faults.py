@@ -5,24 +5,29 @@ from __future__ import annotations
 import random
 from collections import Counter
 from collections.abc import Callable, Sequence
+from functools import partial
 from uuid import UUID
 
+from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.clients.consumer_protocol_members import GROUP as MODERN_GROUP
-from chaos.cluster.clients.pioneers import PIONEERS
-from chaos.cluster.climate import ClusterClimate, ClusterShape
+from chaos.cluster.clients.new_topic_writers import NEW_TOPICS_ID
+from chaos.cluster.conditions import ClusterShape, FaultRates
+from chaos.cluster.loss_budget import LossBudget
+from chaos.cluster.machines.cuts import CONTROLLER_CUTS, NodeCut, cut_off
 from chaos.cluster.machines.loops import ProcessLoop
 from chaos.cluster.machines.nodes import Machine, NodeProcess, justifies_exit
 from chaos.cluster.machines.streams import Streams
 from chaos.cluster.plan import Plan
-from chaos.replication.invariants import ViolationError
 from chaos.simulation.batches import corrupt
-from chaos.simulation.loss_budget import LossBudget
 from chaos.simulation.trace import Trace
 from coordinator.placement import partition_of
 from metadata.image import CONSUMER_OFFSETS, TRANSACTION_STATE, MetadataImage
 
 CLIENT_PAUSES = (0.5, 3.0, 4.0, 8.0)
 """Seconds, both below and above the session and transaction timeouts."""
+LONG_CUT = (2.0, 9.0)
+"""Seconds. Most cuts outlast the session timeout and `replica.lag.time.max.ms`."""
+PEER_CUTS = (NodeCut.PEERS, NodeCut.TO_PEERS, NodeCut.FROM_PEERS, NodeCut.BROKERS, NodeCut.CONTROLLERS)
 METADATA_DELAYS = (0.5, 2.0, 6.0)
 SHORT_DELAY = 0.4
 """Seconds."""
@@ -39,7 +44,7 @@ class Faults:
         streams: Streams,
         plan: Plan,
         shape: ClusterShape,
-        climate: ClusterClimate,
+        rates: FaultRates,
         trace: Trace,
         image: Callable[[], MetadataImage],
     ) -> None:
@@ -47,7 +52,7 @@ class Faults:
         self._streams = streams
         self._plan = plan
         self._rng = plan.chance("faults")
-        self._counts = dict.fromkeys(climate.every, 0)
+        self._counts = dict.fromkeys(rates.every, 0)
         self.happened: list[str] = []
         """Every fault that took place, as `kind#number`."""
         self.exercised = Counter[str]()
@@ -55,7 +60,7 @@ class Faults:
         self._kept_down: dict[Machine, Callable[[], object] | None] = {}
         """Machines that do not restart, each with the action that waits for the end of its process."""
         self._shape = shape
-        self._climate = climate
+        self._rates = rates
         self._trace = trace
         self._healed = False
         self._image = image
@@ -77,6 +82,9 @@ class Faults:
             "cut": self._cut,
             "one-way-cut": self._one_way_cut,
             "partial-cut": self._partial_cut,
+            "cut-clients": partial(self._cut_partly, NodeCut.CLIENTS),
+            "cut-peers": partial(self._cut_partly, *PEER_CUTS),
+            "cut-port": partial(self._cut_partly, NodeCut.NODE_PORT),
             "isolate": self._isolate,
             "delay": self._delay,
             "reconnect": self._reconnect,
@@ -98,15 +106,15 @@ class Faults:
     def begin(self) -> None:
         """Start injecting faults."""
         for kind in self._actions:
-            if kind in self._climate.every and self._plan.has(kind):
+            if kind in self._rates.every and self._plan.has(kind):
                 self._schedule(kind)
 
     def _schedule(self, kind: str) -> None:
         name = f"{kind}#{self._counts[kind]}"
         self._counts[kind] += 1
         chance = self._plan.chance(name)
-        delay = chance.expovariate(1.0 / self._climate.every[kind])
-        self._streams.world.call_at(self._streams.world.now + delay, self._happen, kind, name, chance)
+        delay = chance.expovariate(1.0 / self._rates.every[kind])
+        self._streams.simulator.call_at(self._streams.simulator.now + delay, self._happen, kind, name, chance)
 
     def _happen(self, kind: str, name: str, chance: random.Random) -> None:
         if self._healed:
@@ -116,7 +124,7 @@ class Faults:
 
     def happen_now(self, kind: str) -> None:
         """Inject a fault now, unless this history is fault-free."""
-        if not self._healed and self._climate.every and self._plan.has(kind):
+        if not self._healed and self._rates.every and self._plan.has(kind):
             number = self._counts.get(kind, 0)
             self._counts[kind] = number + 1
             name = f"{kind}#{number}"
@@ -135,13 +143,13 @@ class Faults:
 
     def _in(self, mean: float, action: Callable[[], None]) -> None:
         delay = self._rng.expovariate(1.0 / mean)
-        self._streams.world.call_at(self._streams.world.now + delay, action)
+        self._streams.simulator.call_at(self._streams.simulator.now + delay, action)
 
     def _after(self, seconds: float, action: Callable[..., object], *args: object) -> None:
-        self._streams.world.call_at(self._streams.world.now + seconds, action, *args)
+        self._streams.simulator.call_at(self._streams.simulator.now + seconds, action, *args)
 
     def _lasting(self, undo: Callable[[], None]) -> None:
-        self._in(self._climate.lasting, undo)
+        self._in(self._rates.lasting, undo)
 
     def heal(self) -> None:
         """Heal all faults and stop injecting."""
@@ -177,7 +185,7 @@ class Faults:
         if power_lost and machine.process is not None:
             self.lossy.add(machine.process.incarnation)
         machine.crash(power_lost=power_lost)
-        self._in(self._climate.down, lambda: self.revive(machine))
+        self._in(self._rates.down, lambda: self.revive(machine))
         if (then := self._kept_down.get(machine)) is not None:
             self._kept_down[machine] = None
             then()
@@ -290,7 +298,7 @@ class Faults:
         client = self._rng.choice(self.clients)
         seconds = self._rng.choice(CLIENT_PAUSES)
         client.pause()
-        self._streams.world.call_at(self._streams.world.now + seconds, client.resume)
+        self._streams.simulator.call_at(self._streams.simulator.now + seconds, client.resume)
         return f"{client.name} {seconds}"
 
     def _leave(self) -> str | None:
@@ -346,6 +354,16 @@ class Faults:
         return self._cut_for_a_while(
             [direction for each in cut for direction in ((node, each), (each, node))]
         )
+
+    def _cut_partly(self, *cuts: NodeCut) -> str:
+        cut, machines = self._rng.choice(cuts), self._machines.values()
+        victim = self._rng.choice(
+            [each for each in machines if cut in CONTROLLER_CUTS or not each.is_controller]
+        )
+        seconds = self._rng.uniform(*LONG_CUT)
+        heal = cut_off(self._streams, machines, victim.node_id, cut)
+        self._after(seconds, lambda: self._healed or heal())
+        return f"{victim.node_id} {cut.value} {seconds:.1f}"
 
     def _isolate(self) -> str:
         """Isolate a node completely, or only from the other nodes so that clients still trust it."""
@@ -449,8 +467,8 @@ class Faults:
         return self._hold_back(self._rng.choice(up), self._rng.choice(METADATA_DELAYS)) if up else None
 
     def _late_coordinator(self) -> str | None:
-        """Briefly withhold metadata updates from the pioneers' transaction coordinator."""
-        victim = self._coordinator(TRANSACTION_STATE, PIONEERS)
+        """Briefly withhold metadata updates from the new-topic writers' transaction coordinator."""
+        victim = self._coordinator(TRANSACTION_STATE, NEW_TOPICS_ID)
         if victim is None or self._rng.random() < 0.5:
             return None
         return self._hold_back(victim, SHORT_DELAY)
@@ -498,9 +516,9 @@ class Faults:
         up, survivor = self._brokers(), self._coordinator(CONSUMER_OFFSETS, MODERN_GROUP)
         if len(up) < 2 or survivor is None or self._loss_budget.is_spent():
             return None
-        until = self._streams.world.now + self._rng.uniform(*UNDER_MIN_ISR_SECONDS)
+        until = self._streams.simulator.now + self._rng.uniform(*UNDER_MIN_ISR_SECONDS)
         for machine in up:
             if machine is not survivor:
                 machine.crash(power_lost=False)
-                self._streams.world.call_at(until, self.revive, machine)
+                self._streams.simulator.call_at(until, self.revive, machine)
         return f"{survivor.node_id} is left"

@@ -9,9 +9,9 @@ from __future__ import annotations
 import contextlib
 from typing import Any, Final
 
+from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.faults import Faults
 from chaos.cluster.machines.nodes import Machine, NodeProcess
-from chaos.replication.invariants import ViolationError
 from kraft.server.broker.disks.ballast import BALLAST
 from kraft.server.broker.disks.reserve import RESERVE_KEY
 from logstore.disk.storage import StorageFullError
@@ -34,7 +34,7 @@ class FullDisks(Faults):
         self._give_room()
 
     def _give_room(self) -> None:
-        if KIND in self._climate.every:
+        if KIND in self._rates.every:
             for machine in self._machines.values():
                 machine.storage.capacity = CAPACITY
 

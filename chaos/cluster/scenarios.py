@@ -29,7 +29,7 @@ def small_cluster(faults: Mapping[str, float], **shape: object) -> Scenario:
 
 
 def _rotting(scenario: Scenario, *kinds: str) -> Scenario:
-    return Scenario(scenario.shape, {**scenario.climate, "rotting": kinds})
+    return Scenario(scenario.shape, {**scenario.rates, "rotting": kinds})
 
 
 RESTARTS = small_cluster({"kill": 1.0, "one-way-cut": 1.0}, producers=3)
@@ -44,21 +44,23 @@ ROT = small_cluster({"bit-flip": 1.0, "elect": 1.0}, producers=2, readers=1)
 FAILED_SYNCS = small_cluster({"failed-sync": 0.7, "power-cut-all": 6.0}, flush=True, producers=3)
 FULL_DISKS = small_cluster({"no-space": 2.0, "kill": 4.0, "leave": 6.0}, producers=2, copiers=1, roll=1.0)
 SLOW_COMMITS = small_cluster({"slow-disk": 1.0, "kill": 1.5})
-NEW_TOPICS = small_cluster({"elect": 9.0}, rare_clients=("pioneers",), producers=0, brokers=4, latency=0.001)
+NEW_TOPICS = small_cluster(
+    {"elect": 9.0}, rare_clients=("new-topic-writers",), producers=0, brokers=4, latency=0.001
+)
 STARVED_GROUPS = small_cluster(
     {"pause-client": 3.0}, producers=0, partitions=3, rare_clients=("modern-members",)
 )
-RECREATED_TOPICS = small_cluster({"kill": 1.5}, rare_clients=("renewers", "settlers"))
+RECREATED_TOPICS = small_cluster({"kill": 1.5}, rare_clients=("topic-recreators", "coordinator-kills"))
 OLD_PRODUCERS = small_cluster({"reconnect": 1.0}, producers=0, rare_clients=("old-producers",))
 LOST_MACHINES = small_cluster({"lose-machine": 2.0, "kill-controller": 15.0, "cut": 4.0}, partitions=3)
 GROWING = small_cluster({"new-broker": 3.0, "kill": 8.0, "cut": 4.0}, brokers=1, partitions=3)
 MOVING_SINGLES = small_cluster({"drain-for-good": 3.0, "kill": 8.0}, brokers=1, partitions=2)
-ABSENCES = small_cluster({"stay-away": 2.0}, rare_clients=("keepers",), producers=0, roll=1.0)
-DRAINS = small_cluster({"drain": 2.0}, rare_clients=("keepers",), producers=0, roll=1.0)
-ROTTEN_FILES = small_cluster({"file-rot": 0.5}, rare_clients=("keepers",), copiers=1, roll=1.0)
+ABSENCES = small_cluster({"stay-away": 2.0}, rare_clients=("key-writers",), producers=0, roll=1.0)
+DRAINS = small_cluster({"drain": 2.0}, rare_clients=("key-writers",), producers=0, roll=1.0)
+ROTTEN_FILES = small_cluster({"file-rot": 0.5}, rare_clients=("key-writers",), copiers=1, roll=1.0)
 ROTTEN_TOPIC_IDS = _rotting(small_cluster({"outage-rot": 1.0}, flush=True), "partition.metadata")
 ROTTEN_ABORTS = _rotting(
-    small_cluster({"file-rot": 0.5}, rare_clients=("keepers",), producers=0), ".txnindex"
+    small_cluster({"file-rot": 0.5}, rare_clients=("key-writers",), producers=0), ".txnindex"
 )
 ROTTEN_CHECKPOINTS = _rotting(small_cluster({"file-rot": 0.3}), LOG_STARTS)
 CHANGING_VOTERS = small_cluster({"change-voters": 0.7, "kill-controller": 12.0, "kill": 8.0})

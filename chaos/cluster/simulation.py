@@ -18,55 +18,52 @@ from uuid import UUID
 
 from chaos.cluster import full_disks
 from chaos.cluster.availability import SECOND_ROUND, WRITE_BOUND, Prober, draw_trial
+from chaos.cluster.bit_flips import FREQUENT_SNAPSHOTS
 from chaos.cluster.changing_machines import ChangingMachines, autopilot_settings
-from chaos.cluster.clients.administrators import Administrator, Founder
-from chaos.cluster.clients.caretakers import Caretaker
+from chaos.cluster.checks.committed_metadata import CommittedMetadata
+from chaos.cluster.checks.convergence import compare_replicas, problems
+from chaos.cluster.checks.invariants import ReplicationInvariants, ViolationError
+from chaos.cluster.checks.watching import Watch
+from chaos.cluster.clients.administrators import Administrator, TopicCreator
 from chaos.cluster.clients.clients import (
-    Auditor,
-    ClientSurroundings,
+    ClientContext,
+    CopyReader,
     LastReader,
     LastWriter,
-    Notebook,
+    Recorder,
     SimulatedClient,
     SimulatedReader,
     Writer,
 )
 from chaos.cluster.clients.consumer_protocol_members import SETTINGS as CONSUMER_PROTOCOL_SETTINGS
 from chaos.cluster.clients.consumer_protocol_members import ConsumerProtocolMember
-from chaos.cluster.clients.disbanders import Disbander, LastWitness
-from chaos.cluster.clients.group_clients import Copier, Inquirer, SimulatedMember, ZombieCopier
-from chaos.cluster.clients.keepers import SETTINGS as KEEPER_SETTINGS
-from chaos.cluster.clients.keepers import Keeper, LastReaderOfKeys
+from chaos.cluster.clients.group_clients import Copier, LastOffsetFetcher, SimulatedMember, ZombieCopier
+from chaos.cluster.clients.group_deleters import GroupDeleter, LastOffsetChecker
+from chaos.cluster.clients.key_writers import SETTINGS as COMPACTION_SETTINGS
+from chaos.cluster.clients.key_writers import KeyWriter, LastReaderOfKeys
 from chaos.cluster.clients.limit_writers import LimitWriter
+from chaos.cluster.clients.new_topic_writers import LastReaderOfNewTopics, NewTopicWriter
 from chaos.cluster.clients.old_producers import SETTINGS as OLD_PRODUCER_SETTINGS
 from chaos.cluster.clients.old_producers import OldWriter
-from chaos.cluster.clients.pioneers import LastReaderOfYoungTopics, Pioneer
-from chaos.cluster.clients.renewers import SETTINGS as RENEWAL_SETTINGS
-from chaos.cluster.clients.renewers import TOPIC as RENEWED
-from chaos.cluster.clients.renewers import LastReaderOfIncarnation, Renewer
+from chaos.cluster.clients.operator_client import OperatorClient
+from chaos.cluster.clients.topic_recreators import SETTINGS as RECREATION_SETTINGS
+from chaos.cluster.clients.topic_recreators import TOPIC as RECREATED
+from chaos.cluster.clients.topic_recreators import LastReaderOfIncarnation, TopicRecreator
 from chaos.cluster.clients.workers import SETTINGS as QUEUE_SETTINGS
-from chaos.cluster.clients.workers import LastReaderOfTasks, LastWorker, QueueFounder, queue_clients
-from chaos.cluster.climate import draw_climate, draw_shape, with_hardships, with_rare_clients, with_trial
+from chaos.cluster.clients.workers import LastReaderOfTasks, LastWorker, QueueCreator, queue_clients
+from chaos.cluster.conditions import draw_rates, draw_shape, with_rare_clients, with_rare_faults, with_trial
 from chaos.cluster.directories import FailingDirectories, has_several_disks
 from chaos.cluster.faults import Faults
-from chaos.cluster.interventions import Interventions
 from chaos.cluster.machines.cuts import cut_off
-from chaos.cluster.machines.loops import World
+from chaos.cluster.machines.loops import Simulator
 from chaos.cluster.machines.nodes import Machine, NodeProcess, Site
-from chaos.cluster.machines.pace import longer_pauses
-from chaos.cluster.machines.shared_images import shared_images
+from chaos.cluster.machines.shortcuts import longer_pauses, shared_images
 from chaos.cluster.machines.streams import Streams
-from chaos.cluster.metadata_truth import MetadataTruth
-from chaos.cluster.partial_cuts import PartialCuts
+from chaos.cluster.operator_faults import OperatorFaults
 from chaos.cluster.plan import Plan
-from chaos.cluster.rot import FREQUENT_SNAPSHOTS
 from chaos.cluster.voter_changes import SPARE_CONTROLLERS, VoterChanges
-from chaos.cluster.watching import Watch
 from chaos.judge.anomalies import Judgement, check
 from chaos.judge.history import Committed, Ending, OffsetFetched, Outcome, Polled, Sent, Settled
-from chaos.replication.invariants import ReplicationInvariants, ViolationError
-from chaos.simulation.committed_reads import compare_replicas
-from chaos.simulation.convergence import problems
 from chaos.simulation.disk import CuttableStorage, DiskConditions
 from chaos.simulation.network import NetworkConditions
 from chaos.simulation.scenario import RANDOM, Scenario, override
@@ -84,21 +81,21 @@ OPERATIONS = (Sent, Polled, Committed, OffsetFetched, Ending)
 MAX_CALLBACKS = 2_000_000
 TOPIC = "orders"
 COPIES = "copies"
-RENEWER = 90
+RECREATOR = 90
 """First client number for the clients that delete topics and groups. No other client uses the number."""
-PIONEER = 80
+NEW_TOPIC_WRITER = 80
 OLD_WRITER = 82
 MODERN_MEMBER = 84
 LIMIT_WRITER = 86
 ZOMBIE = 87
 WORKER = 60
-KEEPER = 76
-CARETAKER = 78
+KEY_WRITER = 76
+OPERATOR = 78
 PROBER = 79
 TRIAL = "cut-trial"
 
 
-class AllFaults(FailingDirectories, ChangingMachines, PartialCuts, full_disks.FullDisks):
+class AllFaults(FailingDirectories, ChangingMachines, full_disks.FullDisks):
     """Every kind of fault of the cluster layer."""
 
 
@@ -134,41 +131,41 @@ class ClusterHistory:
 
     def __init__(self, plan: Plan, *, printed: bool = False) -> None:
         self.plan = plan
-        self.world = World()
-        self.trace = Trace(self.world, printed=printed, details=False)
+        self.simulator = Simulator()
+        self.trace = Trace(self.simulator, printed=printed, details=False)
         shape = with_rare_clients(draw_shape(plan.chance("shape")), plan.chance)
         self._shape = override(with_trial(shape, plan.chance("whether trial")), plan.scenario.shape)
-        climate = with_hardships(draw_climate(plan.chance("climate")), self._shape, plan.chance)
-        self._climate = override(climate, plan.scenario.climate)
+        rates = with_rare_faults(draw_rates(plan.chance("climate")), self._shape, plan.chance)
+        self._rates = override(rates, plan.scenario.rates)
         self.trace.note(self._shape)
-        self.trace.note(self._climate)
+        self.trace.note(self._rates)
         conditions = NetworkConditions(latency=(0.0002, self._shape.latency))
-        self._streams = Streams(self.world, plan.chance("network"), conditions, on_arrival=self.trace.add)
+        self._streams = Streams(self.simulator, plan.chance("network"), conditions, on_arrival=self.trace.add)
         self.invariants = self._new_invariants()
-        self.metadata = MetadataTruth(self.world.checks, self.invariants.image_changed)
+        self.metadata = CommittedMetadata(self.simulator.checks, self.invariants.image_changed)
         self._machines: dict[int, Machine] = self._build()
         self._faults = self.faults_class(
             self._machines,
             self._streams,
             plan,
             self._shape,
-            self._climate,
+            self._rates,
             self.trace,
             lambda: self.metadata.image,
         )
-        self.notebook = Notebook(self.world)
+        self.recorder = Recorder(self.simulator)
         brokers = tuple(range(1, self._shape.brokers + 1))
-        self._surroundings = ClientSurroundings(
-            self.world,
+        self._context = ClientContext(
+            self.simulator,
             self._streams,
-            self.notebook,
+            self.recorder,
             plan.chance,
             brokers,
             TOPIC,
             COPIES,
             self._shape.partitions,
             compacts_queue=self._shape.compacts and "compacted-queues" in self._shape.rare_clients,
-            meets_corruption="damage-running" in self._climate.every,
+            meets_corruption="damage-running" in self._rates.every,
         )
         self._clients: list[SimulatedClient] = []
 
@@ -177,7 +174,9 @@ class ClusterHistory:
 
     def _settings(self) -> dict[str, str]:
         shape = self._shape
-        settings = shape.settings() | (RENEWAL_SETTINGS if "renewers" in self._shape.rare_clients else {})
+        settings = shape.settings() | (
+            RECREATION_SETTINGS if "topic-recreators" in self._shape.rare_clients else {}
+        )
         if "old-producers" in self._shape.rare_clients:
             settings |= OLD_PRODUCER_SETTINGS
         if "modern-members" in self._shape.rare_clients:
@@ -185,26 +184,26 @@ class ClusterHistory:
         if "queues" in shape.rare_clients:
             settings |= QUEUE_SETTINGS
         if shape.compacts:
-            settings |= KEEPER_SETTINGS
-        if full_disks.KIND in self._climate.every:
+            settings |= COMPACTION_SETTINGS
+        if full_disks.KIND in self._rates.every:
             settings |= full_disks.SETTINGS
-        return settings | autopilot_settings(shape, self._climate.every)
+        return settings | autopilot_settings(shape, self._rates.every)
 
     def _build(self) -> dict[int, Machine]:
         shape = self._shape
-        spares = SPARE_CONTROLLERS if self._climate.every.keys() & {"change-voters", "lose-machine"} else 0
+        spares = SPARE_CONTROLLERS if self._rates.every.keys() & {"change-voters", "lose-machine"} else 0
         controllers = tuple(range(FIRST_CONTROLLER, FIRST_CONTROLLER + shape.controllers + spares))
         site = Site(
-            self.world,
+            self.simulator,
             self._streams,
             self.plan.chance,
             controllers,
             self._settings(),
-            shape.quorum() | (FREQUENT_SNAPSHOTS if "controller-rot" in self._climate.every else {}),
-            lambda process, error: self.world.checks.append(partial(self._failed, process, error)),
+            shape.quorum() | (FREQUENT_SNAPSHOTS if "controller-rot" in self._rates.every else {}),
+            lambda process, error: self.simulator.checks.append(partial(self._failed, process, error)),
             self._on_process_start,
             spares=controllers[shape.controllers :],
-            has_several_disks=has_several_disks(self._climate),
+            has_several_disks=has_several_disks(self._rates),
             process_of=shape.process_of,
             storage_class=self.storage_class,
         )
@@ -249,7 +248,7 @@ class ClusterHistory:
 
     def run(self) -> Judgement:
         """Run the history. Raises ViolationError or any unhandled exception."""
-        watch = Watch(self.world.checks, self.invariants, self._started_after_power_cut)
+        watch = Watch(self.simulator.checks, self.invariants, self._started_after_power_cut)
         with watch.watching(), longer_pauses(), shared_images():
             for machine in self._machines.values():
                 machine.start()
@@ -265,7 +264,7 @@ class ClusterHistory:
             self._await("a client does not finish", 60.0, lambda: all(each.done for each in self._clients))
             self._check_that_nothing_was_refused()
             self._converge()
-            writer = LastWriter(self._surroundings, 97)
+            writer = LastWriter(self._context, 97)
             writer.start()
             self._await("a healed cluster does not accept a record", 30.0, lambda: writer.done)
             if self._shape.trial_cuts and self.plan.has(TRIAL):
@@ -274,7 +273,7 @@ class ClusterHistory:
             for client in last:
                 client.start()
             self._await("the final read does not finish", 30.0, lambda: all(each.done for each in last))
-        return check(self.notebook.events)
+        return check(self.recorder.events)
 
     def _serves(self) -> bool:
         return all(
@@ -283,104 +282,102 @@ class ClusterHistory:
         )
 
     def _run_for(self, seconds: float) -> None:
-        self.world.run(self.world.now + seconds)
-        if self.world.callbacks_run > MAX_CALLBACKS:
+        self.simulator.run(self.simulator.now + seconds)
+        if self.simulator.callbacks_run > MAX_CALLBACKS:
             raise ViolationError(f"more than {MAX_CALLBACKS} callbacks: a process is in a busy loop")
 
     def _await(self, complaint: str, timeout: float, done: Callable[[], bool]) -> None:
-        deadline = self.world.now + timeout
+        deadline = self.simulator.now + timeout
         while not done():
-            if self.world.now >= deadline:
+            if self.simulator.now >= deadline:
                 raise ViolationError(f"{complaint} in {timeout} s")
             self._run_for(POLL_INTERVAL)
 
     def _create_topics(self) -> None:
-        founder = Founder(self._surroundings, 98)
-        founder.start()
-        self._await("the topic is not created", 30.0, lambda: founder.done)
+        creator = TopicCreator(self._context, 98)
+        creator.start()
+        self._await("the topic is not created", 30.0, lambda: creator.done)
 
     def _create_queue(self) -> None:
         if "queues" in self._shape.rare_clients:
-            founder = QueueFounder(self._surroundings, WORKER - 1)
-            founder.start()
-            self._await("the queue is not created", 30.0, lambda: founder.done)
+            creator = QueueCreator(self._context, WORKER - 1)
+            creator.start()
+            self._await("the queue is not created", 30.0, lambda: creator.done)
 
     def _last(self) -> list[SimulatedClient]:
-        around = self._surroundings
-        last: list[SimulatedClient] = [LastReader(around, 99)]
+        context = self._context
+        last: list[SimulatedClient] = [LastReader(context, 99)]
         if self._shape.members or self._shape.copiers:
-            last.append(Inquirer(around, 100))
+            last.append(LastOffsetFetcher(context, 100))
         if "queues" in self._shape.rare_clients:
-            last += [LastWorker(around, WORKER - 2), LastReaderOfTasks(around, WORKER - 3)]
+            last += [LastWorker(context, WORKER - 2), LastReaderOfTasks(context, WORKER - 3)]
         for client in self._clients:
             match client:
-                case Renewer(living=incarnation):
+                case TopicRecreator(living=incarnation):
                     if incarnation is not None:
-                        last.append(LastReaderOfIncarnation(around, RENEWER + 2, incarnation))
+                        last.append(LastReaderOfIncarnation(context, RECREATOR + 2, incarnation))
                     if client.groups:
-                        renewed = replace(around, topic=RENEWED, partitions=1)
-                        last.append(LastWitness(renewed, RENEWER + 4, client.groups))
-                case Disbander():
-                    last.append(LastWitness(around, RENEWER + 3, client.deleted))
-                case Keeper(has_topic=True):
-                    last.append(LastReaderOfKeys(around, KEEPER + 1, client.history))
-                case Pioneer():
-                    last.append(LastReaderOfYoungTopics(around, PIONEER + 1, client))
+                        recreated = replace(context, topic=RECREATED, partitions=1)
+                        last.append(LastOffsetChecker(recreated, RECREATOR + 4, client.groups))
+                case GroupDeleter():
+                    last.append(LastOffsetChecker(context, RECREATOR + 3, client.deleted))
+                case KeyWriter(has_topic=True):
+                    last.append(LastReaderOfKeys(context, KEY_WRITER + 1, client.history))
+                case NewTopicWriter():
+                    last.append(LastReaderOfNewTopics(context, NEW_TOPIC_WRITER + 1, client))
         return last
 
     def _start_clients(self) -> None:
         shape = self._shape
         kinds: list[type[SimulatedClient]] = [Writer] * shape.producers + [SimulatedReader] * shape.readers
         kinds += (
-            [SimulatedMember] * shape.members + [Copier] * shape.copiers + [Auditor] * min(1, shape.copiers)
+            [SimulatedMember] * shape.members
+            + [Copier] * shape.copiers
+            + [CopyReader] * min(1, shape.copiers)
         )
-        clients: list[SimulatedClient] = [
-            kind(self._surroundings, number) for number, kind in enumerate(kinds)
-        ]
-        administrator = Administrator(self._surroundings, len(clients))
-        administrator.every = {
-            kind: mean for kind, mean in self._climate.every.items() if self.plan.has(kind)
-        }
+        clients: list[SimulatedClient] = [kind(self._context, number) for number, kind in enumerate(kinds)]
+        administrator = Administrator(self._context, len(clients))
+        administrator.every = {kind: mean for kind, mean in self._rates.every.items() if self.plan.has(kind)}
         clients.append(administrator)
         clients += self._rare_clients()
         self._clients = [each for each in clients if self.plan.has(each.name)]
         self._faults.clients = [each.loop for each in self._clients]
-        if isinstance(self._faults, Interventions) and self._needs_caretaker():
-            self._faults.caretaker = Caretaker(self._surroundings, CARETAKER)
-            self._clients.append(self._faults.caretaker)
+        if isinstance(self._faults, OperatorFaults) and self._needs_operator():
+            self._faults.operator = OperatorClient(self._context, OPERATOR)
+            self._clients.append(self._faults.operator)
         for client in self._clients:
             client.start()
 
-    def _needs_caretaker(self) -> bool:
-        return not self._climate.every.keys().isdisjoint(Interventions.KINDS)
+    def _needs_operator(self) -> bool:
+        return not self._rates.every.keys().isdisjoint(OperatorFaults.KINDS)
 
     def _rare_clients(self) -> list[SimulatedClient]:
-        around, clients = self._surroundings, list[SimulatedClient]()
-        if "renewers" in self._shape.rare_clients:
-            renewer = Renewer(around, RENEWER)
-            if "settlers" in self._shape.rare_clients:
-                renewer.before_deletion = partial(self._faults.happen_now, "kill-coordinators")
-            clients += [renewer, Disbander(around, RENEWER + 1)]
-        if "pioneers" in self._shape.rare_clients:
-            pioneer = Pioneer(around, PIONEER)
-            pioneer.before_creation = partial(self._faults.happen_now, "late-coordinator")
-            clients.append(pioneer)
+        context, clients = self._context, list[SimulatedClient]()
+        if "topic-recreators" in self._shape.rare_clients:
+            recreator = TopicRecreator(context, RECREATOR)
+            if "coordinator-kills" in self._shape.rare_clients:
+                recreator.before_deletion = partial(self._faults.happen_now, "kill-coordinators")
+            clients += [recreator, GroupDeleter(context, RECREATOR + 1)]
+        if "new-topic-writers" in self._shape.rare_clients:
+            new_topic_writer = NewTopicWriter(context, NEW_TOPIC_WRITER)
+            new_topic_writer.before_creation = partial(self._faults.happen_now, "late-coordinator")
+            clients.append(new_topic_writer)
         if "old-producers" in self._shape.rare_clients:
-            clients.append(OldWriter(around, OLD_WRITER))
+            clients.append(OldWriter(context, OLD_WRITER))
         if "zombies" in self._shape.rare_clients and self._shape.copiers:
-            clients.append(ZombieCopier(around, ZOMBIE))
+            clients.append(ZombieCopier(context, ZOMBIE))
         if self._shape.compacts:
-            clients.append(Keeper(around, KEEPER))
+            clients.append(KeyWriter(context, KEY_WRITER))
         if "queues" in self._shape.rare_clients:
-            clients += queue_clients(around, WORKER, falls_behind="backlogs" in self._shape.rare_clients)
+            clients += queue_clients(context, WORKER, falls_behind="backlogs" in self._shape.rare_clients)
         if "limit-writers" in self._shape.rare_clients:
-            clients.append(LimitWriter(around, LIMIT_WRITER))
+            clients.append(LimitWriter(context, LIMIT_WRITER))
         if "modern-members" in self._shape.rare_clients:
-            members = [ConsumerProtocolMember(around, MODERN_MEMBER + number) for number in range(2)]
+            members = [ConsumerProtocolMember(context, MODERN_MEMBER + number) for number in range(2)]
             members[1].owners = members[0].owners
             clients += members
             for when in (4.0, 14.0):
-                self.world.call_at(self.world.now + when, self._faults.happen_now, "starve")
+                self.simulator.call_at(self.simulator.now + when, self._faults.happen_now, "starve")
         return clients
 
     def result(self, problem: str | None) -> ClusterResult:
@@ -389,9 +386,9 @@ class ClusterHistory:
             self.plan.seed,
             problem,
             self.trace.checksum,
-            sum(isinstance(event, OPERATIONS) for event in self.notebook.events),
-            self.world.callbacks_run,
-            self.world.now - self.world.began,
+            sum(isinstance(event, OPERATIONS) for event in self.recorder.events),
+            self.simulator.callbacks_run,
+            self.simulator.now - self.simulator.began,
             tuple(self._faults.happened),
             tuple(each.name for each in self._clients),
             tuple(self._faults.exercised.items()),
@@ -407,12 +404,12 @@ class ClusterHistory:
 
     def _check_that_nothing_was_refused(self) -> None:
         """Check that writers gave up no record in a fault-free history."""
-        if self._climate.every:
+        if self._rates.every:
             return
         writers = {each.name for each in self._clients if isinstance(each, Writer)}
         given_up = [
             event.record
-            for event in self.notebook.events
+            for event in self.recorder.events
             if isinstance(event, Settled)
             and event.client in writers
             and event.outcome is not Outcome.ACKNOWLEDGED
@@ -429,7 +426,7 @@ class ClusterHistory:
         trial = draw_trial(rng, list(topic.partitions), shape.min_isr, spare, shape.trial_cuts)
         if not trial.partitions:
             return
-        prober = Prober(self._surroundings, PROBER, trial.partitions)
+        prober = Prober(self._context, PROBER, trial.partitions)
         prober.start()
         self._run_for(rng.uniform(0.1, 1.0))
         prober.probe()
@@ -437,9 +434,9 @@ class ClusterHistory:
         self.trace.note("trial", trial)
         self._faults.happened.append(f"{TRIAL}#0")
         heal = cut_off(self._streams, self._machines.values(), trial.node, trial.cut)
-        began = self.world.now
+        began = self.simulator.now
         for when in (began, began + SECOND_ROUND):
-            self._run_for(max(0.0, when - self.world.now))
+            self._run_for(max(0.0, when - self.simulator.now))
             prober.probe()
             complaint = (
                 f"{trial.role} {trial.node} is cut ({trial.cut.value}), and a healthy majority takes no write"
@@ -462,9 +459,9 @@ class ClusterHistory:
     def _converge(self) -> None:
         """Wait until the replicas have converged, and compare their answers under `read_committed`."""
         compare = partial(compare_replicas, self, self.invariants, self._faults.exercised)
-        deadline = self.world.now + CONVERGENCE_TIMEOUT
+        deadline = self.simulator.now + CONVERGENCE_TIMEOUT
         while found := [*self._missing(), *problems(self, self.invariants)] or compare():
-            if self.world.now >= deadline:
+            if self.simulator.now >= deadline:
                 raise ViolationError(
                     f"{CONVERGENCE_TIMEOUT} s after all faults were healed: {'; '.join(found)}"
                 )

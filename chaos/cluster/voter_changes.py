@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
 
+from chaos.cluster.bit_flips import CONTROLLER_DOWN, BitFlips
 from chaos.cluster.machines.nodes import Machine, NodeProcess
-from chaos.cluster.rot import CONTROLLER_DOWN, Rot
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.versions.admin import UpgradeType
 from kraft.server.controller.quorum_member import QuorumMember
@@ -27,7 +27,7 @@ AFTER_HAND_OVER = 0.6
 _Order = Callable[[QuorumMember], Awaitable[object]]
 
 
-class VoterChanges(Rot):
+class VoterChanges(BitFlips):
     """The operator gives one order at a time, and loses a disk only while the quorum can spare a voter."""
 
     def __init__(self, *args: Any) -> None:
@@ -42,7 +42,7 @@ class VoterChanges(Rot):
 
     def quorum_problems(self) -> list[str]:
         """The reasons why the quorum of a healed cluster has not converged."""
-        if KIND not in self._climate.every:
+        if KIND not in self._rates.every:
             return []
         leader = self._leader()
         if leader is None or self._is_busy():
@@ -79,8 +79,8 @@ class VoterChanges(Rot):
         )
 
     def _others_have_all_metadata(self, victim: Machine) -> bool:
-        """See `Rot`, which counts on three fixed voters."""
-        return KIND not in self._climate.every and super()._others_have_all_metadata(victim)
+        """See `BitFlips`, which counts on three fixed voters."""
+        return KIND not in self._rates.every and super()._others_have_all_metadata(victim)
 
     def _change_voters(self) -> str | None:
         leader, rng = self._leader(), self._rng

@@ -17,7 +17,7 @@ DAMAGES: Mapping[str, tuple[float, float, float]] = {
     "cut-power": (2.0, 5.0, 0.7),
     "empty-machine": (2.5, 6.0, 0.85),
 }
-"""Like `chaos.cluster.climate.FAULTS`. Each history has at least one of these kinds."""
+"""Like `chaos.cluster.conditions.FAULTS`. Each history has at least one of these kinds."""
 
 COMPANIONS: Mapping[str, tuple[float, float, float]] = {
     "kill": (2.0, 6.0, 0.6),
@@ -46,8 +46,8 @@ COMPANIONS: Mapping[str, tuple[float, float, float]] = {
 `power-cut-all` takes place only where every batch is synced.
 """
 
-CLIENTS: Mapping[str, float] = {"keepers": 0.6, "queues": 0.5, "compacted-queues": 0.6, "backlogs": 0.5}
-"""The share of the histories with each kind of client. A queue is compacted only beside keepers."""
+CLIENTS: Mapping[str, float] = {"key-writers": 0.6, "queues": 0.5, "compacted-queues": 0.6, "backlogs": 0.5}
+"""The share of the histories with each kind of client. A queue is compacted only beside key writers."""
 SCRUB = 4.0
 """Seconds between two verifications of all logs, in half of the histories."""
 FOUNDERS = 0.15
@@ -85,5 +85,5 @@ def draw_scenario(plan: Plan) -> Scenario:
     if plan.chance("whether founder").random() < FOUNDERS:
         shape["controllers"] = 1
         every |= {"change-voters": 0.7, "revert-founder": 1.0}
-    climate = {"every": every, "repairs_fail": rng.random() < FAILING_REPAIRS}
-    return Scenario({**shape, **plan.scenario.shape}, {**climate, **plan.scenario.climate})
+    rates = {"every": every, "repairs_fail": rng.random() < FAILING_REPAIRS}
+    return Scenario({**shape, **plan.scenario.shape}, {**rates, **plan.scenario.rates})

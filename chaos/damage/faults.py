@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
+from chaos.cluster.bit_flips import CONTROLLER_DOWN, OUTAGE_STEP, is_refusal_of, kind_of
 from chaos.cluster.machines.nodes import LOG_DIR, Machine, NodeProcess
-from chaos.cluster.rot import CONTROLLER_DOWN, OUTAGE_STEP, is_refusal_of, kind_of
 from chaos.cluster.simulation import AllFaults
 from chaos.damage.copies import Harm, HarmedCopies, log_directory, storage_of
 from chaos.damage.files import HARMS, REMOVE, choose_file, damage_file, directory_of
@@ -82,7 +82,7 @@ class DamageFaults(AllFaults):
             super().revive(machine)
 
     def failed(self, process: NodeProcess, error: BaseException) -> None:
-        """See `Rot`. A clone that is refused stays down."""
+        """See `BitFlips`. A clone that is refused stays down."""
         machine = process.machine
         cause = next(
             (each for each in storage_of(machine).damaged if is_refusal_of(kind_of(each), error)), ""
@@ -148,7 +148,7 @@ class DamageFaults(AllFaults):
         def harm_and_start() -> None:
             harm()
             for group in (victims, *([each] for each in others)):
-                self._after(rng.uniform(0.0, 2 * self._climate.down), self._release_all, group)
+                self._after(rng.uniform(0.0, 2 * self._rates.down), self._release_all, group)
             self._promote(victims, rng)
 
         def stop(number: int) -> None:
@@ -221,7 +221,7 @@ class DamageFaults(AllFaults):
 
     def _damage(self, victim: Machine, rng: random.Random) -> bool:
         """Damage one file of a broker, if the majority can do without the file."""
-        storage, harm = storage_of(victim), rng.choice(self._climate.harms or HARMS)
+        storage, harm = storage_of(victim), rng.choice(self._rates.harms or HARMS)
         owners = self._harmable_directories(victim.node_id)
         paths = [each for each in self._eligible(victim) if directory_of(each) in owners]
         if (path := choose_file(storage, paths, harm, rng)) is None:
@@ -238,7 +238,7 @@ class DamageFaults(AllFaults):
         return True
 
     def _eligible(self, victim: Machine) -> list[str]:
-        kinds = self._climate.rotting
+        kinds = self._rates.rotting
         return [each for each in storage_of(victim).paths() if not kinds or kind_of(each) in kinds]
 
     def _damage_file(self, victim: Machine, path: str, harm: str, rng: random.Random) -> None:
@@ -260,7 +260,7 @@ class DamageFaults(AllFaults):
         rng = self._rng
 
         def damage(victim: Machine) -> None:
-            harm = rng.choice(self._climate.harms or HARMS)
+            harm = rng.choice(self._rates.harms or HARMS)
             if path := choose_file(storage_of(victim), self._eligible(victim), harm, rng):
                 self._damage_file(victim, path, harm, rng)
 

@@ -6,7 +6,7 @@ import contextlib
 import random
 from collections.abc import Sequence
 
-from chaos.cluster.rot import kind_of
+from chaos.cluster.bit_flips import kind_of
 from chaos.damage.storage import DamageableStorage
 from kafkawire.batches.header import BatchHeader, headers
 from kafkawire.errors import KafkaError

@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
+from chaos.cluster.bit_flips import CONTROLLER_DOWN
 from chaos.cluster.machines.nodes import Machine, NodeProcess
-from chaos.cluster.rot import CONTROLLER_DOWN
 from chaos.damage.copies import storage_of
 from chaos.damage.faults import ROUND, DamageFaults, put_back
 from chaos.damage.storage import DiskImage
@@ -32,7 +32,7 @@ class RevertedFounder(DamageFaults):
     def begin(self) -> None:
         """See `Faults`."""
         super().begin()
-        if KIND in self._climate.every:
+        if KIND in self._rates.every:
             self._take_image()
 
     def _take_image(self) -> None:

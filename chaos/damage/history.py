@@ -16,6 +16,8 @@ from contextlib import nullcontext
 from dataclasses import replace
 
 from chaos.cluster import full_disks
+from chaos.cluster.checks.convergence import problems
+from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.clients.clients import LastReader, LastWriter, SimulatedClient
 from chaos.cluster.machines.nodes import Machine, NodeProcess
 from chaos.cluster.plan import Plan
@@ -32,8 +34,6 @@ from chaos.damage.founder import RevertedFounder
 from chaos.damage.invariants import DamageInvariants
 from chaos.damage.storage import DamageableStorage
 from chaos.judge.anomalies import Judgement
-from chaos.replication.invariants import ViolationError
-from chaos.simulation.convergence import problems
 from chaos.simulation.planting import Mutant
 from chaos.simulation.scenario import RANDOM, Scenario
 from kafkawire.aliases import TopicIdPartition
@@ -76,7 +76,7 @@ class DamageHistory(ClusterHistory):
 
     def run(self) -> Judgement:
         """See `ClusterHistory`."""
-        repairs = LARGE_SEGMENTS.applied() if self._climate.repairs_fail else nullcontext()
+        repairs = LARGE_SEGMENTS.applied() if self._rates.repairs_fail else nullcontext()
         with SHORT_RIVAL_WAIT.applied(), repairs:
             return super().run()
 
@@ -84,7 +84,7 @@ class DamageHistory(ClusterHistory):
         return DamageInvariants(self, self.trace, cleaner_runs=self._shape.compacts)
 
     def _settings(self) -> dict[str, str]:
-        return super()._settings() | (FREQUENT_EXPIRY if "wrong-clock" in self._climate.every else {})
+        return super()._settings() | (FREQUENT_EXPIRY if "wrong-clock" in self._rates.every else {})
 
     def _on_process_start(self, process: NodeProcess) -> None:
         if process.machine is not self._faults.reverted:
@@ -93,7 +93,7 @@ class DamageHistory(ClusterHistory):
     def _missing(self) -> list[str]:
         return super()._missing() + ["the reverted founder runs"] * (self._faults.reverted is not None)
 
-    def _needs_caretaker(self) -> bool:
+    def _needs_operator(self) -> bool:
         return True
 
     # -- DamagedCluster ---------------------------------------------------------------------------
@@ -129,13 +129,13 @@ class DamageHistory(ClusterHistory):
     def _converge(self) -> None:
         copies = self._faults.copies
         self._settle("all faults were healed", lambda: [*self._missing(), *problems(self, self.invariants)])
-        writer = LastWriter(self._surroundings, FIRST_WRITER)
+        writer = LastWriter(self._context, FIRST_WRITER)
         writer.start()
         self._await("a cluster with damaged files does not accept a record", 30.0, lambda: writer.done)
-        reader = LastReader(self._surroundings, FIRST_READER)
+        reader = LastReader(self._context, FIRST_READER)
         reader.start()
         self._await("a cluster with damaged files does not serve its records", 30.0, lambda: reader.done)
-        self._surroundings = replace(self._surroundings, meets_corruption=False)
+        self._context = replace(self._context, meets_corruption=False)
         for broker_id in sorted({each.broker_id for each in copies.harms}):
             harms = [each for each in copies.harms if each.broker_id == broker_id]
             if any(each.unaware is self._machines[broker_id].process for each in harms):
@@ -150,15 +150,15 @@ class DamageHistory(ClusterHistory):
 
     def _last(self) -> list[SimulatedClient]:
         """See `ClusterHistory`. Reads and the rest of a queue need no room beyond the reserve."""
-        if full_disks.KIND in self._climate.every:
+        if full_disks.KIND in self._rates.every:
             self._faults.fill_brokers()
             self._run_for(NOTICED)
         return super()._last()
 
     def _settle(self, since: str, find: Callable[[], Iterable[str]]) -> None:
-        deadline = self.world.now + CONVERGENCE_TIMEOUT
+        deadline = self.simulator.now + CONVERGENCE_TIMEOUT
         while found := list(dict.fromkeys(find())):
-            if self.world.now >= deadline:
+            if self.simulator.now >= deadline:
                 raise ViolationError(f"{CONVERGENCE_TIMEOUT} s after {since}: {'; '.join(found)}")
             self._run_for(POLL_INTERVAL)
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Protocol
 
+from chaos.cluster.checks.invariants import CheckedCluster, ReplicationInvariants, ViolationError
+from chaos.cluster.checks.known_logs import KnownBatch, Shadow, Truth
 from chaos.damage.copies import log_directory
 from chaos.damage.storage import DamageableStorage
-from chaos.replication.invariants import CheckedCluster, ReplicationInvariants, ViolationError
-from chaos.replication.known_logs import KnownBatch, Shadow, Truth
 from chaos.simulation.trace import Trace
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.records import read_header

@@ -7,17 +7,16 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 
+from chaos.cluster.checks.committed_metadata import CommittedMetadata
+from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.clients.administrators import REPLICAS
-from chaos.cluster.clients.clients import ClientSurroundings, LastReader, LastWriter, SimulatedClient, Writer
+from chaos.cluster.clients.clients import ClientContext, LastReader, LastWriter, SimulatedClient, Writer
 from chaos.cluster.machines.nodes import LOG_DIR, Machine, NodeProcess, justifies_exit
-from chaos.cluster.machines.pace import longer_pauses
-from chaos.cluster.machines.shared_images import shared_images
-from chaos.cluster.metadata_truth import MetadataTruth
+from chaos.cluster.machines.shortcuts import longer_pauses, shared_images
 from chaos.cluster.plan import Plan
 from chaos.cluster.simulation import ClusterHistory, ClusterResult, outcome_of
 from chaos.judge.anomalies import Judgement, check
 from chaos.operations.costly_work import costly_work
-from chaos.replication.invariants import ViolationError
 from chaos.simulation.scenario import RANDOM, Scenario
 from kafkawire.errors import KafkaError
 from kraft.client.admin import Admin
@@ -81,10 +80,10 @@ class OperationsHistory(ClusterHistory):
             for _ in range(self._rng.randint(1, 3)):
                 self._write()
             self._await("not every replica is in sync", START_BOUND, self._is_in_sync)
-            reader = LastReader(self._surroundings, 99)
+            reader = LastReader(self._context, 99)
             reader.start()
             self._await("the final read does not finish", START_BOUND, lambda: reader.done)
-        return check(self.notebook.events)
+        return check(self.recorder.events)
 
     # -- operations -------------------------------------------------------------------------------
 
@@ -131,7 +130,7 @@ class OperationsHistory(ClusterHistory):
     def _create_and_delete_a_huge_topic(self) -> None:
         """Create thousands of partitions, kill a broker and delete the partitions, beside a steady writer."""
         terms = self.metadata.terms
-        writer = SteadyWriter(self._surroundings, FIRST_WRITER - 1)
+        writer = SteadyWriter(self._context, FIRST_WRITER - 1)
         writer.start()
         with costly_work(REAL_CALL_TAKES):
             victim = self._create_and_fail_over(HUGE)
@@ -154,7 +153,7 @@ class OperationsHistory(ClusterHistory):
         )
 
     def _administer(self, outcome: str, action: Callable[[Admin], Awaitable[object]]) -> None:
-        operator = Operator(self._surroundings, FIRST_WRITER, action)
+        operator = Operator(self._context, FIRST_WRITER, action)
         operator.start()
         self._await(f"the large topic is not {outcome}", 2 * START_BOUND, lambda: operator.done)
 
@@ -191,7 +190,7 @@ class OperationsHistory(ClusterHistory):
 
     def _write(self) -> None:
         self._writers += 1
-        writer = LastWriter(self._surroundings, FIRST_WRITER + self._writers)
+        writer = LastWriter(self._context, FIRST_WRITER + self._writers)
         writer.start()
         self._await("no record is taken", START_BOUND, lambda: writer.done)
 
@@ -221,10 +220,10 @@ class OperationsHistory(ClusterHistory):
             machine.storage.put_back(copies[machine.node_id])
         self.metadata = self._new_truth()
 
-    def _new_truth(self) -> MetadataTruth:
-        """A fresh `MetadataTruth` for controllers whose log starts over."""
+    def _new_truth(self) -> CommittedMetadata:
+        """A fresh `CommittedMetadata` for controllers whose log starts over."""
         self._fenced: set[int] = set()
-        return MetadataTruth(self.world.checks, self._note_fenced)
+        return CommittedMetadata(self.simulator.checks, self._note_fenced)
 
     def _note_fenced(self, old: MetadataImage, new: MetadataImage) -> None:
         self._fenced |= {
@@ -259,7 +258,7 @@ class SteadyWriter(Writer):
         ) as producer:
             while not self.stopping.is_set():
                 began = self.now
-                for partition in range(self.surroundings.partitions):
+                for partition in range(self.context.partitions):
                     await self._send(producer, partition, 1)
                 await producer.flush()
                 self.longest_wait = max(self.longest_wait, self.now - began)
@@ -270,9 +269,9 @@ class Operator(SimulatedClient):
     """Runs one administrative action."""
 
     def __init__(
-        self, surroundings: ClientSurroundings, number: int, action: Callable[[Admin], Awaitable[object]]
+        self, context: ClientContext, number: int, action: Callable[[Admin], Awaitable[object]]
     ) -> None:
-        super().__init__(surroundings, number)
+        super().__init__(context, number)
         self._action = action
 
     async def work(self, cluster: ClusterClient) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from uuid import UUID
 
-from chaos.quorum.node import DIRECTORY, QuorumWorld, SimulatedNode
+from chaos.quorum.node import DIRECTORY, QuorumContext, SimulatedNode
 from kafkawire.errors import KafkaError
 from kraft.server.quorum.driver import QuorumDriver
 from kraft.server.quorum.storage.stored import LOG_DIRECTORY, MEMBER_FILE, STATE_FILE
@@ -27,11 +27,11 @@ class ChangingVoters:
 
     def __init__(
         self,
-        world: QuorumWorld,
+        context: QuorumContext,
         nodes: Sequence[SimulatedNode],
         restart_later: Callable[[SimulatedNode], None],
     ) -> None:
-        self.world = world
+        self.context = context
         self._nodes = nodes
         self._restart_later = restart_later
         self._lost: set[UUID] = set()
@@ -45,11 +45,11 @@ class ChangingVoters:
 
     def is_dynamic(self) -> bool:
         """Whether the first set of voters is committed."""
-        return self.world.invariants.voters.committed is not None
+        return self.context.invariants.voters.committed is not None
 
     def is_left_out(self, node: SimulatedNode) -> bool:
         """Whether a node is no voter and cannot find the quorum, since its configuration has fixed voters."""
-        committed = self.world.invariants.voters.committed
+        committed = self.context.invariants.voters.committed
         if node.driver is None or committed is None or committed.get(node.node_id) is not None:
             return False
         return bool(node.driver.voters.voters) and not node.driver.voters.is_dynamic
@@ -58,7 +58,7 @@ class ChangingVoters:
         return [(node, node.driver) for node in self._nodes if node.driver is not None and not node.paused]
 
     def _later(self, seconds: float, action: Callable[[], None]) -> None:
-        self.world.scheduler.call_at(self.world.scheduler.time() + seconds, action)
+        self.context.scheduler.call_at(self.context.scheduler.time() + seconds, action)
 
     def _make_dynamic(self) -> None:
         if not self.is_dynamic():
@@ -68,10 +68,10 @@ class ChangingVoters:
             self._later(_RETRY, self._make_dynamic)
 
     def _bootstrap(self) -> None:
-        committed = self.world.invariants.voters.committed
+        committed = self.context.invariants.voters.committed
         for node, driver in self._running() if committed is not None else ():
             if driver.status().leader_id is None and committed is not None:
-                addresses = {each: self.world.address_of(each) for each in committed.ids}
+                addresses = {each: self.context.address_of(each) for each in committed.ids}
                 node.do(partial(driver.suggest, addresses))
         self._later(_RETRY if committed is None else _BOOTSTRAP, self._bootstrap)
 
@@ -84,11 +84,11 @@ class ChangingVoters:
         """Ask each node that leads for a change, and sometimes for a second change at once."""
         for node, driver in self._running():
             if driver.leading_term is not None and driver.voters.is_dynamic:
-                for _ in range(self.world.rng.choice((1, 1, 2))):
+                for _ in range(self.context.rng.choice((1, 1, 2))):
                     self._request(node, driver)
 
     def _request(self, node: SimulatedNode, driver: QuorumDriver) -> None:
-        rng, voters = self.world.rng, driver.voters
+        rng, voters = self.context.rng, driver.voters
         learners = [Voter(each.node_id, each.directory_id) for each in driver.status().learners]
         if learners and rng.random() < 0.7:
             chosen = rng.choice(learners)
@@ -114,20 +114,20 @@ class ChangingVoters:
         """Restart a node at another address."""
         running = self._running()
         if running and self.is_dynamic():
-            node, driver = self.world.rng.choice(running)
+            node, driver = self.context.rng.choice(running)
             if driver.voters.is_dynamic:
                 node.crash(power_lost=False)
-                self.world.moves[node.node_id] = self.world.moves.get(node.node_id, 0) + 1
+                self.context.moves[node.node_id] = self.context.moves.get(node.node_id, 0) + 1
                 self._restart_later(node)
 
     def lose_disk(self) -> None:
         """Replace a node's disk, remove its journal, or flip a bit in one of its files."""
-        rng, running = self.world.rng, self._running()
+        rng, running = self.context.rng, self._running()
         if not running or not self.is_dynamic():
             return
         node, driver = rng.choice(running)
         directory_id = driver.own.directory_id
-        if not self._has_intact_majority(self.world.invariants.voters.possible_sets(), directory_id):
+        if not self._has_intact_majority(self.context.invariants.voters.possible_sets(), directory_id):
             return
         may_keep_voters = self._may_keep_voters(node)
         node.crash(power_lost=False)
@@ -156,7 +156,7 @@ class ChangingVoters:
         return driver.committed_voters.is_dynamic and driver.log.synced_index >= driver.applied_index
 
     def _flip_bit(self, node: SimulatedNode) -> None:
-        rng = self.world.rng
+        rng = self.context.rng
         names = node.storage.list(_JOURNAL)
         ending = rng.choice((".log", ".log", ".checkpoint", STATE_FILE, ""))
         paths = [f"{_JOURNAL}/{name}" for name in names if name.endswith(ending)]

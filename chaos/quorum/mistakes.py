@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from chaos.quorum.invariants import InvariantError, QuorumInvariants
-from chaos.quorum.node import DIRECTORY, QuorumWorld, SimulatedNode
+from chaos.quorum.node import DIRECTORY, QuorumContext, SimulatedNode
 from chaos.simulation.disk import DiskConditions
 from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.identity import VotersChangedError
@@ -23,9 +23,9 @@ class Mistakes:
     """Makes one mistake with a healthy quorum. `run_for` lets virtual seconds pass."""
 
     def __init__(
-        self, world: QuorumWorld, nodes: Sequence[SimulatedNode], run_for: Callable[[float], None]
+        self, context: QuorumContext, nodes: Sequence[SimulatedNode], run_for: Callable[[float], None]
     ) -> None:
-        self._world = world
+        self._context = context
         self._nodes = nodes
         self._run_for = run_for
         self._voters = tuple(node.node_id for node in nodes)
@@ -33,14 +33,14 @@ class Mistakes:
     def make(self) -> None:
         """Make a mistake, and leave all nodes down."""
         self._run_for(1.0)  # every node stores its identity
-        rng = self._world.rng
+        rng = self._context.rng
         mistakes = (self._fewer_voters, self._more_voters, self._empty_majority)
         rng.choice(mistakes if len(self._nodes) > 1 else (self._more_voters,))()
         _stop(self._nodes)
 
     def _fewer_voters(self) -> None:
         """One node restarts as the only voter, while the others run."""
-        node = self._world.rng.choice(self._nodes)
+        node = self._context.rng.choice(self._nodes)
         _stop([node])
         _try_start(node, (node.node_id,))
         self._work(self._nodes, 1.0)
@@ -52,7 +52,7 @@ class Mistakes:
 
     def _empty_majority(self) -> None:
         """A majority starts without its disks."""
-        left = self._world.rng.sample(self._nodes, len(self._nodes) // 2)
+        left = self._context.rng.sample(self._nodes, len(self._nodes) // 2)
         empty = [node.node_id for node in self._nodes if node not in left]
         self._meet_strangers(left, empty, self._voters)
 
@@ -61,9 +61,9 @@ class Mistakes:
     ) -> None:
         """Start empty nodes first, so that they begin another log."""
         _stop(self._nodes)
-        network = self._world.network
-        world = replace(self._world, invariants=QuorumInvariants(first_number=1 << 32))
-        strangers = [SimulatedNode(world, QuorumConfig(each, voters), DiskConditions()) for each in empty]
+        network = self._context.network
+        context = replace(self._context, invariants=QuorumInvariants(first_number=1 << 32))
+        strangers = [SimulatedNode(context, QuorumConfig(each, voters), DiskConditions()) for each in empty]
         watched, network.on_send = network.on_send, lambda *_: None  # strangers vote under the same ids
         for stranger in strangers:
             stranger.start()
@@ -71,7 +71,7 @@ class Mistakes:
         if not all(stranger.next_offset for stranger in strangers):
             raise InvariantError("a majority of empty nodes has not begun a log")
         for node in nodes:
-            if world.rng.random() < 0.5:
+            if context.rng.random() < 0.5:
                 forget_identity(node)
             _try_start(node, voters)
         self._work([*strangers, *nodes], 1.0)

@@ -73,7 +73,7 @@ DEPOSED_LEADERS = Scenario(
     {"voters": 3, "dead_after": 0.5, "latency": 0.005},
     {"cut": 0.5, "cut_for": 1.0, "crash": None, "pause": None, "stall": None, "propose": 0.02, "length": 4.0},
 )
-MISTAKES = Scenario(climate={"mistake": True, "length": 0.5})
+MISTAKES = Scenario(rates={"mistake": True, "length": 0.5})
 DYNAMIC = {"dynamic": True, "seesaw": False, "mistake": False}
 CHANGES = Scenario({"voters": 3}, DYNAMIC | {"spares": 2, "change": 0.1, "recovery": False})
 LOST_DISKS = Scenario({"voters": 3}, DYNAMIC | {"lose_disk": 0.3, "recovery": False})
@@ -125,7 +125,7 @@ MUTANTS: Mapping[str, Mutant] = {
     "change-before-own-commit": Mutant(
         "9: a new leader changes the voters before it has committed an entry",
         _without(may_change_voters=_before_own_commit),
-        Scenario(CHANGES.shape, {**CHANGES.climate, "change": 0.02, "resign": 0.2}),
+        Scenario(CHANGES.shape, {**CHANGES.rates, "change": 0.02, "resign": 0.2}),
     ),
     "learner-counts": Mutant(
         "9: a learner's votes and acknowledgements count", ((Raft, "regroup", _count_learners),), CHANGES

@@ -29,7 +29,7 @@ DIRECTORY = "kraft"
 
 
 @dataclass(frozen=True, slots=True)
-class QuorumWorld:
+class QuorumContext:
     """State shared by all nodes of one history."""
 
     scheduler: Scheduler
@@ -50,9 +50,9 @@ class SimulatedLinks:
     The network links all nodes. The driver sees only the links to peers whose present address it has.
     """
 
-    def __init__(self, world: QuorumWorld, node_id: int) -> None:
-        self.world = world
-        self._network = world.network
+    def __init__(self, context: QuorumContext, node_id: int) -> None:
+        self.context = context
+        self._network = context.network
         self._node_id = node_id
         self._wanted: Mapping[int, Address] = {}
         self._up: set[int] = set()
@@ -82,7 +82,7 @@ class SimulatedLinks:
     def report(self, peer: int, *, is_up: bool) -> None:
         """Note the state of the network's link to `peer`, and tell the driver of a change."""
         (self._up.add if is_up else self._up.discard)(peer)
-        is_open = is_up and self._wanted.get(peer) == self.world.address_of(peer)
+        is_open = is_up and self._wanted.get(peer) == self.context.address_of(peer)
         if is_open != (peer in self._open):
             self._open ^= {peer}
             (self.on_connected if is_open else self.on_disconnected)(peer)
@@ -95,16 +95,16 @@ def _ignore(*args: Any) -> None:
 class SimulatedNode:
     """A node that keeps its disk across crashes and gets a new driver. A paused node defers its events."""
 
-    def __init__(self, world: QuorumWorld, config: QuorumConfig, disk: DiskConditions) -> None:
-        self.world = world
+    def __init__(self, context: QuorumContext, config: QuorumConfig, disk: DiskConditions) -> None:
+        self.context = context
         self._config = replace(config, directory_id=UUID(int=config.node_id))
         self.node_id = config.node_id
         self.repair: Repair | None = None
         """The repair at the last start."""
         self.is_superseded = False
         """Whether the node has stopped because its quorum was recovered without it."""
-        self.storage = CuttableStorage(world.rng)
-        self.disk = SimulatedDisk(world.scheduler, world.rng, self.storage, disk)
+        self.storage = CuttableStorage(context.rng)
+        self.disk = SimulatedDisk(context.scheduler, context.rng, self.storage, disk)
         self.driver: QuorumDriver | None = None
         self.paused = False
         self.speculative_offset: int | None = None
@@ -112,7 +112,7 @@ class SimulatedNode:
         self._mailbox: list[Callable[[], object]] = []
         self._timer: Timer | None = None
         self._timer_at = 0.0
-        self._links = SimulatedLinks(world, self.node_id)
+        self._links = SimulatedLinks(context, self.node_id)
 
     @property
     def is_up(self) -> bool:
@@ -127,43 +127,43 @@ class SimulatedNode:
 
     def start(self, voters: tuple[int, ...] | None = None) -> None:
         """Recover from the disk, and join the network. `voters` replaces the configured voters once."""
-        world, (host, port) = self.world, self.world.address_of(self.node_id)
+        context, (host, port) = self.context, self.context.address_of(self.node_id)
         config = replace(self._config, voters=voters or self._config.voters, host=host, port=port)
         store, self.repair = open_store(
-            self.storage, DIRECTORY, config, int(world.scheduler.time()), world.rng
+            self.storage, DIRECTORY, config, int(context.scheduler.time()), context.rng
         )
-        world.invariants.restarted(self.node_id)
-        links = self._links = SimulatedLinks(world, self.node_id)
-        driver = QuorumDriver(config, store, self, links, _DiskOf(self), world.scheduler.time, world.rng)
+        context.invariants.restarted(self.node_id)
+        links = self._links = SimulatedLinks(context, self.node_id)
+        driver = QuorumDriver(config, store, self, links, _DiskOf(self), context.scheduler.time, context.rng)
         self.driver, self.is_superseded = driver, False
         driver.on_reschedule = partial(self._arm, driver)
         driver.on_failure = self._failed
         driver.on_addresses = lambda: links.follow(driver.addresses)
         if not driver.voters.is_dynamic:
-            driver.suggest({voter: world.address_of(voter) for voter in config.voters})
+            driver.suggest({voter: context.address_of(voter) for voter in config.voters})
         links.follow(driver.addresses)
         driver.start()
-        world.invariants.started(self.node_id, driver)
-        world.network.join(self.node_id, self)
+        context.invariants.started(self.node_id, driver)
+        context.network.join(self.node_id, self)
 
     def replace_disk(self, *, keeps_voters: bool = False) -> None:
         """Give a stopped node an empty disk, and by default a configuration without voters."""
         self.storage.replace()
-        directory_id = UUID(int=self.world.rng.getrandbits(128))
+        directory_id = UUID(int=self.context.rng.getrandbits(128))
         voters = self._config.voters if keeps_voters else ()
         self._config = replace(self._config, directory_id=directory_id, voters=voters)
 
     def crash(self, *, power_lost: bool) -> None:
         """Kill the process. A power cut also discards unsynced bytes."""
         driver, self.driver = self.driver, None
-        self.world.network.leave(self.node_id)
+        self.context.network.leave(self.node_id)
         self._mailbox.clear()
         self.paused = False
         self.speculative_offset = None
         self.terms_led.clear()
         self.disk.crash(power_lost=power_lost)
         if driver is not None:
-            self.world.invariants.forget_proposals_of(self.node_id)
+            self.context.invariants.forget_proposals_of(self.node_id)
 
     def pause(self) -> None:
         """SIGSTOP."""
@@ -185,7 +185,7 @@ class SimulatedNode:
         elif (driver := self.driver) is not None:
             event()
             if driver is self.driver:
-                self.world.invariants.after_event(self.node_id, driver)
+                self.context.invariants.after_event(self.node_id, driver)
 
     def _failed(self, error: Exception) -> None:
         if not isinstance(error, SupersededError):
@@ -201,14 +201,14 @@ class SimulatedNode:
             if self._timer_at <= when:
                 return
             self._timer.cancel()
-        self._timer_at = max(when, self.world.scheduler.time())
-        self._timer = self.world.scheduler.call_at(self._timer_at, self._fire, driver)
+        self._timer_at = max(when, self.context.scheduler.time())
+        self._timer = self.context.scheduler.call_at(self._timer_at, self._fire, driver)
 
     def _fire(self, driver: QuorumDriver) -> None:
         self._timer = None
         if driver is not self.driver or self.paused:
             return
-        if driver.next_deadline <= self.world.scheduler.time():
+        if driver.next_deadline <= self.context.scheduler.time():
             self.do(driver.tick)
         else:
             self._arm(driver)
@@ -220,11 +220,11 @@ class SimulatedNode:
 
     def disconnected(self, peer: int) -> None:
         self.do(partial(self._links.report, peer, is_up=False))
-        if peer in self.world.network.connected(self.node_id):  # the next link has overtaken this news
+        if peer in self.context.network.connected(self.node_id):  # the next link has overtaken this news
             self.connected(peer)
 
     def received(self, peer: int, payload: bytes) -> None:
-        self.world.invariants.trace.add(self.node_id, payload)
+        self.context.invariants.trace.add(self.node_id, payload)
         self.do(partial(self._links.on_message, peer, cbor2.loads(payload)))
 
     # The listener.
@@ -232,7 +232,7 @@ class SimulatedNode:
     @property
     def origin(self) -> str | None:
         """See `QuorumListener`."""
-        first = self.world.invariants.first_record_of(self.node_id)
+        first = self.context.invariants.first_record_of(self.node_id)
         return None if first is None else self.origin_of(first)
 
     def origin_of(self, first_record: bytes) -> str:
@@ -241,22 +241,22 @@ class SimulatedNode:
 
     def on_committed(self, batch: CommittedBatch) -> None:
         """See `MetadataLogListener`."""
-        self.world.invariants.delivered(self.node_id, batch)
+        self.context.invariants.delivered(self.node_id, batch)
 
     def load_snapshot(self, snapshot: bytes, next_offset: int) -> Callable[[], None]:
         """See `MetadataLogListener`."""
-        return lambda: self.world.invariants.restored(self.node_id, snapshot, next_offset)
+        return lambda: self.context.invariants.restored(self.node_id, snapshot, next_offset)
 
     def on_leadership(self, leadership: Leadership) -> None:
         """See `MetadataLogListener`."""
-        self.world.invariants.announced(self.node_id, leadership)
+        self.context.invariants.announced(self.node_id, leadership)
         self.speculative_offset = None
         if leadership.leader_id == self.node_id:
             self.terms_led.append(leadership.term)
 
     def take_snapshot(self) -> Callable[[], bytes]:
         """See `MetadataLogListener`."""
-        state = self.world.invariants.state_of(self.node_id)
+        state = self.context.invariants.state_of(self.node_id)
         return lambda: state
 
     # Client operations.
@@ -266,7 +266,7 @@ class SimulatedNode:
 
         A stale proposal has an old term or a wrong offset.
         """
-        driver, rng = self.driver, self.world.rng
+        driver, rng = self.driver, self.context.rng
         if driver is None or self.paused:
             return
         term, offset = driver.leadership.term, driver.next_offset
@@ -279,13 +279,13 @@ class SimulatedNode:
             return
         elif self.speculative_offset is not None:
             offset = self.speculative_offset
-        proposal = self.world.invariants.new_proposal(self.node_id, term, offset, rng.randrange(1, 4))
+        proposal = self.context.invariants.new_proposal(self.node_id, term, offset, rng.randrange(1, 4))
         if not stale:
             self.speculative_offset = offset + len(proposal.records)
         self.do(partial(driver.propose, term, offset, proposal.records, partial(self._done, proposal.number)))
 
     def _done(self, number: int, outcome: ProposalOutcome) -> None:
-        self.world.invariants.answered(number, outcome)
+        self.context.invariants.answered(number, outcome)
         if outcome is not ProposalOutcome.COMMITTED:
             self.speculative_offset = None
 

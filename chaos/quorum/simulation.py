@@ -20,7 +20,7 @@ from chaos.quorum.changing_voters import ChangingVoters
 from chaos.quorum.invariants import InvariantError, QuorumInvariants
 from chaos.quorum.lost_majority import LostMajority
 from chaos.quorum.mistakes import Mistakes
-from chaos.quorum.node import QuorumWorld, SimulatedNode
+from chaos.quorum.node import QuorumContext, SimulatedNode
 from chaos.simulation.disk import DiskConditions
 from chaos.simulation.network import NetworkConditions, SimulatedNetwork
 from chaos.simulation.scenario import RANDOM, Scenario, override
@@ -39,11 +39,11 @@ SEESAW = {
     "length": 3.5,
     "propose": 0.02,
 }
-"""The climate in which `QuorumHistory._seesaw` is the only fault."""
+"""The fault rates with which `QuorumHistory._seesaw` is the only fault."""
 
 
 @dataclass(frozen=True, slots=True)
-class QuorumClimate:
+class QuorumFaultRates:
     """Fault rates: mean seconds between events of each kind (None: never), and their durations."""
 
     length: float
@@ -76,13 +76,13 @@ class QuorumClimate:
     recovery: bool = False
 
 
-def draw_climate(rng: random.Random) -> QuorumClimate:
+def draw_rates(rng: random.Random) -> QuorumFaultRates:
     """Draw random fault rates: some kinds are disabled, others are very frequent."""
 
     def every(low: float, high: float, never: float) -> float | None:
         return None if rng.random() < never else rng.uniform(low, high)
 
-    climate = QuorumClimate(
+    rates = QuorumFaultRates(
         length=rng.uniform(1.5, 4.0),
         crash=every(0.3, 3.0, 0.2),
         power=rng.random(),
@@ -101,10 +101,10 @@ def draw_climate(rng: random.Random) -> QuorumClimate:
     )
     kind = rng.random()
     if kind < 0.05:
-        return override(climate, SEESAW)
+        return override(rates, SEESAW)
     rng = random.Random(kind)  # the draws of a fixed quorum's history stay as they are
     return replace(
-        climate,
+        rates,
         mistake=kind > 0.95,
         dynamic=kind < 0.45,
         spares=rng.choice((0, 1, 1, 2)),
@@ -175,73 +175,71 @@ class QuorumHistory:
         self._clients_reach: set[int] = set()
         self._queue = EventQueue()
         self._chances = Chances(self._queue, rng)
-        self._climate = override(draw_climate(rng), scenario.climate)
+        self._rates = override(draw_rates(rng), scenario.rates)
         shape = override(draw_shape(rng), scenario.shape)
         conditions = NetworkConditions(latency=(0.0002, shape.latency), dead_after=shape.dead_after)
         self._network = SimulatedNetwork(self._queue, rng, conditions)
         self.invariants = QuorumInvariants()
         self._network.on_send = self.invariants.sent
-        world = self._world = QuorumWorld(self._queue, self._network, self.invariants, rng)
+        context = self._context = QuorumContext(self._queue, self._network, self.invariants, rng)
         voters = tuple(range(1, shape.voters + 1))
-        climate = self._climate
-        is_dynamic = climate.dynamic and not (climate.seesaw or climate.mistake)
+        rates = self._rates
+        is_dynamic = rates.dynamic and not (rates.seesaw or rates.mistake)
         self.nodes = [
             SimulatedNode(
-                world,
+                context,
                 draw_config(rng, node_id, voters if node_id in voters else (), is_dynamic=is_dynamic),
                 DiskConditions(delay=(0.0002, shape.disk_delay)),
             )
-            for node_id in range(1, shape.voters + 1 + is_dynamic * climate.spares)
+            for node_id in range(1, shape.voters + 1 + is_dynamic * rates.spares)
         ]
-        self._changing = ChangingVoters(world, self.nodes, self._restart_later) if is_dynamic else None
+        self._changing = ChangingVoters(context, self.nodes, self._restart_later) if is_dynamic else None
 
     def run(self) -> None:
         """Run the history. Raises InvariantError, or any exception of a node."""
         for node in self.nodes:
             node.start()
             self._clients_reach.add(node.node_id)
-        climate, changing = self._climate, self._changing
+        rates, changing = self._rates, self._changing
         if changing is not None:
             changing.begin()
             if self._rng.random() < 0.7:  # otherwise the quorum becomes dynamic during the faults
                 self._run_until(changing.is_dynamic, 1.0)
-        end = self._queue.time() + climate.length
+        end = self._queue.time() + rates.length
         if changing is not None:
-            self._chances.repeat(climate.change, end, changing.change)
-            self._chances.repeat(climate.lose_disk, end, changing.lose_disk)
-            self._chances.repeat(climate.move, end, changing.move)
-        self._chances.repeat(climate.crash, end, self._crash)
-        self._chances.repeat(climate.reset, end, self._reset)
-        self._chances.repeat(climate.cut, end, self._cut)
-        self._chances.repeat(climate.pause, end, self._pause)
-        self._chances.repeat(climate.stall, end, self._stall)
-        self._chances.repeat(climate.resign, end, self._resign)
-        if climate.seesaw:
+            self._chances.repeat(rates.change, end, changing.change)
+            self._chances.repeat(rates.lose_disk, end, changing.lose_disk)
+            self._chances.repeat(rates.move, end, changing.move)
+        self._chances.repeat(rates.crash, end, self._crash)
+        self._chances.repeat(rates.reset, end, self._reset)
+        self._chances.repeat(rates.cut, end, self._cut)
+        self._chances.repeat(rates.pause, end, self._pause)
+        self._chances.repeat(rates.stall, end, self._stall)
+        self._chances.repeat(rates.resign, end, self._resign)
+        if rates.seesaw:
             self._queue.call_at(self._queue.time() + 0.7, self._seesaw)
-        self._chances.repeat(climate.propose, end + CONVERGENCE_TIMEOUT, self._propose)
+        self._chances.repeat(rates.propose, end + CONVERGENCE_TIMEOUT, self._propose)
         while self._step(end):
             pass
         self._heal()
         self._converge()
-        if changing is not None and climate.recovery and changing.is_dynamic():
+        if changing is not None and rates.recovery and changing.is_dynamic():
             self._recover(changing)
-        if climate.mistake:
+        if rates.mistake:
             self._clients_reach = set()
             self._run_for(CONVERGENCE_TIMEOUT / 2)  # the last faults end
-            Mistakes(self._world, self.nodes, self._run_for).make()
+            Mistakes(self._context, self.nodes, self._run_for).make()
             self._heal()
             self._clients_reach = {node.node_id for node in self.nodes}
-            self._chances.repeat(climate.propose, self._queue.time() + CONVERGENCE_TIMEOUT, self._propose)
+            self._chances.repeat(rates.propose, self._queue.time() + CONVERGENCE_TIMEOUT, self._propose)
             self._converge()
 
     def _recover(self, changing: ChangingVoters) -> None:
-        self._chances.repeat(
-            self._climate.propose, self._queue.time() + 3 * CONVERGENCE_TIMEOUT, self._propose
-        )
+        self._chances.repeat(self._rates.propose, self._queue.time() + 3 * CONVERGENCE_TIMEOUT, self._propose)
         self._heals = False
-        world = LostMajority(self._world, self.nodes, self._run_until).recover()
-        self._world, self.invariants = world, world.invariants
-        changing.world = world
+        context = LostMajority(self._context, self.nodes, self._run_until).recover()
+        self._context, self.invariants = context, context.invariants
+        changing.context = context
         self._converge()
 
     def _run_until(self, holds: Callable[[], bool], seconds: float) -> bool:
@@ -272,11 +270,11 @@ class QuorumHistory:
         if up:
             together = self._rng.random() < 0.1
             for node in up if together else [self._rng.choice(up)]:
-                node.crash(power_lost=self._rng.random() < self._climate.power)
+                node.crash(power_lost=self._rng.random() < self._rates.power)
                 self._restart_later(node)
 
     def _restart_later(self, node: SimulatedNode) -> None:
-        self._chances.after(self._climate.down, self._restart, node)
+        self._chances.after(self._rates.down, self._restart, node)
 
     def _restart(self, node: SimulatedNode) -> None:
         if self._heals and not node.is_up:
@@ -309,19 +307,19 @@ class QuorumHistory:
                 cuts = [(a, other) for other in others] + [(other, a) for other in others]
         for sender, receiver in cuts:
             self._network.cut(sender, receiver)
-            self._chances.after(self._climate.cut_for, self._network.heal, sender, receiver)
+            self._chances.after(self._rates.cut_for, self._network.heal, sender, receiver)
 
     def _pause(self) -> None:
         up = self._up()
         if up:
             node = self._rng.choice(up)
             node.pause()
-            self._chances.after(self._climate.pause_for, node.resume)
+            self._chances.after(self._rates.pause_for, node.resume)
 
     def _stall(self) -> None:
         node = self._rng.choice(self.nodes)
         node.disk.conditions.stall = self._rng.uniform(0.01, 0.5)
-        self._chances.after(self._climate.stall_for, self._end_stall, node)
+        self._chances.after(self._rates.stall_for, self._end_stall, node)
 
     def _end_stall(self, node: SimulatedNode) -> None:
         node.disk.conditions.stall = 0.0
@@ -367,7 +365,7 @@ class QuorumHistory:
             self._queue.call_at(self._queue.time() + seconds, self._network.heal, sender, receiver)
 
     def _propose(self) -> None:
-        stale = self._rng.random() < self._climate.stale
+        stale = self._rng.random() < self._rates.stale
         for node in self.nodes:
             if node.node_id in self._clients_reach:
                 node.propose(stale=stale)

@@ -41,7 +41,7 @@ from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
 if TYPE_CHECKING:
-    from chaos.replication.invariants import ReplicationInvariants
+    from chaos.cluster.checks.invariants import ReplicationInvariants
 
 HEARTBEAT = 0.3
 TICK = 0.15

@@ -12,10 +12,12 @@ from itertools import count
 from typing import NamedTuple
 from uuid import UUID
 
+from chaos.cluster.checks.convergence import problems
+from chaos.cluster.checks.invariants import ReplicationInvariants, ViolationError
+from chaos.cluster.loss_budget import LossBudget
 from chaos.replication.broker import BrokerEnvironment, BrokerMachine
 from chaos.replication.clients import ALL, LEADER_ONLY, ModelConsumer, ModelProducer
 from chaos.replication.climate import draw_climate, draw_shape
-from chaos.replication.invariants import ReplicationInvariants, ViolationError
 from chaos.replication.world import (
     CONTROLLER,
     FIRST_CLIENT,
@@ -24,8 +26,6 @@ from chaos.replication.world import (
     Links,
     SimulatedSettings,
 )
-from chaos.simulation.convergence import problems
-from chaos.simulation.loss_budget import LossBudget
 from chaos.simulation.scenario import RANDOM, Scenario, override
 from chaos.simulation.trace import Trace
 from chaos.simulation.virtual_time import Chances, EventQueue
@@ -58,7 +58,7 @@ class ReplicationHistory:
         self.events = 0
         self._queue = EventQueue()
         self._chances = Chances(self._queue, rng)
-        self._climate = override(draw_climate(rng), scenario.climate)
+        self._climate = override(draw_climate(rng), scenario.rates)
         self._shape = override(draw_shape(rng), scenario.shape)
         self.trace = Trace(self._queue, printed=printed)
         self.trace.note(self._shape, self._climate)

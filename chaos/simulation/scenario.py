@@ -13,10 +13,10 @@ Drawn = TypeVar("Drawn")
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """Fixed fields of a layer's shape and climate. The seed still draws all others, and all timing."""
+    """Fixed fields of a layer's shape and rates. The seed still draws all others, and all timing."""
 
     shape: Mapping[str, object] = field(default_factory=dict)
-    climate: Mapping[str, object] = field(default_factory=dict)
+    rates: Mapping[str, object] = field(default_factory=dict)
     operation: str | None = None
     """The operator's action, in the operations layer."""
 

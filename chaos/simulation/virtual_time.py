@@ -17,7 +17,7 @@ class Timer(Protocol):
 
 
 class Scheduler(Protocol):
-    """The clock interface of simulated networks and disks, implemented by `EventQueue` and `World`."""
+    """The clock interface of simulated networks and disks, implemented by `EventQueue` and `Simulator`."""
 
     def time(self) -> float:
         """The virtual time in seconds."""

@@ -19,7 +19,7 @@ from typer.testing import CliRunner
 from chaos.__main__ import app
 from chaos.cluster import scenarios
 from chaos.cluster.clients import limit_writers
-from chaos.cluster.climate import AUTOPILOT_KINDS, ClusterShape, draw_climate
+from chaos.cluster.conditions import AUTOPILOT_KINDS, ClusterShape, draw_rates
 from chaos.cluster.machines.cuts import NodeCut
 from chaos.cluster.machines.nodes import NodeProcess
 from chaos.cluster.plan import Plan
@@ -40,7 +40,7 @@ CHUNK = 25
 RESETS = 10
 PAUSES = 8
 
-FIRST_BATCH = " log renewed-0 at=1 0 epoch=0"
+FIRST_BATCH = " log recreated-0 at=1 0 epoch=0"
 """The trace line for a broker's first records of a recreated topic."""
 
 
@@ -73,8 +73,8 @@ def test_a_cluster_that_takes_no_record_does_not_hold(monkeypatch: pytest.Monkey
         return append(partition, *args, **options)
 
     monkeypatch.setattr(LocalReplica, "append", refuse_orders)
-    calm = next(seed for seed in range(100) if not draw_climate(Plan(seed).chance("climate")).every)
-    rough = next(seed for seed in range(100) if draw_climate(Plan(seed).chance("climate")).every)
+    calm = next(seed for seed in range(100) if not draw_rates(Plan(seed).chance("climate")).every)
+    rough = next(seed for seed in range(100) if draw_rates(Plan(seed).chance("climate")).every)
     problems = [next(run_seeds("cluster", seed, 1, jobs=1)).problem for seed in (calm, rough)]
     assert [problem is not None and problem.partition(",")[0] for problem in problems] == [
         "ViolationError: there was no fault",
@@ -126,8 +126,8 @@ def trace_with(clients: str) -> str:
     return trace.getvalue()
 
 
-def test_renewers_delete_and_recreate_their_topic() -> None:
-    assert in_a_child(trace_with, "renewers").count(FIRST_BATCH) > 2
+def test_recreators_delete_and_recreate_their_topic() -> None:
+    assert in_a_child(trace_with, "topic-recreators").count(FIRST_BATCH) > 2
 
 
 def test_a_member_whose_session_expired_cannot_commit_its_transaction() -> None:

@@ -8,7 +8,7 @@ from uuid import UUID
 import pytest
 
 from chaos.cluster import scenarios
-from chaos.cluster.clients.workers import Employer, Worker
+from chaos.cluster.clients.workers import TaskWriter, Worker
 from chaos.cluster.machines.nodes import Machine
 from chaos.cluster.plan import Plan
 from chaos.cluster.simulation import ClusterHistory
@@ -51,7 +51,7 @@ class Latecomer(Worker):
         late = fetch(0.5)
         # The fetch must not wait behind the news of the successor.
         for other in self.machines.keys() - {leader}:
-            self.surroundings.streams.cut(other, leader)
+            self.context.streams.cut(other, leader)
         await self.sleep_until(self.now + 0.1)
         process.loop.resume()
         with contextlib.suppress(OSError):
@@ -64,15 +64,15 @@ def anomalies() -> set[Anomaly]:
         machine.start()
     history._await("the cluster does not come up", 30.0, history._serves)
     history._create_queue()
-    employer, latecomer = Employer(history._surroundings, 0), Latecomer(history._surroundings, 1)
-    employer.start()
+    writer, latecomer = TaskWriter(history._context, 0), Latecomer(history._context, 1)
+    writer.start()
     history._run_for(8.0)
-    employer.stop()
-    history._await("the employer does not finish", 30.0, lambda: employer.done)
+    writer.stop()
+    history._await("the writer does not finish", 30.0, lambda: writer.done)
     latecomer.machines = history._machines
     latecomer.start()
     history._await("the worker does not finish", 120.0, lambda: latecomer.done)
-    return set(check(history.notebook.events).counts)
+    return set(check(history.recorder.events).counts)
 
 
 def test_a_deposed_leader_delivers_no_finished_record() -> None:

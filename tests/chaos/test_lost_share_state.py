@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from chaos.cluster import scenarios
-from chaos.cluster.clients.workers import Employer, LastWorker, Worker
+from chaos.cluster.clients.workers import LastWorker, TaskWriter, Worker
 from chaos.cluster.plan import Plan
 from chaos.cluster.simulation import ClusterHistory
 from chaos.simulation.planting import Mutant
@@ -22,7 +22,7 @@ def is_drained() -> bool:
         machine.start()
     history._await("the cluster does not come up", 30.0, history._serves)
     history._create_queue()
-    clients = Employer(history._surroundings, 0), Worker(history._surroundings, 1)
+    clients = TaskWriter(history._context, 0), Worker(history._context, 1)
     for client in clients:
         client.start()
     history._run_for(3.0)
@@ -42,10 +42,10 @@ def is_drained() -> bool:
     assert emptied
     for machine in machines:
         machine.start()
-    last = LastWorker(history._surroundings, 2)
+    last = LastWorker(history._context, 2)
     last.start()
-    deadline = history.world.now + 30.0
-    while not last.done and history.world.now < deadline:
+    deadline = history.simulator.now + 30.0
+    while not last.done and history.simulator.now < deadline:
         history._run_for(1.0)
     return last.done
 

@@ -9,8 +9,8 @@ from collections.abc import Callable
 
 import pytest
 
+from chaos.cluster.checks.invariants import ViolationError
 from chaos.replication.clients import LEADER_ONLY, ModelProducer
-from chaos.replication.invariants import ViolationError
 from chaos.replication.mutants import MUTANTS
 from chaos.replication.simulation import ReplicationHistory
 from chaos.replication.world import TOPIC

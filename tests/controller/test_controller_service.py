@@ -10,7 +10,7 @@ from uuid import UUID
 import pytest
 
 from chaos.quorum.invariants import QuorumInvariants
-from chaos.quorum.node import QuorumWorld, SimulatedNode
+from chaos.quorum.node import QuorumContext, SimulatedNode
 from chaos.simulation.disk import DiskConditions
 from chaos.simulation.network import NetworkConditions, SimulatedNetwork
 from chaos.simulation.virtual_time import EventQueue
@@ -67,8 +67,8 @@ class Unwatched(QuorumInvariants):
 class ControllerNode(SimulatedNode):
     """A voter whose state machine is the controller's service."""
 
-    def __init__(self, world: QuorumWorld, config: QuorumConfig, clock: VirtualClock) -> None:
-        super().__init__(world, config, DiskConditions())
+    def __init__(self, context: QuorumContext, config: QuorumConfig, clock: VirtualClock) -> None:
+        super().__init__(context, config, DiskConditions())
         static = {"min.insync.replicas": str(config.node_id)}
         rng = random.Random(config.node_id)
         self.service = ControllerService(ControllerConfig(CLUSTER, static=static), clock, rng)
@@ -102,10 +102,10 @@ class Quorum:
         rng = random.Random(7)
         self.queue = EventQueue()
         self.network = SimulatedNetwork(self.queue, rng, NetworkConditions())
-        world = QuorumWorld(self.queue, self.network, Unwatched(), rng)
+        context = QuorumContext(self.queue, self.network, Unwatched(), rng)
         clock = VirtualClock(self.queue)
         self.nodes = [
-            ControllerNode(world, QuorumConfig(node_id=voter, voters=(1, 2, 3), **settings), clock)
+            ControllerNode(context, QuorumConfig(node_id=voter, voters=(1, 2, 3), **settings), clock)
             for voter in (1, 2, 3)
         ]
         for node in self.nodes:

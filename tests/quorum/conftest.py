@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 import pytest
 
 from chaos.quorum.invariants import QuorumInvariants
-from chaos.quorum.node import QuorumWorld, SimulatedNode
+from chaos.quorum.node import QuorumContext, SimulatedNode
 from chaos.simulation.disk import DiskConditions
 from chaos.simulation.network import NetworkConditions, SimulatedNetwork
 from chaos.simulation.virtual_time import EventQueue
@@ -20,8 +20,8 @@ from metadata.log import CommittedBatch, Leadership, ProposalOutcome
 class RecordingNode(SimulatedNode):
     """A simulated node with a state machine that is a list of records. Survives crashes as the node does."""
 
-    def __init__(self, world: QuorumWorld, config: QuorumConfig, disk: DiskConditions) -> None:
-        super().__init__(world, config, disk)
+    def __init__(self, context: QuorumContext, config: QuorumConfig, disk: DiskConditions) -> None:
+        super().__init__(context, config, disk)
         self.records: list[bytes] = []
         self.batches: list[CommittedBatch] = []
         self.leaderships: list[Leadership] = []
@@ -83,11 +83,11 @@ class Cluster:
         self.queue = EventQueue()
         self.network = SimulatedNetwork(self.queue, self.rng, NetworkConditions())
         self.invariants = Unwatched()
-        world = self._world = QuorumWorld(self.queue, self.network, self.invariants, self.rng)
+        context = self._context = QuorumContext(self.queue, self.network, self.invariants, self.rng)
         voters = tuple(range(1, count + 1))
         self.nodes = [
             RecordingNode(
-                world,
+                context,
                 QuorumConfig(node_id=voter, voters=voters, **settings),  # type: ignore[arg-type]
                 DiskConditions(),
             )
@@ -101,7 +101,7 @@ class Cluster:
 
     def new_node(self, node_id: int, voters: tuple[int, ...]) -> RecordingNode:
         """A node with an empty disk, which is neither started nor among `nodes`."""
-        return RecordingNode(self._world, QuorumConfig(node_id, voters), DiskConditions())
+        return RecordingNode(self._context, QuorumConfig(node_id, voters), DiskConditions())
 
     def others(self, node: RecordingNode) -> list[RecordingNode]:
         return [other for other in self.nodes if other is not node]

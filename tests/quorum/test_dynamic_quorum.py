@@ -53,7 +53,7 @@ def learner(cluster, node_id):
 
 
 def show_the_way(cluster, node):
-    node.log.suggest({each.node_id: node.world.address_of(each.node_id) for each in cluster.nodes})
+    node.log.suggest({each.node_id: node.context.address_of(each.node_id) for each in cluster.nodes})
 
 
 @pytest.fixture
@@ -218,7 +218,7 @@ def test_a_new_address_is_stored_once_the_voter_answers_there(dynamic):
     cluster.run(3.0)
     assert leader.log.voters == before
     stop(moved)
-    moved.world.moves[moved.node_id] = 1
+    moved.context.moves[moved.node_id] = 1
     moved.start()
     cluster.until(lambda: leader.log.committed_voters == before.with_voter(moved.log.own) != before)
 
@@ -436,7 +436,7 @@ def test_a_recovery_needs_a_log_and_a_lost_voter(dynamic):
 def revert(node, image):
     stop(node)
     node.storage.put_back(image)
-    node.world.invariants.forget_starts()
+    node.context.invariants.forget_starts()
 
 
 def run_alone(cluster, node, *records):

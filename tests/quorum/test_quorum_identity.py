@@ -178,7 +178,7 @@ def test_an_earlier_release_finds_its_fields_unchanged():
 
 @pytest.mark.parametrize("seed", range(12))
 def test_histories_with_a_mistake_keep_every_invariant(seed):
-    assert run_history(seed, Scenario(climate={"mistake": True, "length": 0.5})).problem is None
+    assert run_history(seed, Scenario(rates={"mistake": True, "length": 0.5})).problem is None
 
 
 def test_the_only_voter_starts_without_its_damaged_state_file(make_cluster):

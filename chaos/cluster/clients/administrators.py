@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
-from chaos.cluster.clients.clients import ClientSurroundings, SimulatedClient
+from chaos.cluster.clients.clients import ClientContext, SimulatedClient
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.cluster.update_features import UpdateFeaturesRequest
@@ -49,21 +49,23 @@ async def create_topic(
             raise
 
 
-class Founder(SimulatedClient):
+class TopicCreator(SimulatedClient):
     """Creates the topics that all clients use."""
 
     async def work(self, cluster: ClusterClient) -> None:
-        around = self.surroundings
-        replicas = REPLICAS if len(around.bootstrap) >= REPLICAS else -1  # the autopilot lets the topics grow
-        for topic in (around.topic, around.copies):
-            await create_topic(Admin(cluster), topic, around.partitions, replicas=replicas)
+        context = self.context
+        replicas = (
+            REPLICAS if len(context.bootstrap) >= REPLICAS else -1
+        )  # the autopilot lets the topics grow
+        for topic in (context.topic, context.copies):
+            await create_topic(Admin(cluster), topic, context.partitions, replicas=replicas)
 
 
 class Administrator(SimulatedClient):
-    """Runs each kind of admin operation at the climate's interval. Rejections are expected."""
+    """Runs each kind of admin operation at its mean interval. Rejections are expected."""
 
-    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
-        super().__init__(surroundings, number)
+    def __init__(self, context: ClientContext, number: int) -> None:
+        super().__init__(context, number)
         self.every: dict[str, float] = {}
         self._topics = 0
         self._actions: dict[str, Callable[[ClusterClient], Awaitable[Any]]] = {
@@ -111,7 +113,7 @@ class Administrator(SimulatedClient):
         name, values = self.rng.choice(CONFIGS)
         resource_class = IncrementalAlterConfigsRequest.AlterConfigsResource
         config = resource_class.AlterableConfig(name=name, config_operation=0, value=self.rng.choice(values))
-        resource = resource_class(resource_type=2, resource_name=self.surroundings.topic, configs=[config])
+        resource = resource_class(resource_type=2, resource_name=self.context.topic, configs=[config])
         await cluster.call_any(
             ApiKey.INCREMENTAL_ALTER_CONFIGS,
             IncrementalAlterConfigsRequest(resources=[resource], validate_only=False),
@@ -123,12 +125,12 @@ class Administrator(SimulatedClient):
 
     async def _reassign(self, cluster: ClusterClient) -> None:
         topic_class = AlterPartitionReassignmentsRequest.ReassignableTopic
-        brokers = list(self.surroundings.bootstrap)
+        brokers = list(self.context.bootstrap)
         replicas = self.rng.sample(brokers, min(REPLICAS, len(brokers)))
         partition = topic_class.ReassignablePartition(
-            partition_index=self.rng.randrange(self.surroundings.partitions), replicas=replicas
+            partition_index=self.rng.randrange(self.context.partitions), replicas=replicas
         )
-        topic = topic_class(name=self.surroundings.topic, partitions=[partition])
+        topic = topic_class(name=self.context.topic, partitions=[partition])
         await cluster.call_any(
             ApiKey.ALTER_PARTITION_REASSIGNMENTS,
             AlterPartitionReassignmentsRequest(timeout_ms=3000, topics=[topic]),

@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from chaos.cluster.machines.loops import ProcessLoop, World
+from chaos.cluster.machines.loops import ProcessLoop, Simulator
 from chaos.cluster.machines.nodes import KAFKA_PORT, host
 from chaos.cluster.machines.streams import Streams, StreamTransport
 from chaos.judge.history import (
@@ -48,10 +48,10 @@ MAX_SEEK_BACK = 200
 
 
 @dataclass(slots=True)
-class Notebook:
+class Recorder:
     """Records the history."""
 
-    world: World
+    simulator: Simulator
     events: list[Event] = field(default_factory=list)
     records: int = 0
     transactions: int = 0
@@ -68,16 +68,16 @@ class Notebook:
 
 
 @dataclass(frozen=True, slots=True)
-class ClientSurroundings:
+class ClientContext:
     """State shared by all clients.
 
     `bootstrap` holds broker ids. Records of `topic` are copied to `copies`, which has the same partition
     count.
     """
 
-    world: World
+    simulator: Simulator
     streams: Streams
-    notebook: Notebook
+    recorder: Recorder
     chance: Callable[[str], random.Random]
     bootstrap: tuple[int, ...]
     topic: str
@@ -92,12 +92,12 @@ class ClientSurroundings:
 class SimulatedClient:
     """A client process. Runs `work` on its own loop until `stop`."""
 
-    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
-        self.surroundings = surroundings
+    def __init__(self, context: ClientContext, number: int) -> None:
+        self.context = context
         self.machine = FIRST_CLIENT + number
-        self.loop = ProcessLoop(surroundings.world, f"client-{self.machine}")
+        self.loop = ProcessLoop(context.simulator, f"client-{self.machine}")
         self.name = f"{type(self).__name__.removeprefix('Simulated').lower()}-{number}"
-        self.rng = surroundings.chance(self.name)
+        self.rng = context.chance(self.name)
         self.stopping = asyncio.Event()
         self.task: asyncio.Task[None] | None = None
 
@@ -131,7 +131,7 @@ class SimulatedClient:
     @property
     def addresses(self) -> str:
         """The bootstrap addresses."""
-        return ",".join(f"{host(each)}:{KAFKA_PORT}" for each in self.surroundings.bootstrap)
+        return ",".join(f"{host(each)}:{KAFKA_PORT}" for each in self.context.bootstrap)
 
     async def work(self, cluster: ClusterClient) -> None:
         """Run the client's workload."""
@@ -139,19 +139,19 @@ class SimulatedClient:
 
     async def dial(self, make: Callable[[], Connection], name: str, port: int) -> None:
         """Connect to a broker, see `Dial`."""
-        end = await self.surroundings.streams.connect(self.machine, (name, port))
+        end = await self.context.streams.connect(self.machine, (name, port))
         StreamTransport(end, make(), (name, port))
 
     @property
     def now(self) -> float:
-        return self.surroundings.world.now
+        return self.context.simulator.now
 
     def now_ms(self) -> int:
         return EPOCH_MS + int(self.now * 1000)
 
     def note(self, event: Event) -> None:
         """Record an event."""
-        self.surroundings.notebook.events.append(event)
+        self.context.recorder.events.append(event)
 
     async def end_transaction(self, producer: TransactionalProducer, number: int, *, commit: bool) -> None:
         """Commit or abort transaction `number`, and record the outcome. Raises the producer's errors."""
@@ -180,9 +180,9 @@ class SimulatedClient:
 class Writer(SimulatedClient):
     """Sends bursts of records with an idempotent producer; replaces the producer after a fatal error."""
 
-    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
-        super().__init__(surroundings, number)
-        self._waiting: dict[int, deque[int]] = {index: deque() for index in range(surroundings.partitions)}
+    def __init__(self, context: ClientContext, number: int) -> None:
+        super().__init__(context, number)
+        self._waiting: dict[int, deque[int]] = {index: deque() for index in range(context.partitions)}
 
     async def work(self, cluster: ClusterClient) -> None:
         while not self.stopping.is_set():
@@ -199,15 +199,15 @@ class Writer(SimulatedClient):
                 self._give_up()
 
     async def _burst(self, producer: IdempotentProducer) -> None:
-        partition = self.rng.randrange(self.surroundings.partitions)
+        partition = self.rng.randrange(self.context.partitions)
         await self._send(producer, partition, self.rng.choice((1, 20, 50, 90)))
 
     async def _send(self, producer: IdempotentProducer, partition: int, count: int) -> None:
-        topic = self.surroundings.topic
+        topic = self.context.topic
         for _ in range(count):
             key = self.rng.randrange(KEYS)
             key_bytes = b"%d" % key
-            record = self.surroundings.notebook.new_record()
+            record = self.context.recorder.new_record()
             value = encode_value(record, self.name, key_bytes)
             self.note(Sent(self.name, self.now, record, topic, partition, key))
             self._waiting[partition].append(record)
@@ -232,7 +232,7 @@ class LastWriter(Writer):
         async with IdempotentProducer(
             cluster, on_acknowledged=self._acknowledged, clock_ms=self.now_ms
         ) as producer:
-            for partition in range(self.surroundings.partitions):
+            for partition in range(self.context.partitions):
                 await self._send(producer, partition, 1)
             await producer.flush()
 
@@ -242,13 +242,13 @@ class SimulatedReader(SimulatedClient):
 
     committed_only = False
 
-    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
-        super().__init__(surroundings, number)
-        self.topic = surroundings.topic
+    def __init__(self, context: ClientContext, number: int) -> None:
+        super().__init__(context, number)
+        self.topic = context.topic
         self._assignment = -1
 
     async def work(self, cluster: ClusterClient) -> None:
-        partitions = [TopicPartition(self.topic, index) for index in range(self.surroundings.partitions)]
+        partitions = [TopicPartition(self.topic, index) for index in range(self.context.partitions)]
         options = ConsumerOptions(committed_only=self.committed_only, max_wait=FETCH_WAIT)
         async with Consumer(cluster, options) as consumer:
             self.assign(consumer, dict.fromkeys(partitions, 0))
@@ -264,7 +264,7 @@ class SimulatedReader(SimulatedClient):
         try:
             return await consumer.poll(timeout)
         except KafkaError as error:
-            if error.code is not ErrorCode.CORRUPT_MESSAGE or not self.surroundings.meets_corruption:
+            if error.code is not ErrorCode.CORRUPT_MESSAGE or not self.context.meets_corruption:
                 raise
         await self.pause(0.5)
         return []
@@ -282,14 +282,14 @@ class SimulatedReader(SimulatedClient):
             self.note(Polled(self.name, self.now, self._assignment, reads(fetched), self.committed_only))
 
 
-class Auditor(SimulatedReader):
+class CopyReader(SimulatedReader):
     """Reads the committed copies while the copiers run."""
 
     committed_only = True
 
-    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
-        super().__init__(surroundings, number)
-        self.topic = surroundings.copies
+    def __init__(self, context: ClientContext, number: int) -> None:
+        super().__init__(context, number)
+        self.topic = context.copies
 
 
 class LastReader(SimulatedReader):
@@ -297,15 +297,13 @@ class LastReader(SimulatedReader):
 
     committed_only = True
 
-    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
-        super().__init__(surroundings, number)
-        self.topics: tuple[str, ...] = (surroundings.topic, surroundings.copies)
+    def __init__(self, context: ClientContext, number: int) -> None:
+        super().__init__(context, number)
+        self.topics: tuple[str, ...] = (context.topic, context.copies)
 
     async def work(self, cluster: ClusterClient) -> None:
         partitions = [
-            TopicPartition(topic, index)
-            for topic in self.topics
-            for index in range(self.surroundings.partitions)
+            TopicPartition(topic, index) for topic in self.topics for index in range(self.context.partitions)
         ]
         async with Consumer(cluster, ConsumerOptions(committed_only=True)) as consumer:
             ends = await consumer.offsets(partitions, LATEST)

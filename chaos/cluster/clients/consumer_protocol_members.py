@@ -12,8 +12,8 @@ from collections.abc import Set
 from typing import Any, NamedTuple
 from uuid import UUID
 
-from chaos.cluster.clients.clients import ClientSurroundings, SimulatedClient
-from chaos.replication.invariants import ViolationError
+from chaos.cluster.checks.invariants import ViolationError
+from chaos.cluster.clients.clients import ClientContext, SimulatedClient
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.groups.consumer_group_heartbeat import (
@@ -53,8 +53,8 @@ class ConsumerProtocolMember(SimulatedClient):
     owners: dict[AssignedPartition, _Claim]
     """The last owner's claim on each partition; shared by all members of a history."""
 
-    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
-        super().__init__(surroundings, number)
+    def __init__(self, context: ClientContext, number: int) -> None:
+        super().__init__(context, number)
         self.owners = {}
         self._lives = 0
         self._member_id = ""
@@ -127,7 +127,7 @@ class ConsumerProtocolMember(SimulatedClient):
             instance_id=None,
             rack_id=None,
             rebalance_timeout_ms=5000 if whole else -1,
-            subscribed_topic_names=[self.surroundings.topic] if whole else None,
+            subscribed_topic_names=[self.context.topic] if whole else None,
             subscribed_topic_regex=None,
             server_assignor=None,
             topic_partitions=self._owned_topics(ConsumerGroupHeartbeatRequest),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Sequence
 
-from chaos.cluster.clients.clients import FETCH_WAIT, ClientSurroundings, SimulatedClient, reads
+from chaos.cluster.clients.clients import FETCH_WAIT, ClientContext, SimulatedClient, reads
 from chaos.judge.history import (
     Assigned,
     Committed,
@@ -46,8 +46,8 @@ class GroupClient(SimulatedClient):
     group = READERS
     committed_only = False
 
-    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
-        super().__init__(surroundings, number)
+    def __init__(self, context: ClientContext, number: int) -> None:
+        super().__init__(context, number)
         self.assignment = -1
 
     async def work(self, cluster: ClusterClient) -> None:
@@ -62,7 +62,7 @@ class GroupClient(SimulatedClient):
             )
             consumer = GroupConsumer(
                 cluster,
-                [self.surroundings.topic],
+                [self.context.topic],
                 options,
                 FetchOptions(committed_only=self.committed_only, max_wait=FETCH_WAIT),
                 on_assigned=self._assigned,
@@ -141,10 +141,10 @@ class Copier(GroupClient):
     group = COPIERS
     committed_only = True
 
-    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
-        super().__init__(surroundings, number)
-        self._unsettled: dict[int, deque[int]] = {index: deque() for index in range(surroundings.partitions)}
-        rivals = surroundings.chance(COPIERS).random() < SHARED_ID_CHANCE
+    def __init__(self, context: ClientContext, number: int) -> None:
+        super().__init__(context, number)
+        self._unsettled: dict[int, deque[int]] = {index: deque() for index in range(context.partitions)}
+        rivals = context.chance(COPIERS).random() < SHARED_ID_CHANCE
         self._transactional_id = COPIERS if rivals else self.name
 
     async def work_as_member(self, cluster: ClusterClient, consumer: GroupConsumer) -> None:
@@ -167,7 +167,7 @@ class Copier(GroupClient):
     async def _copy(
         self, producer: TransactionalProducer, consumer: GroupConsumer, fetched: list[Fetched]
     ) -> None:
-        number = self.surroundings.notebook.new_transaction()
+        number = self.context.recorder.new_transaction()
         self.note_poll(fetched, number)
         try:
             producer.begin()
@@ -186,20 +186,20 @@ class Copier(GroupClient):
     async def _send(
         self, producer: TransactionalProducer, fetched: list[Fetched], number: int
     ) -> dict[TopicPartition, int]:
-        around = self.surroundings
+        context = self.context
         offsets = {}
         for each in fetched:
-            partition = each.partition.partition % around.partitions
+            partition = each.partition.partition % context.partitions
             for read, record in zip(reads([each]), each.records, strict=True):
-                copy = around.notebook.new_record()
+                copy = context.recorder.new_record()
                 key = record.key or b""
                 sent = Sent(
-                    self.name, self.now, copy, around.copies, partition, int(key), number, read.record
+                    self.name, self.now, copy, context.copies, partition, int(key), number, read.record
                 )
                 self.note(sent)
                 self._unsettled[partition].append(copy)
                 value = encode_value(copy, self.name, key)
-                await producer.send(around.copies, value, key=key, partition=partition)
+                await producer.send(context.copies, value, key=key, partition=partition)
             if each.records:
                 offsets[each.partition] = each.records[-1].offset + 1
         return offsets
@@ -226,26 +226,26 @@ class Copier(GroupClient):
 class ZombieCopier(Copier):
     """A copier whose process freezes between a poll and its transaction, until its session has expired."""
 
-    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
-        super().__init__(surroundings, number)
+    def __init__(self, context: ClientContext, number: int) -> None:
+        super().__init__(context, number)
         self._transactional_id = self.name  # only the group's generation can fence it
 
     async def _copy(
         self, producer: TransactionalProducer, consumer: GroupConsumer, fetched: list[Fetched]
     ) -> None:
         self.loop.pause()
-        self.surroundings.world.call_at(self.now + FREEZE, self.loop.resume)
+        self.context.simulator.call_at(self.now + FREEZE, self.loop.resume)
         await self.pause(0.001)
         await super()._copy(producer, consumer, fetched)
 
 
-class Inquirer(GroupClient):
+class LastOffsetFetcher(GroupClient):
     """Fetches the groups' committed offsets at the end of a history."""
 
     async def work(self, cluster: ClusterClient) -> None:
-        around = self.surroundings
-        partitions = [TopicPartition(around.topic, index) for index in range(around.partitions)]
+        context = self.context
+        partitions = [TopicPartition(context.topic, index) for index in range(context.partitions)]
         for group in (READERS, COPIERS):
-            consumer = GroupConsumer(cluster, [around.topic], GroupOptions(group, commit_timeout=20.0))
+            consumer = GroupConsumer(cluster, [context.topic], GroupOptions(group, commit_timeout=20.0))
             await self.fetch_offsets(consumer, partitions)
             await consumer.close(leave=False)

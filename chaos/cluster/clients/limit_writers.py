@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import contextlib
 
+from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.clients.administrators import create_topic
 from chaos.cluster.clients.clients import SimulatedClient
-from chaos.cluster.clients.disbanders import commit_once
-from chaos.replication.invariants import ViolationError
+from chaos.cluster.clients.group_deleters import commit_once
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient

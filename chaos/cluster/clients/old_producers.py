@@ -47,7 +47,7 @@ class OldWriter(Writer):
         if key is not ApiKey.PRODUCE:
             return send(key, request, *options)
         if self.rng.random() < DISCONNECT_CHANCE:
-            self.surroundings.world.call_at(self.now + DISCONNECT_DELAY, connection.close)
+            self.context.simulator.call_at(self.now + DISCONNECT_DELAY, connection.close)
         return send(key, _without_times(request), *options)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from chaos.cluster.clients.administrators import REPLICAS, create_topic
-from chaos.cluster.clients.clients import ClientSurroundings, LastReader, SimulatedClient
+from chaos.cluster.clients.clients import ClientContext, LastReader, SimulatedClient
 from chaos.judge.history import Compacted, Sent, encode_value
 from chaos.queues import members
 from chaos.queues.queue import SHORT_LOCKS, Queue, headers_of, prepare_queue
@@ -36,11 +36,11 @@ COMPACTED = {"cleanup.policy": "compact", "segment.ms": "2000"}
 """A segment has several transactions, so one read does too."""
 
 
-def queue_of(surroundings: ClientSurroundings) -> Queue:
+def queue_of(context: ClientContext) -> Queue:
     """The queue of a history."""
-    rng = surroundings.chance("queue")
+    rng = context.chance("queue")
     return Queue(
-        surroundings.partitions,
+        context.partitions,
         lock=rng.choice((1.0, 2.0)),
         attempts=rng.choice((2, 3, 5)),
         backoff=rng.choice((0.0, 0.0, 0.2)),
@@ -49,33 +49,31 @@ def queue_of(surroundings: ClientSurroundings) -> Queue:
     )
 
 
-def queue_clients(
-    surroundings: ClientSurroundings, first: int, *, falls_behind: bool
-) -> list[SimulatedClient]:
+def queue_clients(context: ClientContext, first: int, *, falls_behind: bool) -> list[SimulatedClient]:
     """The clients that run during the faults, numbered from `first`."""
-    kinds = (Employer, NappingWorker) if falls_behind else (Employer, Worker, UnrulyWorker, UnrulyWorker)
-    return [kind(surroundings, number) for number, kind in enumerate(kinds, first)]
+    kinds = (TaskWriter, NappingWorker) if falls_behind else (TaskWriter, Worker, UnrulyWorker, UnrulyWorker)
+    return [kind(context, number) for number, kind in enumerate(kinds, first)]
 
 
-class QueueFounder(SimulatedClient):
+class QueueCreator(SimulatedClient):
     """Creates the queue."""
 
     async def work(self, cluster: ClusterClient) -> None:
-        queue = queue_of(self.surroundings)
-        replicas = REPLICAS if len(self.surroundings.bootstrap) >= REPLICAS else -1
+        queue = queue_of(self.context)
+        replicas = REPLICAS if len(self.context.bootstrap) >= REPLICAS else -1
         await prepare_queue(cluster, queue, replicas)
-        configs = COMPACTED if self.surroundings.compacts_queue else None
+        configs = COMPACTED if self.context.compacts_queue else None
         await create_topic(Admin(cluster), queue.topic, queue.partitions, configs, replicas)
         self.note(queue.declared(self.name, self.now))
         if configs:
             self.note(Compacted(self.name, self.now, queue.topic))
 
 
-class Employer(SimulatedClient):
+class TaskWriter(SimulatedClient):
     """Sends tasks in transactions that commit or abort."""
 
     async def work(self, cluster: ClusterClient) -> None:
-        queue, options = queue_of(self.surroundings), TransactionOptions(timeout=5.0, step_timeout=8.0)
+        queue, options = queue_of(self.context), TransactionOptions(timeout=5.0, step_timeout=8.0)
         while not self.stopping.is_set():
             try:
                 async with TransactionalProducer(
@@ -89,12 +87,12 @@ class Employer(SimulatedClient):
                 await self.pause(0.2)
 
     async def _transact(self, producer: TransactionalProducer, queue: Queue) -> None:
-        notebook = self.surroundings.notebook
-        number, partition = notebook.new_transaction(), self.rng.randrange(queue.partitions)
+        recorder = self.context.recorder
+        number, partition = recorder.new_transaction(), self.rng.randrange(queue.partitions)
         producer.begin()
         for _ in range(self.rng.choice((1, 6, 20))):
-            record = notebook.new_record()
-            key_number = record if self.surroundings.compacts_queue else 0
+            record = recorder.new_record()
+            key_number = record if self.context.compacts_queue else 0
             self.note(Sent(self.name, self.now, record, queue.topic, partition, key_number, number))
             key = b"%d" % key_number
             value = encode_value(record, self.name, key)
@@ -108,7 +106,7 @@ class Worker(SimulatedClient):
 
     def cluster(self) -> TappedCluster:
         """See `SimulatedClient`."""
-        witness = Witness(self.name, queue_of(self.surroundings), lambda: self.now, self.note)
+        witness = Witness(self.name, queue_of(self.context), lambda: self.now, self.note)
         return TappedCluster(witness, self.addresses, ClusterOptions(client_id=self.name), self.dial)
 
     async def work(self, cluster: ClusterClient) -> None:
@@ -145,6 +143,6 @@ class LastWorker(Worker):
 class LastReaderOfTasks(LastReader):
     """Reads the queue's topic, so that the judge knows the offset of each committed task."""
 
-    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
-        super().__init__(surroundings, number)
-        self.topics = (queue_of(surroundings).topic,)
+    def __init__(self, context: ClientContext, number: int) -> None:
+        super().__init__(context, number)
+        self.topics = (queue_of(context).topic,)

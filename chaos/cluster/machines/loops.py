@@ -1,4 +1,4 @@
-"""One event loop per simulated process, all driven by one `World` in virtual time.
+"""One event loop per simulated process, all driven by one `Simulator` in virtual time.
 
 Tasks and futures are asyncio's own; this module only schedules them. A killed process never runs again, not
 even its `finally` blocks. A paused process defers its callbacks.
@@ -84,7 +84,7 @@ class Call:
         return self._when
 
 
-class World:
+class Simulator:
     """Virtual time and all scheduled events. `time` and `call_at` implement `Scheduler`."""
 
     def __init__(self, start: float = 1000.0) -> None:
@@ -99,7 +99,7 @@ class World:
         """Dead loops, kept because collecting them would run their `finally` blocks in another process."""
         self._timers: list[tuple[float, int, Call]] = []
         self._order = 0
-        self.host = ProcessLoop(self, "world")
+        self.host = ProcessLoop(self, "simulator")
         """The simulation's own loop, which is never killed."""
         self.checks: list[Callable[[], None]] = []
         """Checks to run after the current callback. An exception from a check ends `run`."""
@@ -183,8 +183,8 @@ class ProcessLoop:
     virtual_time = True
     """Tells the client to start no thread."""
 
-    def __init__(self, world: World, name: str, executor: Executor | None = None) -> None:
-        self.world = world
+    def __init__(self, simulator: Simulator, name: str, executor: Executor | None = None) -> None:
+        self.simulator = simulator
         self.name = name
         self.life = Life.RUNNING
         self.on_error: Callable[[BaseException], None] = _raise
@@ -208,7 +208,7 @@ class ProcessLoop:
         """Make the current callback block this loop for `seconds`."""
         if self.life is Life.RUNNING:
             self.life = Life.BUSY
-            self.world.call_at(self.world.now + seconds, self._worked)
+            self.simulator.call_at(self.simulator.now + seconds, self._worked)
 
     def _worked(self) -> None:
         if self.life is Life.BUSY:
@@ -221,7 +221,7 @@ class ProcessLoop:
 
     def _run_deferred(self) -> None:
         self.life = Life.RUNNING
-        self.world.ready.extend(self._deferred)
+        self.simulator.ready.extend(self._deferred)
         self._deferred.clear()
 
     def kill(self) -> None:
@@ -229,7 +229,7 @@ class ProcessLoop:
         self.life = Life.DEAD
         self._deferred.clear()
         self.remains = self._tasks
-        self.world.dead.append(self)
+        self.simulator.dead.append(self)
 
     def defer(self, call: Call) -> None:
         """Defer a call until the process runs again."""
@@ -239,11 +239,11 @@ class ProcessLoop:
     # -- asyncio ----------------------------------------------------------------------------------
 
     def time(self) -> float:
-        return self.world.now
+        return self.simulator.now
 
     def call_soon(self, callback: Callable[..., object], *args: Any, context: Context | None = None) -> Call:
         call = Call(self, callback, args, context)
-        self.world.ready.append(call)
+        self.simulator.ready.append(call)
         return call
 
     def call_soon_threadsafe(
@@ -254,17 +254,17 @@ class ProcessLoop:
     def call_later(
         self, delay: float, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Call:
-        return self.world.timer(self, self.world.now + delay, callback, args, context)
+        return self.simulator.timer(self, self.simulator.now + delay, callback, args, context)
 
     def call_at(
         self, when: float, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Call:
-        return self.world.timer(self, when, callback, args, context)
+        return self.simulator.timer(self, when, callback, args, context)
 
     def create_future(self) -> asyncio.Future[Any]:
-        world = self.world
+        simulator = self.simulator
         future = _NumberedFuture(loop=self._self)
-        future.number = world.futures_created = world.futures_created + 1
+        future.number = simulator.futures_created = simulator.futures_created + 1
         return future
 
     def create_task(
@@ -272,7 +272,7 @@ class ProcessLoop:
     ) -> asyncio.Task[Any]:
         task = _NumberedTask.__new__(_NumberedTask)
         # Set the number first: initialising a task adds it to asyncio's set of all tasks.
-        task.number = self.world.futures_created = self.world.futures_created + 1
+        task.number = self.simulator.futures_created = self.simulator.futures_created + 1
         task.__init__(coro, loop=self._self, name=name or "", context=context)  # type: ignore[misc]
         if len(self._tasks) >= self._tasks_limit:
             self._tasks = [each for each in self._tasks if not each.done()]

@@ -14,12 +14,12 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any, cast
 
+from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.machines.failing_disks import DISKS, FailingStorage
 from chaos.cluster.machines.late_metadata import LateBroker
 from chaos.cluster.machines.links import ProvenIdentity, SimulatedPeer, SimulatedServer
-from chaos.cluster.machines.loops import ProcessLoop, World
+from chaos.cluster.machines.loops import ProcessLoop, Simulator
 from chaos.cluster.machines.streams import StreamEnd, Streams, StreamTransport
-from chaos.replication.invariants import ViolationError
 from chaos.simulation.batches import BatchOnDisk, stored_batches
 from chaos.simulation.disk import CuttableStorage, DiskConditions, PowerCutError, SimulatedDisk
 from chaos.simulation.virtual_time import SimulatedClock
@@ -58,7 +58,7 @@ DIALS = (0.05, 1.0)
 class Site:
     """State shared by all nodes of one history."""
 
-    world: World
+    simulator: Simulator
     streams: Streams
     chance: Callable[[str], random.Random]
     """A source of randomness for each purpose."""
@@ -100,8 +100,8 @@ class Machine:
         self.log_dirs = DISKS if has_several_disks else (LOG_DIR,)
         self.storage = FailingStorage(self.rng) if has_several_disks else site.storage_class(self.rng)
         self.storage.make_directory(LOG_DIR)
-        self.disk = SimulatedDisk(site.world, self.rng, self.storage, conditions)
-        self.clock = SimulatedClock(site.world)
+        self.disk = SimulatedDisk(site.simulator, self.rng, self.storage, conditions)
+        self.clock = SimulatedClock(site.simulator)
         self.process: NodeProcess | None = None
         self.power_was_lost = False
         """Whether the last process died in a power cut."""
@@ -167,7 +167,7 @@ class NodeProcess:
 
     def __init__(self, machine: Machine) -> None:
         self.machine = machine
-        self.loop = ProcessLoop(machine.site.world, machine.host, self._run_on_disk_thread)
+        self.loop = ProcessLoop(machine.site.simulator, machine.host, self._run_on_disk_thread)
         self.loop.on_error = self._fail
         self.member: QuorumMember | None = None
         self.broker: LateBroker | None = None

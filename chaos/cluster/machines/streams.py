@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from chaos.cluster.machines.loops import Life, ProcessLoop, World, current_process
+from chaos.cluster.machines.loops import Life, ProcessLoop, Simulator, current_process
 from chaos.simulation.network import NetworkConditions
 from chaos.simulation.virtual_time import Randomness
 
@@ -130,7 +130,7 @@ class StreamEnd:
 class Streams:
     """The network. Machines are numbers; processes listen at addresses."""
 
-    world: World
+    simulator: Simulator
     rng: Randomness
     conditions: NetworkConditions
     cuts: set[tuple[int, int]] = field(default_factory=set)
@@ -138,7 +138,7 @@ class Streams:
     blocked: set[MachinePort] = field(default_factory=set)
     """Ports whose connections carry nothing in either direction."""
     on_arrival: Callable[[int, bytes], None] = lambda *_: None
-    rates: dict[int, float] = field(default_factory=dict)
+    bandwidths: dict[int, float] = field(default_factory=dict)
     """Bytes per second on each connection of a client's machine. Other machines have no limit."""
     _listening: dict[SocketAddress, _Listening] = field(default_factory=dict)
     _open: dict[StreamEnd, None] = field(default_factory=dict)
@@ -162,7 +162,7 @@ class Streams:
         """Connect from the current process. Raises ConnectionRefusedError. May never return."""
         loop = current_process()
         established: asyncio.Future[StreamEnd] = loop.create_future()
-        self._later(self.world.host, self._try_connect, established, loop, machine, address, hello)
+        self._later(self.simulator.host, self._try_connect, established, loop, machine, address, hello)
         return await established
 
     def _try_connect(
@@ -178,7 +178,9 @@ class Streams:
         found = self._listening.get(address)
         if found is not None and self._is_unreachable(machine, (found.machine, address[1])):
             # The kernel retries until the caller gives up.
-            self.world.call_at(self.world.now + 0.1, self._try_connect, caller, loop, machine, address, hello)
+            self.simulator.call_at(
+                self.simulator.now + 0.1, self._try_connect, caller, loop, machine, address, hello
+            )
             return
         if found is None or found.loop.life is Life.DEAD:
             self._later(loop, _refuse, caller, address)
@@ -187,7 +189,7 @@ class Streams:
         near, far = StreamEnd(self, loop, machine, port), StreamEnd(self, found.loop, found.machine, port)
         near.other, far.other = far, near
         self._open[near] = self._open[far] = None
-        self.world.timer(found.loop, self.world.now, found.accept, (far, hello), None)
+        self.simulator.timer(found.loop, self.simulator.now, found.accept, (far, hello), None)
         self._later(loop, _establish, caller, near)
 
     def _is_unreachable(self, machine: int, port: MachinePort) -> bool:
@@ -199,7 +201,7 @@ class Streams:
 
     def _later(self, loop: ProcessLoop, callback: Callable[..., None], *args: Any) -> None:
         delay = self.rng.uniform(*self.conditions.latency)
-        self.world.timer(loop, self.world.now + delay, callback, args, None)
+        self.simulator.timer(loop, self.simulator.now + delay, callback, args, None)
 
     # -- sending ----------------------------------------------------------------------------------
 
@@ -209,23 +211,23 @@ class Streams:
         if self.is_cut(sender):
             sender.hold(data)
             return
-        world = self.world
+        simulator = self.simulator
         low, high = self.conditions.latency
-        arrival = world.now + low + (high - low) * self.rng.random()
+        arrival = simulator.now + low + (high - low) * self.rng.random()
         arrival = max(arrival, sender.arrival)  # preserve order
         sender.arrival = arrival
         if receiver.silent:
             return
         if receiver.closed:
             # The machine's new process does not know the connection.
-            world.timer(sender.loop, arrival, sender.lose, (), None)
-        elif data and (rate := self.rates.get(sender.machine) or self.rates.get(receiver.machine)):
+            simulator.timer(sender.loop, arrival, sender.lose, (), None)
+        elif data and (rate := self.bandwidths.get(sender.machine) or self.bandwidths.get(receiver.machine)):
             for start in range(0, len(data), PACKET):
                 packet = data[start : start + PACKET]
                 sender.arrival += len(packet) / rate
-                world.timer(receiver.loop, sender.arrival, receiver.arrive, (packet,), None)
+                simulator.timer(receiver.loop, sender.arrival, receiver.arrive, (packet,), None)
         else:
-            world.timer(receiver.loop, arrival, receiver.arrive, (data,), None)
+            simulator.timer(receiver.loop, arrival, receiver.arrive, (data,), None)
 
     def closing(self, end: StreamEnd) -> None:
         """Close one side. The peer is notified at once, or after a timeout if the link is cut."""
@@ -236,8 +238,8 @@ class Streams:
             self.send(end, None)
 
     def _fall_silent(self, end: StreamEnd) -> None:
-        when = self.world.now + self.rng.uniform(0.5, 1.0) * self.conditions.dead_after
-        self.world.timer(end.other.loop, when, end.other.lose, (), None)
+        when = self.simulator.now + self.rng.uniform(0.5, 1.0) * self.conditions.dead_after
+        self.simulator.timer(end.other.loop, when, end.other.lose, (), None)
 
     def forget(self, end: StreamEnd) -> None:
         """Remove this side from the open connections."""
@@ -258,9 +260,9 @@ class Streams:
         )
 
     def _give_up_later(self, ends: list[StreamEnd]) -> None:
-        when = self.world.now + self.conditions.dead_after
+        when = self.simulator.now + self.conditions.dead_after
         for end in ends:
-            self.world.call_at(when, self._give_up, end)
+            self.simulator.call_at(when, self._give_up, end)
 
     def heal(self, sender: int, receiver: int) -> None:
         """Heal the cut and deliver the buffered data."""
@@ -307,7 +309,7 @@ class Streams:
 
     def _reset(self, end: StreamEnd) -> None:
         delay = self.rng.uniform(*self.conditions.notice)
-        self.world.timer(end.loop, self.world.now + delay, end.lose, (), None)
+        self.simulator.timer(end.loop, self.simulator.now + delay, end.lose, (), None)
 
     def _between(self, sender: int, receiver: int) -> list[StreamEnd]:
         return [end for end in self._open if end.machine == sender and end.other.machine == receiver]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import random
 import time
 from collections import deque
 from collections.abc import Callable, Coroutine
@@ -11,11 +12,13 @@ from typing import Any
 from chaos.harness.clients.client_process import Stop
 from chaos.harness.clients.journal import NONE, ClientJournal, SentRun
 from chaos.harness.clients.kraft_groups import consume_in_group, copy
-from chaos.harness.clients.kraft_queues import work
-from chaos.harness.clients.kraft_reading import COMMITTED, connect, reads_of
+from chaos.harness.clients.kraft_reading import COMMITTED, connect, options_of, reads_of
 from chaos.harness.clients.tasks import ClientRole, Pace, Task, payload, wire_key
 from chaos.judge.history import Outcome, encode_value
-from chaos.queues.queue import headers_of
+from chaos.queues import members
+from chaos.queues.queue import HARNESS_QUEUE, headers_of
+from chaos.queues.tap import TappedCluster, Witness
+from chaos.queues.unruly import misbehave
 from kafkawire.errors import KafkaError
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consumer import EARLIEST, LATEST, Consumer, TopicPartition
@@ -101,3 +104,13 @@ async def read_back(task: Task, journal: ClientJournal, stop: Stop) -> None:
             for partition in [each for each in left if consumer.positions[each] >= ends[each]]:
                 journal.read_back(*partition, consumer.positions[partition])
                 left.discard(partition)
+
+
+async def work(task: Task, journal: ClientJournal, stop: Stop) -> None:
+    """A member and two unruly workers. After the stop, a further member drains the queue."""
+    witness, rng = Witness(task.name, HARNESS_QUEUE, time.monotonic, journal.queue_event), random.Random()
+    witness.note(HARNESS_QUEUE.declared(task.name, witness.now()))
+    async with TappedCluster(witness, task.bootstrap, options_of(task)) as cluster:
+        workers = (members.work, misbehave, misbehave)
+        await asyncio.gather(*(each(cluster, rng, lambda: stop.asked) for each in workers))
+        await members.drain(cluster, rng)

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
+from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.machines.nodes import NodeProcess
-from chaos.replication.invariants import ViolationError
 from metadata.image import MetadataImage
 from metadata.loader import MetadataLoader
 from metadata.log import CommittedBatch
 from metadata.snapshot import encode_snapshot
 
 
-class MetadataTruth:
+class CommittedMetadata:
     """Calls `changed` with the old and new image on every change.
 
     Raises ViolationError from a separate check, so that the offending node cannot catch it.

@@ -1,5 +1,6 @@
-"""Checks that every replica gives the answer of the committed history under `read_committed`.
+"""Checks that the replicas of a healed cluster have converged: identical logs and nothing in flight.
 
+Every replica must then give the answer of the committed history under `read_committed`.
 The expected answer comes from the batches as their leaders committed them, before any compaction, and from
 their markers alone. A replica's answer comes from its log, its transaction indexes and its last stable
 offset, as for a consumer.
@@ -11,10 +12,11 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from chaos.replication.invariants import CheckedCluster, ReplicationInvariants, ViolationError
+from chaos.cluster.checks.invariants import CheckedCluster, ReplicationInvariants, ViolationError
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, ControlType, headers, read_header, records
 from logstore.producers.replay import control_of
+from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
 FETCH_SIZES = (1, 1 << 20)
@@ -146,3 +148,25 @@ def _read_committed(replica: LocalReplica, start: int, end: int, size: int) -> I
             elif not (header.is_transactional and header.producer_id in aborting):
                 yield batch
         offset = found.next_offset
+
+
+def problems(view: CheckedCluster, invariants: ReplicationInvariants) -> Iterator[str]:
+    """Reasons why the replicas have not converged; empty if they have."""
+    for entry in view.image.topics.partitions():
+        name = f"{entry.topic.name}-{entry.number}"
+        key = (entry.topic.topic_id.bytes, entry.number)
+        if set(entry.partition.isr) != set(entry.partition.replicas):
+            yield f"{name} has the ISR {entry.partition.isr} of {entry.partition.replicas}"
+        if entry.partition.adding or entry.partition.removing:
+            yield f"{name} is being moved"
+        committed = invariants.committed(key)
+        for broker_id in entry.partition.replicas:
+            partition = view.replica(broker_id, key)
+            if partition is None:
+                yield f"{broker_id} has no replica of {name}"
+            elif not partition.log.end_offset == partition.high_watermark == committed:
+                yield f"{broker_id} has {partition!r}, {committed} is committed"
+            elif (broker_id == entry.partition.leader) != isinstance(partition.role, LeaderRole):
+                yield f"{broker_id} is wrong about its role: {partition!r}"
+            elif partition.log.first_undecided() is not None:
+                yield f"{broker_id} has an open transaction in {name}"

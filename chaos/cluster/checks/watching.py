@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
-from chaos.replication.invariants import ReplicationInvariants, ViolationError
+from chaos.cluster.checks.invariants import ReplicationInvariants, ViolationError
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.clients.administrators import create_topic
-from chaos.cluster.clients.clients import ClientSurroundings, SimulatedClient
+from chaos.cluster.clients.clients import ClientContext, SimulatedClient
 from chaos.judge.history import Outcome
 from chaos.judge.keys import KeyedValue, KeyHistory
-from chaos.replication.invariants import ViolationError
 from kafkawire.errors import KafkaError
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
@@ -34,11 +34,11 @@ ABORTS = 0.4
 TOMBSTONES = 0.35
 
 
-class Keeper(SimulatedClient):
+class KeyWriter(SimulatedClient):
     """Runs one transaction after the other, under changing transactional ids."""
 
-    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
-        super().__init__(surroundings, number)
+    def __init__(self, context: ClientContext, number: int) -> None:
+        super().__init__(context, number)
         self.history = KeyHistory()
         self.has_topic = False
         self._transactions = 0
@@ -60,7 +60,7 @@ class Keeper(SimulatedClient):
     def _producer(self, cluster: ClusterClient) -> TransactionalProducer:
         return TransactionalProducer(
             cluster,
-            f"keeper-{self.rng.randrange(TRANSACTIONAL_IDS)}",
+            f"key-writer-{self.rng.randrange(TRANSACTIONAL_IDS)}",
             ProducerOptions(),
             TransactionOptions(timeout=5.0, step_timeout=8.0, version=self.rng.choice((1, 2, 2))),
             clock_ms=self.now_ms,
@@ -92,10 +92,10 @@ class Keeper(SimulatedClient):
 
 
 class LastReaderOfKeys(SimulatedClient):
-    """Reads the compacted topic at the end of a history, and compares it with the keeper's transactions."""
+    """Reads the compacted topic at the end of a history, and compares it with the written transactions."""
 
-    def __init__(self, surroundings: ClientSurroundings, number: int, history: KeyHistory) -> None:
-        super().__init__(surroundings, number)
+    def __init__(self, context: ClientContext, number: int, history: KeyHistory) -> None:
+        super().__init__(context, number)
         self._history = history
 
     async def work(self, cluster: ClusterClient) -> None:

@@ -7,8 +7,8 @@ import contextlib
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any
 
-from chaos.cluster.clients.clients import ClientSurroundings, SimulatedClient
-from chaos.replication.invariants import ViolationError
+from chaos.cluster.checks.invariants import ViolationError
+from chaos.cluster.clients.clients import ClientContext, SimulatedClient
 from kafkawire.aliases import PartitionName
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
@@ -28,13 +28,13 @@ RETRY_AFTER = 0.3
 _SET, _DELETE = 0, 1
 
 
-class Caretaker(SimulatedClient):
+class OperatorClient(SimulatedClient):
     """Runs jobs side by side. After `stop` the jobs skip their waits, and run to their end."""
 
     _cluster: ClusterClient
 
-    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
-        super().__init__(surroundings, number)
+    def __init__(self, context: ClientContext, number: int) -> None:
+        super().__init__(context, number)
         self._jobs: list[asyncio.Task[None]] = []
 
     async def work(self, cluster: ClusterClient) -> None:

@@ -11,8 +11,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 
-from chaos.cluster.clients.clients import ClientSurroundings, SimulatedClient
-from chaos.replication.invariants import ViolationError
+from chaos.cluster.checks.invariants import ViolationError
+from chaos.cluster.clients.clients import ClientContext, SimulatedClient
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frequent.group_traffic import CommittedPartition, CommittedTopic, OffsetCommitRequest
@@ -30,11 +30,11 @@ REQUEST_TIMEOUT = 8.0
 """Request timeout in seconds; after a timeout the group is abandoned."""
 
 
-class Disbander(SimulatedClient):
+class GroupDeleter(SimulatedClient):
     """Commits offsets for a group, fetches them, deletes the group, and fetches them again."""
 
-    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
-        super().__init__(surroundings, number)
+    def __init__(self, context: ClientContext, number: int) -> None:
+        super().__init__(context, number)
         self.deleted: list[str] = []
         self._groups = 0
 
@@ -49,9 +49,9 @@ class Disbander(SimulatedClient):
 
     async def _commit_and_delete(self, cluster: ClusterClient, group: str) -> None:
         """Raises KafkaError or CONNECTION_FAILURES if the group's state is unknown."""
-        around = self.surroundings
+        context = self.context
         offsets = {
-            TopicPartition(around.topic, i): self.rng.randrange(1000) for i in range(around.partitions)
+            TopicPartition(context.topic, i): self.rng.randrange(1000) for i in range(context.partitions)
         }
         coordinator = Coordinator(cluster, CoordinatorType.GROUP, group)
         try:
@@ -80,16 +80,16 @@ class Disbander(SimulatedClient):
                 raise
 
 
-class LastWitness(SimulatedClient):
+class LastOffsetChecker(SimulatedClient):
     """Checks at the end of a history that these groups have no offsets left for the topic."""
 
-    def __init__(self, surroundings: ClientSurroundings, number: int, groups: Sequence[str]) -> None:
-        super().__init__(surroundings, number)
+    def __init__(self, context: ClientContext, number: int, groups: Sequence[str]) -> None:
+        super().__init__(context, number)
         self._groups = groups
 
     async def work(self, cluster: ClusterClient) -> None:
-        around = self.surroundings
-        partitions = [TopicPartition(around.topic, index) for index in range(around.partitions)]
+        context = self.context
+        partitions = [TopicPartition(context.topic, index) for index in range(context.partitions)]
         for group in self._groups:
             if found := await committed(cluster, group, partitions):
                 raise ViolationError(f"{group} still has deleted offsets: {found}")

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from typing import Protocol
 from uuid import UUID
 
-from chaos.replication.known_logs import KnownBatch, Shadow, Truth, peek
+from chaos.cluster.checks.known_logs import KnownBatch, Shadow, Truth, peek
 from chaos.simulation.trace import Trace
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.batches.header import headers

@@ -49,7 +49,7 @@ def is_refusal_of(kind: str, error: BaseException) -> bool:
     return isinstance(error, StorageError) and kind in IRREPLACEABLE and kind in str(error)
 
 
-class Rot(Faults):
+class BitFlips(Faults):
     """Adds bit rot in indexes, snapshots, checkpoints, identities and the controllers' files."""
 
     def __init__(self, *args: Any) -> None:
@@ -81,12 +81,7 @@ class Rot(Faults):
         for path, content in machine.storage.contents(LOG_DIR).items():
             kind = kind_of(path)
             is_garbage = "-delete/" in path or path.endswith(LEFTOVERS)
-            if (
-                content
-                and not is_garbage
-                and is_eligible(kind)
-                and kind in (self._climate.rotting or (kind,))
-            ):
+            if content and not is_garbage and is_eligible(kind) and kind in (self._rates.rotting or (kind,)):
                 files.setdefault(kind, []).append((path, len(content)))
         if not files:
             return None
@@ -128,7 +123,7 @@ class Rot(Faults):
         victim = self._expendable_broker()
         if victim is None:
             return None
-        down = self._rng.expovariate(1.0 / self._climate.down)
+        down = self._rng.expovariate(1.0 / self._rates.down)
         self._stop_and_damage(victim, self._rng, partial(self._after, down, self._release, victim))
         return str(victim.node_id)
 

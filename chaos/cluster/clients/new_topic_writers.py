@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from chaos.cluster.clients.administrators import create_topic
-from chaos.cluster.clients.clients import ClientSurroundings, LastReader, SimulatedClient
+from chaos.cluster.clients.clients import ClientContext, LastReader, SimulatedClient
 from chaos.judge.history import Outcome, Sent, Settled, encode_value
 from kafkawire.errors import KafkaError
 from kraft.client.admin import Admin
@@ -19,7 +19,7 @@ from kraft.client.errors import AbortableTransactionError
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
 from kraft.client.transactions import TransactionalProducer, TransactionOptions
 
-PIONEERS = "pioneers"
+NEW_TOPICS_ID = "new-topic-writers"
 """The transactional id."""
 EVERY = 2.0
 """Mean seconds between two topics."""
@@ -28,11 +28,11 @@ REQUEST_TIMEOUT = 3.0
 RECORDS = 3
 
 
-class Pioneer(SimulatedClient):
+class NewTopicWriter(SimulatedClient):
     """Creates topics of one partition, and writes a transaction to each."""
 
-    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
-        super().__init__(surroundings, number)
+    def __init__(self, context: ClientContext, number: int) -> None:
+        super().__init__(context, number)
         self.topics: list[str] = []
         self.before_creation: Callable[[], object] | None = None
         self._unsettled: list[int] = []
@@ -56,7 +56,7 @@ class Pioneer(SimulatedClient):
     def _producer(self, cluster: ClusterClient) -> TransactionalProducer:
         return TransactionalProducer(
             cluster,
-            PIONEERS,
+            NEW_TOPICS_ID,
             ProducerOptions(),
             TransactionOptions(timeout=5.0, step_timeout=8.0),
             on_acknowledged=self._acknowledged,
@@ -64,12 +64,12 @@ class Pioneer(SimulatedClient):
         )
 
     async def _transact(self, producer: TransactionalProducer, topic: str) -> None:
-        notebook = self.surroundings.notebook
-        number = notebook.new_transaction()
+        recorder = self.context.recorder
+        number = recorder.new_transaction()
         try:
             producer.begin()
             for _ in range(RECORDS):
-                record = notebook.new_record()
+                record = recorder.new_record()
                 self.note(Sent(self.name, self.now, record, topic, 0, 0, number))
                 self._unsettled.append(record)
                 await producer.send(topic, encode_value(record, self.name, b"0"), key=b"0", partition=0)
@@ -87,9 +87,9 @@ class Pioneer(SimulatedClient):
             self.note(Settled(self.name, self.now, self._unsettled.pop(0), Outcome.ACKNOWLEDGED, offset))
 
 
-class LastReaderOfYoungTopics(LastReader):
-    """Reads all records of the pioneers at the end of a history."""
+class LastReaderOfNewTopics(LastReader):
+    """Reads all records of the new-topic writers at the end of a history."""
 
-    def __init__(self, surroundings: ClientSurroundings, number: int, pioneer: Pioneer) -> None:
-        super().__init__(replace(surroundings, partitions=1), number)
-        self.topics = tuple(pioneer.topics)
+    def __init__(self, context: ClientContext, number: int, new_topic_writer: NewTopicWriter) -> None:
+        super().__init__(replace(context, partitions=1), number)
+        self.topics = tuple(new_topic_writer.topics)

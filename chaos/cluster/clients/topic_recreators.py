@@ -12,13 +12,13 @@ from dataclasses import replace
 from uuid import UUID
 
 from chaos.cluster.clients.clients import (
-    ClientSurroundings,
+    ClientContext,
     LastReader,
     SimulatedClient,
     SimulatedReader,
     Writer,
 )
-from chaos.cluster.clients.disbanders import commit_once
+from chaos.cluster.clients.group_deleters import commit_once
 from chaos.cluster.clients.incarnations import Incarnation, IncarnationCluster
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
@@ -29,7 +29,7 @@ from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consumer import TopicPartition
 from kraft.client.coordinators import Coordinator, CoordinatorType
 
-TOPIC = "renewed"
+TOPIC = "recreated"
 REPLICAS = 3
 LIFETIME = (2.0, 5.0)
 """Lifetime of an incarnation in seconds: the minimum, and the mean additional time."""
@@ -45,11 +45,11 @@ SETTINGS = {
 """Make brokers checkpoint logs and remove deleted logs within the length of a history."""
 
 
-class Renewer(SimulatedClient):
+class TopicRecreator(SimulatedClient):
     """Repeatedly deletes and recreates a topic. The last incarnation is not deleted."""
 
-    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
-        super().__init__(surroundings, number)
+    def __init__(self, context: ClientContext, number: int) -> None:
+        super().__init__(context, number)
         self.living: Incarnation | None = None
         self._partitions = self.rng.choice((1, 1, 2))
         self.groups: list[str] = []
@@ -85,12 +85,12 @@ class Renewer(SimulatedClient):
 
     async def _live(self, cluster: ClusterClient, incarnation: Incarnation) -> None:
         """Use the incarnation until it is deleted or this client stops."""
-        around = replace(self.surroundings, topic=incarnation.alias, partitions=incarnation.partitions)
+        context = replace(self.context, topic=incarnation.alias, partitions=incarnation.partitions)
         self._clients += 2
         number = FIRST_NUMBER + self._clients
         clients: Sequence[Writer | SimulatedReader] = (
-            Writer(around, number),
-            SimulatedReader(around, number + 1),
+            Writer(context, number),
+            SimulatedReader(context, number + 1),
         )
         options = ClusterOptions(client_id=self.name)
         async with IncarnationCluster(self.addresses, options, self.dial, incarnation) as view:
@@ -145,8 +145,8 @@ class Renewer(SimulatedClient):
 class LastReaderOfIncarnation(LastReader):
     """Reads all records of an incarnation at the end of a history."""
 
-    def __init__(self, surroundings: ClientSurroundings, number: int, incarnation: Incarnation) -> None:
-        super().__init__(replace(surroundings, partitions=incarnation.partitions), number)
+    def __init__(self, context: ClientContext, number: int, incarnation: Incarnation) -> None:
+        super().__init__(replace(context, partitions=incarnation.partitions), number)
         self.topics = (incarnation.alias,)
         self._incarnation = incarnation
 

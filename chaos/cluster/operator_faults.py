@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any
 
-from chaos.cluster.clients.caretakers import ALL_BROKERS, TOPIC_RESOURCE, Caretaker, ConfigTarget
+from chaos.cluster.clients.operator_client import ALL_BROKERS, TOPIC_RESOURCE, ConfigTarget, OperatorClient
 from chaos.cluster.faults import Faults
 from chaos.cluster.machines.nodes import Machine
 from kafkawire.aliases import PartitionName
@@ -27,11 +27,11 @@ TOPICS = ("accounts", "orders", "copies", "__consumer_offsets", "__transaction_s
 ReplicaLists = dict[PartitionName, tuple[int, ...]]
 
 
-class Interventions(Faults):
-    """Adds faults in several steps. The steps are jobs of the `caretaker`."""
+class OperatorFaults(Faults):
+    """Adds faults in several steps. The steps are jobs of the `operator`."""
 
     KINDS = ("stay-away", "drain", "throttle", "throttle-cleaner", "move-logs")
-    caretaker: Caretaker
+    operator: OperatorClient
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
@@ -51,7 +51,7 @@ class Interventions(Faults):
             self._busy.remove(subject)
 
         self._busy.add(subject)
-        self.caretaker.take_on(run)
+        self.operator.take_on(run)
 
     # -- replicas ---------------------------------------------------------------------------------
 
@@ -69,7 +69,7 @@ class Interventions(Faults):
         self._keep_down(victim, cleanly=rng.random() < 0.5)
 
         async def job() -> None:
-            await self.caretaker.wait(rng.uniform(*AWAY))
+            await self.operator.wait(rng.uniform(*AWAY))
             self._release(victim)
             await self._let_lead(victim.node_id, self._replicas_on(victim.node_id))
 
@@ -88,19 +88,19 @@ class Interventions(Faults):
         return f"{victim.node_id} {'down' if is_down else 'up'}"
 
     async def _drain_and_return(self, victim: Machine, rng: random.Random) -> None:
-        broker_id, caretaker = victim.node_id, self.caretaker
+        broker_id, operator = victim.node_id, self.operator
         before = self._replicas_on(broker_id)
-        brokers = caretaker.surroundings.bootstrap
+        brokers = operator.context.bootstrap
         spares = brokers if rng.random() < 0.5 else ()
-        await caretaker.reassign(
+        await operator.reassign(
             {
                 name: [each for each in dict.fromkeys((*replicas, *spares)) if each != broker_id]
                 for name, replicas in before.items()
             }
         )
-        await caretaker.wait(rng.choice((0.0, PATIENCE)), lambda: not self._replicas_on(broker_id))
+        await operator.wait(rng.choice((0.0, PATIENCE)), lambda: not self._replicas_on(broker_id))
         self._release(victim)
-        await caretaker.wait(rng.uniform(*AWAY))
+        await operator.wait(rng.uniform(*AWAY))
         await self._let_lead(broker_id, before)
 
     def _replicas_on(self, broker_id: int) -> ReplicaLists:
@@ -118,11 +118,11 @@ class Interventions(Faults):
             partitions = (self._image().topics.partition(*name) for name in assignment)
             return all(each is not None and broker_id in each.isr for each in partitions)
 
-        await self.caretaker.reassign(
+        await self.operator.reassign(
             {name: list(dict.fromkeys((broker_id, *replicas))) for name, replicas in assignment.items()}
         )
-        await self.caretaker.wait(PATIENCE, is_in_sync)
-        await self.caretaker.elect_preferred_leaders()
+        await self.operator.wait(PATIENCE, is_in_sync)
+        await self.operator.elect_preferred_leaders()
 
     # -- throttles --------------------------------------------------------------------------------
 
@@ -151,9 +151,9 @@ class Interventions(Faults):
         seconds = self._rng.uniform(*THROTTLED)
 
         async def job() -> None:
-            await self.caretaker.configure(changes)
-            await self.caretaker.wait(seconds)
-            await self.caretaker.configure({each: dict.fromkeys(keys) for each, keys in changes.items()})
+            await self.operator.configure(changes)
+            await self.operator.wait(seconds)
+            await self.operator.configure({each: dict.fromkeys(keys) for each, keys in changes.items()})
 
         self._take_on(subject, job)
         return f"{changes[ALL_BROKERS]} {seconds:.1f}"

@@ -38,7 +38,7 @@ FAULTS: Mapping[str, tuple[float, float, float]] = {
 }
 """Per fault kind: lowest and highest mean interval in seconds, and the fraction of histories without it."""
 
-HARDSHIPS: Mapping[str, tuple[float, float, float]] = {
+RARE_FAULTS: Mapping[str, tuple[float, float, float]] = {
     "late-metadata": (3.0, 10.0, 0.8),
     "replace-disk": (4.0, 12.0, 0.85),
     "kill-coordinators": (4.0, 12.0, 0.85),
@@ -80,10 +80,10 @@ WITH_COMPACTION: Mapping[str, tuple[float, float, float]] = {
     "drain": (2.0, 6.0, 0.4),
     "throttle-cleaner": (4.0, 12.0, 0.7),
 }
-"""Replaces entries of `HARDSHIPS` in histories with keepers."""
+"""Replaces entries of `RARE_FAULTS` in histories with key writers."""
 
 GENTLE = 0.4
-"""Fraction of histories with keepers in which elections replace `FAULTS`. The cleaner then has more work."""
+"""Fraction of histories with key writers in which elections replace `FAULTS`. The cleaner then does more."""
 
 CUT_TRIALS = 0.5
 """Fraction of histories that end with a cut under which partitions must take writes."""
@@ -95,22 +95,23 @@ followers first, and no other replica could be elected safely.
 """
 
 RARE_CLIENTS: Mapping[str, float] = {
-    "renewers": 0.25,
-    "pioneers": 0.1,
+    "topic-recreators": 0.25,
+    "new-topic-writers": 0.1,
     "old-producers": 0.06,
     "modern-members": 0.08,
-    "settlers": 0.3,
+    "coordinator-kills": 0.3,
     "limit-writers": 0.04,
     "zombies": 0.05,
-    "keepers": 0.3,
+    "key-writers": 0.3,
     "queues": 0.12,
 }
 """Rarer kinds of clients, and the share of histories that have them.
 
-- Renewers delete and recreate a topic, and pioneers write transactions to new topics.
-- Settlers need renewers: the group coordinators are killed just before the topic is deleted.
+- Topic recreators delete and recreate a topic.
+- New-topic writers create topics, and write a transaction to each at once.
+- Coordinator kills need topic recreators: the group coordinators are killed just before the topic is deleted.
 - Zombies need copiers: they freeze until their session has expired.
-- Keepers write transactions and tombstones to a compacted topic. The cleaner runs only in their histories.
+- Key writers write transactions and tombstones to a compacted topic. Only their histories run the cleaner.
 - Queues have a topic, a writer and workers of their own.
 """
 
@@ -153,7 +154,7 @@ class ClusterShape:
     @property
     def compacts(self) -> bool:
         """Whether the cleaner runs."""
-        return "keepers" in self.rare_clients
+        return "key-writers" in self.rare_clients
 
     def settings(self) -> dict[str, str]:
         """The nodes' configuration."""
@@ -192,7 +193,7 @@ class ClusterShape:
 
 
 @dataclass(frozen=True, slots=True)
-class ClusterClimate:
+class FaultRates:
     """Fault rates and durations of a history, in seconds."""
 
     every: Mapping[str, float]
@@ -202,7 +203,7 @@ class ClusterClimate:
     lasting: float
     """Mean duration of cuts, pauses and similar faults."""
     rotting: tuple[str, ...] = ()
-    """The kinds of files that `rot` damages. Empty stands for all kinds."""
+    """The kinds of files that `bit_flips` damages. Empty stands for all kinds."""
     harms: tuple[str, ...] = ()
     """What `chaos.damage` does to a file. Empty stands for everything."""
     repairs_fail: bool = False
@@ -229,11 +230,11 @@ def draw_shape(rng: random.Random) -> ClusterShape:
 
 
 def with_rare_clients(shape: ClusterShape, chance: Callable[[str], random.Random]) -> ClusterShape:
-    """The shape with its rarer clients. Renewers bring their own writer and reader, in place of others."""
+    """The shape with its rarer clients. Topic recreators bring a writer and a reader, in place of others."""
     kinds = tuple(kind for kind, share in RARE_CLIENTS.items() if chance(kind).random() < share)
-    if "renewers" in kinds:
+    if "topic-recreators" in kinds:
         shape = replace(shape, producers=1, readers=0, copiers=0)
-    if "keepers" in kinds:
+    if "key-writers" in kinds:
         shape = replace(shape, producers=1, readers=0, copiers=min(1, shape.copiers), roll=1.0)
     return replace(shape, rare_clients=kinds)
 
@@ -245,7 +246,7 @@ def with_trial(shape: ClusterShape, rng: random.Random) -> ClusterShape:
     return replace(shape, trial_cuts=tuple(NodeCut), lag=PATIENT_LAG if shape.min_isr == 1 else shape.lag)
 
 
-def draw_climate(rng: random.Random) -> ClusterClimate:
+def draw_rates(rng: random.Random) -> FaultRates:
     """Draw random fault rates: some kinds are disabled, others are very frequent."""
     every = {}
     calm = rng.random() < CALM
@@ -253,20 +254,20 @@ def draw_climate(rng: random.Random) -> ClusterClimate:
         mean, present = rng.uniform(low, high), rng.random() >= missing
         if present and not calm:
             every[kind] = mean
-    return ClusterClimate(every, down=rng.uniform(0.1, 2.0), lasting=rng.uniform(0.2, 3.0))
+    return FaultRates(every, down=rng.uniform(0.1, 2.0), lasting=rng.uniform(0.2, 3.0))
 
 
-def with_hardships(
-    climate: ClusterClimate, shape: ClusterShape, chance: Callable[[str], random.Random]
-) -> ClusterClimate:
-    """Add the rarer fault kinds, unless the climate is fault-free."""
-    every = dict(climate.every)
+def with_rare_faults(
+    rates: FaultRates, shape: ClusterShape, chance: Callable[[str], random.Random]
+) -> FaultRates:
+    """Add the rarer fault kinds, unless the history is fault-free."""
+    every = dict(rates.every)
     if shape.compacts and every and chance("gentle").random() < GENTLE:
         every = {"elect": 8.0}
-    for kind, (low, high, missing) in {**HARDSHIPS, **(WITH_COMPACTION if shape.compacts else {})}.items():
+    for kind, (low, high, missing) in {**RARE_FAULTS, **(WITH_COMPACTION if shape.compacts else {})}.items():
         rng = chance(f"whether {kind}")
-        if climate.every and rng.random() >= missing:
+        if rates.every and rng.random() >= missing:
             every[kind] = rng.uniform(low, high)
     if not every.keys().isdisjoint(AUTOPILOT_KINDS):
         every = {kind: mean for kind, mean in every.items() if kind not in WITHOUT_AUTOPILOT}
-    return replace(climate, every=every)
+    return replace(rates, every=every)
