@@ -13,17 +13,17 @@ from coordinator.share.acknowledgements import RENEW, Acknowledged
 from coordinator.share.partition import SharePartition
 from coordinator.share.runs import Run
 from coordinator.share_state.values import UNSET, ShareKey, StoredState
-from kraft.server.broker.coordination.share_state.access import ShareStates
-from kraft.server.broker.shares import dead_letters
-from kraft.server.broker.shares.led_partition import AwaitedWrite, LedPartition
-from kraft.server.broker.shares.letters import PREFIX, LetterReader
-from kraft.server.broker.shares.stored_batches import StoredBatches
+from kraft.server.broker.shares.leader import dead_letter_writer
+from kraft.server.broker.shares.leader.dead_letters import PREFIX, DeadLetterReader
+from kraft.server.broker.shares.leader.driver import AwaitedWrite, SharePartitionDriver
+from kraft.server.broker.shares.leader.stored_batches import StoredBatches
+from kraft.server.broker.shares.state.persister import StatePersister
 
-_acknowledge = LedPartition.acknowledge
+_acknowledge = SharePartitionDriver.acknowledge
 _apply = SharePartition.acknowledge
 _lock = SharePartition._lock
-_read = ShareStates.read
-_add_letter = LetterReader._add
+_read = StatePersister.read
+_add_letter = DeadLetterReader._add
 _begin = StoredBatches.begin
 
 
@@ -32,12 +32,14 @@ class _Nobody:
         return None
 
 
-def _answer_at_once(self: LedPartition, member: str, ranges: Sequence[Acknowledged], _: AwaitedWrite) -> bool:
+def _answer_at_once(
+    self: SharePartitionDriver, member: str, ranges: Sequence[Acknowledged], _: AwaitedWrite
+) -> bool:
     _acknowledge(self, member, ranges, _Nobody())
     return False
 
 
-async def _read_no_start(self: ShareStates, key: ShareKey, leader_epoch: int) -> StoredState:
+async def _read_no_start(self: StatePersister, key: ShareKey, leader_epoch: int) -> StoredState:
     return replace(await _read(self, key, leader_epoch), start_offset=UNSET)
 
 
@@ -53,7 +55,7 @@ async def _send_nothing(*_: object) -> None:
     return None
 
 
-def _add_without_headers(self: LetterReader, *args: Any) -> None:
+def _add_without_headers(self: DeadLetterReader, *args: Any) -> None:
     _add_letter(self, *args)
     headers = self._letters[-1].headers
     headers[:] = [each for each in headers if each[0].startswith(PREFIX)]
@@ -66,12 +68,12 @@ def _begin_uncommitted(self: StoredBatches, end: int, **_: bool) -> None:
 MUTANTS: Mapping[str, Mutant] = {
     "acknowledgement-before-write": Mutant(
         "an acknowledgement of a share group is confirmed before it is stored",
-        ((LedPartition, "acknowledge", _answer_at_once),),
+        ((SharePartitionDriver, "acknowledge", _answer_at_once),),
         scenarios.QUEUE_FAILOVERS,
     ),
     "start-offset-not-stored": Mutant(
         "each new leader of a share partition resolves share.auto.offset.reset again",
-        ((ShareStates, "read", _read_no_start),),
+        ((StatePersister, "read", _read_no_start),),
         scenarios.QUEUE_FAILOVERS,
     ),
     "lock-ignored": Mutant(
@@ -86,12 +88,12 @@ MUTANTS: Mapping[str, Mutant] = {
     ),
     "dead-letter-omitted": Mutant(
         "a record is archived without its dead letter",
-        ((dead_letters, "send_letters", _send_nothing),),
+        ((dead_letter_writer, "send_dead_letters", _send_nothing),),
         scenarios.QUEUES,
     ),
     "dead-letter-without-headers": Mutant(
         "a dead letter lacks the headers of its record",
-        ((LetterReader, "_add", _add_without_headers),),
+        ((DeadLetterReader, "_add", _add_without_headers),),
         scenarios.QUEUES,
     ),
     "aborted-task-delivered": Mutant(

@@ -6,8 +6,8 @@ from collections.abc import Collection, Mapping
 
 from chaos.damage import scenarios
 from chaos.simulation.planting import Mutant
-from kraft.server.broker.shares import letter_channel, stored_batches
-from kraft.server.broker.shares.stored_batches import StoredBatches
+from kraft.server.broker.shares.leader import dead_letter_appends, stored_batches
+from kraft.server.broker.shares.leader.stored_batches import StoredBatches
 from kraft.server.quorum.raft.histories import Histories
 from logstore.compaction.compaction import _Cleaning
 from logstore.log import LogSlice
@@ -100,7 +100,7 @@ MUTANTS: Mapping[str, Mutant] = {
     ),
     "letters-wait-for-room": Mutant(
         "a full disk refuses dead letters, which hold back their queue and retention",
-        ((letter_channel, "RESERVE_PARTS", 1 << 62),),
+        ((dead_letter_appends, "RESERVE_PARTS", 1 << 62),),
         scenarios.FULL_QUEUES,
     ),
     "old-bytes-judged-by-new-index": Mutant(

@@ -20,7 +20,7 @@ from kafkawire.apis import ApiKey
 from kraft.client.sharing.capacity import Ask
 from kraft.client.sharing.deliveries import PartitionId
 from kraft.client.sharing.requests import SessionRequests
-from kraft.server.broker.shares.led_partition import LedPartition
+from kraft.server.broker.shares.leader.driver import SharePartitionDriver
 from tests.chaos.test_cluster_simulation import in_a_child
 
 pytestmark = pytest.mark.cluster
@@ -80,5 +80,5 @@ def test_a_deposed_leader_delivers_no_finished_record() -> None:
 
 
 def test_without_the_lease_a_finished_record_returns() -> None:
-    with Mutant("no lease", ((LedPartition, "lacks_lease", lambda *_: False),)).applied():
+    with Mutant("no lease", ((SharePartitionDriver, "lacks_lease", lambda *_: False),)).applied():
         assert Anomaly.RETURNED_TASK in in_a_child(anomalies)

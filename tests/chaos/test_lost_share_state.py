@@ -9,7 +9,7 @@ from chaos.cluster.clients.workers import LastWorker, TaskWriter, Worker
 from chaos.cluster.plan import Plan
 from chaos.cluster.simulation import ClusterHistory
 from chaos.simulation.planting import Mutant
-from kraft.server.broker.coordination.share_groups import ShareGroupService
+from kraft.server.broker.shares.groups.service import ShareGroupService
 from tests.chaos.test_cluster_simulation import in_a_child
 
 pytestmark = pytest.mark.cluster

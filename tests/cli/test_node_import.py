@@ -47,13 +47,6 @@ def test_a_node_loads_no_certificate_authorities(given: dict[str, str]) -> None:
 
 
 NOT_WHILE_IDLE = (
-    "coordinator.group.share",
-    "coordinator.share",
-    "coordinator.share_state",
-    "kraft.server.broker.shares.leader",
-    "kraft.server.broker.shares.letter_channel",
-    "metadata.configs.share_settings",
-    "kafkawire.protocol.share_groups",
     # libraries of other features
     "cryptography",
     "jwt",

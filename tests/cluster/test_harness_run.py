@@ -353,12 +353,12 @@ async def test_without_a_free_port_nothing_is_started(tmp_path: Path) -> None:
 OMITS_DEAD_LETTERS = """
 import sys
 if "--node-id" in sys.orig_argv:
-    from kraft.server.broker.shares import dead_letters
+    from kraft.server.broker.shares.leader import dead_letter_writer
 
     async def send_nothing(*_):
         pass
 
-    dead_letters.send_letters = send_nothing
+    dead_letter_writer.send_dead_letters = send_nothing
 """
 QUEUE = ("--workload", "queue", "--clients", "kraft", "--nemesis", "kill", "--seed", "1", "--records", "600")
 

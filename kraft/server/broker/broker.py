@@ -22,8 +22,6 @@ from kraft.server.broker.coordination.groups import GroupCoordinator
 from kraft.server.broker.coordination.internal_topic_growth import InternalTopicGrowth
 from kraft.server.broker.coordination.internal_topics import InternalTopics
 from kraft.server.broker.coordination.producer_ids import ProducerIds
-from kraft.server.broker.coordination.share_wiring import ShareCoordination
-from kraft.server.broker.coordination.share_world import TASKS, ShareWorld
 from kraft.server.broker.coordination.transaction_wiring import Transactions, TransactionWorld
 from kraft.server.broker.disks.directory_watch import DirectoryWatch
 from kraft.server.broker.disks.durability import Durability, DurabilitySettings, SparedRecords
@@ -37,7 +35,6 @@ from kraft.server.broker.handlers import frame_handlers, message_handlers
 from kraft.server.broker.handlers.cluster.api_versions import api_versions
 from kraft.server.broker.handlers.records.fetch import FetchHandler
 from kraft.server.broker.handlers.records.fetch_sessions import ClientSessions
-from kraft.server.broker.handlers.shares import write_dead_letters
 from kraft.server.broker.handlers.stale_metadata import withhold_when_cut_off
 from kraft.server.broker.monitoring.high_watermarks import HighWatermarks
 from kraft.server.broker.monitoring.traffic import BrokerTraffic
@@ -73,7 +70,10 @@ from kraft.server.broker.peers.replica_streams import STREAM
 from kraft.server.broker.peers.size_reports import report_sizes
 from kraft.server.broker.peers.suspected_leaders import SuspectedLeaders
 from kraft.server.broker.quotas.client_quotas import ClientQuotas
+from kraft.server.broker.shares.context import TASKS, ShareContext
 from kraft.server.broker.shares.door import WRITE_DEAD_LETTERS, ShareDoor
+from kraft.server.broker.shares.leader.dead_letter_appends import receive_dead_letters
+from kraft.server.broker.shares.shares import ShareCoordination
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.stepping.spread import spread
@@ -288,7 +288,7 @@ def _coordination(base: _Base, isolation: Isolation, durability: Durability) -> 
     )
     growth = InternalTopicGrowth(node_id, base.configuration, base.metadata, base.controller)
     topics = InternalTopics(base.configuration, base.metadata, base.controller)
-    sharing = ShareWorld(
+    sharing = ShareContext(
         base.configuration,
         base.clock,
         base.metadata,
@@ -444,7 +444,7 @@ class BrokerServer:
         own.handle(TASKS, self._count_tasks)
         own.handle(PING, self._membership.isolation.answer)
         self.transactions.register(own)
-        own.handle(WRITE_DEAD_LETTERS, partial(write_dead_letters, self.context))
+        own.handle(WRITE_DEAD_LETTERS, lambda _link, value: receive_dead_letters(self.context, value))
         self._coordination.sharing.register(own)
         for method, handler in own.calls.items():
             handlers.handle(method, self._base.neighbours.registered_only(handler))
@@ -456,12 +456,12 @@ class BrokerServer:
         image = self.metadata.image
         if SHARE_GROUP_STATE not in image.topics or not allows(image, Level.QUEUES):
             return SparedRecords({}, is_complete=image.offset >= 0)
-        from kraft.server.broker.shares.waiting_letters import resume_letters
+        from kraft.server.broker.shares.leader.waiting_dead_letters import resume_letters
 
         return await resume_letters(self.context)
 
     def _count_tasks(self, _link: object, questions: object) -> CallResult:
-        from kraft.server.broker.monitoring.share_tasks import answer_coordinator
+        from kraft.server.broker.shares.groups.task_counts import answer_coordinator
 
         return CallResult(answer_coordinator(self.context, questions))
 

@@ -12,7 +12,6 @@ from kraft.server.broker.access.rights import ClientRights
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.coordination.groups import GroupCoordinator
 from kraft.server.broker.coordination.internal_topics import InternalTopics
-from kraft.server.broker.coordination.share_wiring import ShareCoordination
 from kraft.server.broker.coordination.transaction_wiring import Transactions
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.log_moves import LogMoves
@@ -25,11 +24,12 @@ from kraft.server.broker.peers.metadata_cache import MetadataCache
 from kraft.server.broker.peers.suspected_leaders import SuspectedLeaders
 from kraft.server.broker.quotas.client_quotas import ClientQuotas
 from kraft.server.broker.shares.door import ShareDoor
+from kraft.server.broker.shares.shares import ShareCoordination
 from kraft.server.stepping.turns import Turns
 from replication.replicas import Replicas
 
 if TYPE_CHECKING:
-    from kraft.server.broker.coordination.share_state.access import ShareStates
+    from kraft.server.broker.shares.state.persister import StatePersister
 
 
 class AdminContext(msgspec.Struct, frozen=True):
@@ -64,6 +64,6 @@ class BrokerContext(AdminContext, frozen=True):
     telemetry: ClientInstances = msgspec.field(default_factory=ClientInstances)
     shares: ShareDoor = msgspec.field(default_factory=ShareDoor)
 
-    def share_states(self) -> ShareStates:
+    def share_states(self) -> StatePersister:
         """The stored state of share partitions. Its code is loaded at the first call."""
         return self.share_coordination.states()

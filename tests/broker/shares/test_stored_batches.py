@@ -9,8 +9,8 @@ from coordinator.share.partition import REPAIR_PAUSE, DeadRecord, SharePartition
 from coordinator.share_state.values import StoredState
 from kafkawire.batches.control_records import ControlType, build_control_batch
 from kafkawire.records import BATCH_OVERHEAD, build_batch
-from kraft.server.broker.shares.letters import PREFIX, LetterReader
-from kraft.server.broker.shares.stored_batches import WINDOW, KeptBytes, StoredBatches
+from kraft.server.broker.shares.leader.dead_letters import PREFIX, DeadLetterReader
+from kraft.server.broker.shares.leader.stored_batches import WINDOW, KeptBytes, StoredBatches
 from logstore.log import Origin
 from logstore.steps import run
 from metadata.configs.share_settings import ShareSettings
@@ -83,7 +83,7 @@ class Queue:
     def letters(self, *offsets: int) -> dict[int, bytes | None]:
         """The value of each letter that can be written now; None if the letter says `record.missing`."""
         dead = [DeadRecord(offset, 1, is_rejected=True) for offset in offsets]
-        letters = run(LetterReader(self.replica, "g", dead, copies=True, read_committed=True).read())
+        letters = run(DeadLetterReader(self.replica, "g", dead, copies=True, read_committed=True).read())
         assert all((MISSING in each.headers) == (each.value is None) for each in letters)
         return {each.offset: each.value for each in letters}
 

@@ -7,8 +7,7 @@ unless its row says `InHandler`.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from importlib import import_module
-from typing import Any, Final
+from typing import Final
 
 from kafkawire.access.acls import AclOperation
 from kafkawire.apis import ApiKey
@@ -18,7 +17,6 @@ from kraft.server.broker.access.declarations import (
     InHandler,
     Open,
     Permission,
-    Screen,
     Whole,
     either,
     on_cluster,
@@ -26,6 +24,7 @@ from kraft.server.broker.access.declarations import (
     on_transaction,
 )
 from kraft.server.broker.access.items import cluster, configs, groups, offsets, records, topics, transactions
+from kraft.server.broker.shares.groups import permissions as shares
 
 _MEMBER: Final = (on_group(AclOperation.READ),)
 _PRODUCER: Final = (on_transaction(),)
@@ -33,17 +32,6 @@ _DESCRIBE: Final = (on_cluster(AclOperation.DESCRIBE),)
 _ALTER: Final = (on_cluster(AclOperation.ALTER),)
 _DESCRIBE_CONFIGS: Final = (on_cluster(AclOperation.DESCRIBE_CONFIGS),)
 _ALTER_CONFIGS: Final = (on_cluster(AclOperation.ALTER_CONFIGS),)
-
-
-def _of_share_groups(name: str) -> Screen:
-    """A function of `items.share_groups`. Only a broker that gets such a request imports the module."""
-    module = "kraft.server.broker.access.items.share_groups"
-
-    def screen(*arguments: Any) -> Any:
-        return getattr(import_module(module), name)(*arguments)
-
-    return screen
-
 
 OFFSET_COMMITS: Final = Whole(_MEMBER, offsets.refuse_commit, then=offsets.offset_commit)
 """The checks of OffsetCommit's general path."""
@@ -80,14 +68,14 @@ PERMISSIONS: Final[Mapping[ApiKey, Permission]] = {
     ApiKey.OFFSET_FETCH: EachItem(offsets.offset_fetch),
     ApiKey.OFFSET_DELETE: Whole((on_group(AclOperation.DELETE),), refusals.plain, then=offsets.offset_delete),
     # share groups
-    ApiKey.SHARE_GROUP_HEARTBEAT: Whole(_MEMBER, refusals.plain, then=_of_share_groups("subscription")),
-    ApiKey.SHARE_GROUP_DESCRIBE: EachItem(_of_share_groups("describe")),
+    ApiKey.SHARE_GROUP_HEARTBEAT: Whole(_MEMBER, refusals.plain, then=shares.subscription),
+    ApiKey.SHARE_GROUP_DESCRIBE: EachItem(shares.describe),
     ApiKey.SHARE_FETCH: InHandler("takes bytes; needs READ on the group and each topic, at each acquisition"),
     ApiKey.SHARE_ACKNOWLEDGE: InHandler("takes bytes; needs READ on the group, and on each topic"),
-    ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS: EachItem(_of_share_groups("describe_offsets")),
-    ApiKey.ALTER_SHARE_GROUP_OFFSETS: Whole(_MEMBER, refusals.plain, then=_of_share_groups("alter_offsets")),
+    ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS: EachItem(shares.describe_offsets),
+    ApiKey.ALTER_SHARE_GROUP_OFFSETS: Whole(_MEMBER, refusals.plain, then=shares.alter_offsets),
     ApiKey.DELETE_SHARE_GROUP_OFFSETS: Whole(
-        (on_group(AclOperation.DELETE),), refusals.plain, then=_of_share_groups("delete_offsets")
+        (on_group(AclOperation.DELETE),), refusals.plain, then=shares.delete_offsets
     ),
     # transactions
     ApiKey.INIT_PRODUCER_ID: Whole((transactions.producer_id,), refusals.init_producer_id),

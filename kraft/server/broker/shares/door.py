@@ -15,7 +15,7 @@ WRITE_DEAD_LETTERS: Final = "shares.write_dead_letters"
 
 
 class Leader(Protocol):
-    """See `ShareLeader`."""
+    """See `SharePartitionManager`."""
 
     def summaries(self) -> Iterator[ShareSummary]: ...
 
@@ -27,7 +27,7 @@ class Leader(Protocol):
 
 
 class ShareDoor:
-    """Stands for the `ShareLeader`, also while there is none. `peer` gives the link to another broker."""
+    """Stands for the `SharePartitionManager`. `peer` gives the link to another broker."""
 
     def __init__(self, peer: Callable[[int], Peer | None] = lambda _broker_id: None) -> None:
         self.peer = peer

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.private.queues import PartitionTasks
 from kraft.server.broker.broker import BrokerServer
-from kraft.server.broker.monitoring.share_tasks import count_tasks
+from kraft.server.broker.shares.groups.task_counts import count_tasks
 from kraft.server.metrics.catalogue import QueueMetrics
 from kraft.server.metrics.exposition import Exposition, label
 from kraft.server.metrics.naming import MetricSpec

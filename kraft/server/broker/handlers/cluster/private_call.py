@@ -68,7 +68,7 @@ class PrivateCallHandler:
         return await self._context.controller.forward_private(call.name, argument, timeout)
 
     async def _tasks(self, request: Request, group_ids: list[str]) -> list[GroupTasks]:
-        from kraft.server.broker.monitoring.share_tasks import count_tasks
+        from kraft.server.broker.shares.groups.task_counts import count_tasks
 
         if len(group_ids) > MAX_GROUPS:
             raise KafkaError(ErrorCode.INVALID_REQUEST, f"a call names at most {MAX_GROUPS} groups")

@@ -1,37 +1,35 @@
-"""Requests of a share group's members to a partition's leader. Their code loads at the first request."""
+"""Requests of share groups: to a partition's leader, and to a group's coordinator."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Mapping
+from collections.abc import Mapping
 from functools import cache
-from typing import TYPE_CHECKING
 
 from kafkawire.apis import ApiKey
 from kraft.server.broker.context import BrokerContext
-from kraft.server.broker.network.dispatch import FrameHandler
-from kraft.server.transport.messages import CallResult
-from kraft.server.transport.server.link import Link
-
-if TYPE_CHECKING:
-    from kraft.server.broker.handlers.shares.share_requests import ShareRequests
+from kraft.server.broker.handlers.shares.alter_share_group_offsets import AlterShareGroupOffsetsHandler
+from kraft.server.broker.handlers.shares.delete_share_group_offsets import DeleteShareGroupOffsetsHandler
+from kraft.server.broker.handlers.shares.describe_share_group_offsets import DescribeShareGroupOffsetsHandler
+from kraft.server.broker.handlers.shares.share_group_describe import ShareGroupDescribeHandler
+from kraft.server.broker.handlers.shares.share_group_heartbeat import ShareGroupHeartbeatHandler
+from kraft.server.broker.handlers.shares.share_requests import ShareRequests
+from kraft.server.broker.network.dispatch import FrameHandler, MessageHandler
 
 
 def frame_handlers(context: BrokerContext) -> Mapping[ApiKey, FrameHandler]:
     """Frequent requests: their handlers read and write the bytes themselves."""
-
-    @cache
-    def requests() -> ShareRequests:
-        from kraft.server.broker.handlers.shares.share_requests import ShareRequests
-
-        return ShareRequests(context)
-
+    requests = cache(lambda: ShareRequests(context))
     return dict.fromkeys(
         (ApiKey.SHARE_FETCH, ApiKey.SHARE_ACKNOWLEDGE), lambda request: requests().handle(request)
     )
 
 
-def write_dead_letters(context: BrokerContext, _link: Link, value: object) -> Awaitable[CallResult]:
-    """Answer another broker's WRITE_DEAD_LETTERS."""
-    from kraft.server.broker.shares.letter_channel import receive_letters
-
-    return receive_letters(context, value)
+def message_handlers(context: BrokerContext) -> Mapping[ApiKey, MessageHandler]:
+    """Requests that are decoded as messages."""
+    return {
+        ApiKey.SHARE_GROUP_HEARTBEAT: ShareGroupHeartbeatHandler(context),
+        ApiKey.SHARE_GROUP_DESCRIBE: ShareGroupDescribeHandler(context),
+        ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS: DescribeShareGroupOffsetsHandler(context),
+        ApiKey.ALTER_SHARE_GROUP_OFFSETS: AlterShareGroupOffsetsHandler(context),
+        ApiKey.DELETE_SHARE_GROUP_OFFSETS: DeleteShareGroupOffsetsHandler(context),
+    }

@@ -16,7 +16,7 @@ from kafkawire.frequent.share_responses import ShareResult, encode_share_respons
 from kraft.server.broker.handlers.records.leader_hints import endpoints_of_hints, leader_hint
 from kraft.server.broker.network.dispatch import Request, close_after
 from kraft.server.broker.network.response_slot import ResponseSlot
-from kraft.server.broker.shares.leader import ShareLeader
+from kraft.server.broker.shares.leader.manager import SharePartitionManager
 
 Acknowledgements = Mapping[TopicIdPartition, Sequence[AcknowledgementBatch]]
 
@@ -25,7 +25,7 @@ class ShareCall:
     """One request of a share session. `request` must not have the connection's buffer."""
 
     def __init__(
-        self, leader: ShareLeader, request: Request, session: ShareSession, slot: ResponseSlot
+        self, leader: SharePartitionManager, request: Request, session: ShareSession, slot: ResponseSlot
     ) -> None:
         self._leader = leader
         self._context = leader.world.context

@@ -25,14 +25,14 @@ from kraft.server.broker.handlers.request_timeouts import MAX_TIMEOUT
 from kraft.server.broker.handlers.shares.share_acknowledge import ShareCall
 from kraft.server.broker.network.dispatch import Request, close_after
 from kraft.server.broker.network.response_slot import ResponseSlot
-from kraft.server.broker.shares.leader import ShareLeader
-from kraft.server.broker.shares.led_partition import LedPartition
+from kraft.server.broker.shares.leader.driver import SharePartitionDriver
+from kraft.server.broker.shares.leader.manager import SharePartitionManager
 from logstore.log import LogSlice
 
 WAIT_AFTER_ERROR: Final = 0.1
 """Longest wait in seconds of a fetch whose errors the client knows already. New errors do not wait."""
 LEASE_WAIT: Final = 2.0
-"""Seconds for which any fetch may wait while records lack only the leader's lease (see `LedPartition`)."""
+"""Seconds for which any fetch may wait while records lack only the leader's lease."""
 _RECORD_LIMIT: Final = 1
 """The acquire mode that obeys MaxRecords exactly (KIP-1206)."""
 
@@ -47,7 +47,7 @@ class ShareFetch(ShareCall):
 
     def __init__(
         self,
-        leader: ShareLeader,
+        leader: SharePartitionManager,
         request: Request,
         session: ShareSession,
         slot: ResponseSlot,
@@ -64,8 +64,8 @@ class ShareFetch(ShareCall):
         self._lacks_lease = False
         self.only_watches = message.max_records <= 0
         self._errors: dict[TopicIdPartition, ErrorCode] = {}
-        self._partitions: list[LedPartition] = []
-        self._watched: dict[LedPartition, None] = {}
+        self._partitions: list[SharePartitionDriver] = []
+        self._watched: dict[SharePartitionDriver, None] = {}
         self._timer: asyncio.TimerHandle | None = None
         self.is_over = False
         self.successor: ShareFetch | None = None

@@ -29,7 +29,7 @@ from kraft.server.broker.handlers.shares.share_fetch import ShareFetch, longest_
 from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.dispatch import Request, continue_in_turns
 from kraft.server.broker.network.response_slot import ResponseSlot
-from kraft.server.broker.shares.leader import leader_of
+from kraft.server.broker.shares.leader.manager import leader_of
 from metadata.levels import require_share_groups
 
 MAX_MEMBER_ID_LENGTH: Final = 36

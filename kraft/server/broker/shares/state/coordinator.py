@@ -17,8 +17,8 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.coordination.group_wiring import led_partitions
 from kraft.server.broker.coordination.host import resolve
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeWorld
-from kraft.server.broker.coordination.share_state.tasks import OwnedTasks
-from kraft.server.broker.coordination.share_world import ShareWorld
+from kraft.server.broker.shares.context import ShareContext
+from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.transport.messages import CallResult
 from metadata.image import SHARE_GROUP_STATE
 from replication.log_starts import delete_records
@@ -35,7 +35,7 @@ Outcome: TypeAlias = int | PackedState | list[tuple[bytes, int]] | None
 class ShareCoordinator:
     """Coordinates the share partitions whose partitions of `__share_group_state` this broker leads."""
 
-    def __init__(self, world: ShareWorld, tasks: OwnedTasks) -> None:
+    def __init__(self, world: ShareContext, tasks: OwnedTasks) -> None:
         number = world.configuration.number
         config = ShareStateConfig(
             number("share.coordinator.snapshot.update.records.per.snapshot"),

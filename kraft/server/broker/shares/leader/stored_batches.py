@@ -25,7 +25,7 @@ from kafkawire.codec.varints import read_varint
 from kafkawire.compression import decompress
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, headers, read_header
-from kraft.server.broker.shares.unreadable import can_be_repaired, end_of_unreadable
+from kraft.server.broker.shares.leader.unreadable import can_be_repaired, end_of_unreadable
 from logstore.disk.storage import StorageError
 from logstore.log import Log, LogSlice
 from replication.partition import LocalReplica

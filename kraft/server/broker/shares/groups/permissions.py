@@ -1,4 +1,4 @@
-"""Checks the groups and topics of requests about share groups. Imported with the first such request."""
+"""Checks the groups and topics of requests about share groups."""
 
 from __future__ import annotations
 

@@ -9,7 +9,7 @@ from kraft.server.security.audit import Action
 from metadata.configs.sponsors import sponsor_of
 
 
-class LetterRights:
+class DeadLetterRights:
     """The present rights of a group's sponsor. A group without a sponsor has all rights."""
 
     def __init__(self, context: BrokerContext, group_id: str) -> None:

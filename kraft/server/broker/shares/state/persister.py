@@ -19,7 +19,8 @@ from coordinator.share_state.shard import PackedState
 from coordinator.share_state.values import UNSET, ShareKey, StateWrite, StoredState
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.coordination.host import resolve
-from kraft.server.broker.coordination.share_state.coordinator import (
+from kraft.server.broker.shares.context import APPLY, FORGET, ShareContext
+from kraft.server.broker.shares.state.coordinator import (
     COMMANDS_PER_CALL,
     INITIALIZE,
     READ,
@@ -32,8 +33,7 @@ from kraft.server.broker.coordination.share_state.coordinator import (
     ShareCoordinator,
     outcome_of,
 )
-from kraft.server.broker.coordination.share_state.tasks import OwnedTasks
-from kraft.server.broker.coordination.share_world import APPLY, FORGET, ShareWorld
+from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
 from metadata.image import SHARE_GROUP_STATE
@@ -94,14 +94,14 @@ def _place(key: ShareKey, partitions: int) -> tuple[int, bytes]:
 _known_place = lru_cache(16_384)(_place)
 
 
-class ShareStates:
+class StatePersister:
     """The stored state of all share partitions.
 
     The errors are FENCED_LEADER_EPOCH, FENCED_STATE_EPOCH, UNKNOWN_TOPIC_OR_PARTITION for a share partition
     without a state, and COORDINATOR_NOT_AVAILABLE, after which a change may or may not be stored.
     """
 
-    def __init__(self, world: ShareWorld) -> None:
+    def __init__(self, world: ShareContext) -> None:
         self.tasks = OwnedTasks(world.on_failure)
         self.coordinator = ShareCoordinator(world, self.tasks)
         self.on_reset: list[Callable[[ShareKey], None]] = []

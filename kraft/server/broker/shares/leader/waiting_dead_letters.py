@@ -14,8 +14,8 @@ from kafkawire.errors import KafkaError
 from kraft.process.events import Events
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.disks.durability import SparedRecords
-from kraft.server.broker.shares.leader import leader_of
-from kraft.server.broker.shares.letter_rights import LetterRights
+from kraft.server.broker.shares.leader.dead_letter_rights import DeadLetterRights
+from kraft.server.broker.shares.leader.manager import leader_of
 
 _TOPIC_NAME: Final = "errors.deadletterqueue.topic.name"
 _EVENTS: Final = Events("shares")
@@ -33,7 +33,7 @@ async def resume_letters(context: BrokerContext) -> SparedRecords:
         key = share.topic_id.bytes, share.partition
         if (replica := context.replicas.by_key(key)) is None:
             continue
-        holds = LetterRights(context, share.group_id).may_hold(replica.topic)
+        holds = DeadLetterRights(context, share.group_id).may_hold(replica.topic)
         with suppress(KafkaError):  # another broker leads the partition
             holds &= not leader_of(context).resume(share.group_id, key).letters_give_way
         if holds:

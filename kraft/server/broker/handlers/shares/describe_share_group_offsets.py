@@ -16,9 +16,9 @@ from kafkawire.protocol.share_groups.describe_share_group_offsets import (
     DescribeShareGroupOffsetsResponse,
 )
 from kraft.server.broker.context import BrokerContext
-from kraft.server.broker.coordination.share_groups import ShareOffset
 from kraft.server.broker.handlers.long_lists import process_each
 from kraft.server.broker.network.dispatch import Request
+from kraft.server.broker.shares.groups.service import ShareOffset
 from kraft.server.stepping.steps import Steps
 from metadata.levels import require_share_groups
 

@@ -5,40 +5,40 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from kraft.server.broker.coordination.share_world import APPLY, FORGET, RESTORE, ShareWorld
+from kraft.server.broker.shares.context import APPLY, FORGET, RESTORE, ShareContext
 from kraft.server.transport.server.handlers import Handlers
 from metadata.delta import MetadataDelta
 from metadata.image import SHARE_GROUP_STATE
 from metadata.levels import Level, allows
 
 if TYPE_CHECKING:
-    from kraft.server.broker.coordination.share_groups import ShareGroupService
-    from kraft.server.broker.coordination.share_state.access import ShareStates
+    from kraft.server.broker.shares.groups.service import ShareGroupService
+    from kraft.server.broker.shares.state.persister import StatePersister
 
 
 class ShareCoordination:
     """Forwards the broker's events to the parts that are loaded."""
 
-    def __init__(self, world: ShareWorld) -> None:
+    def __init__(self, world: ShareContext) -> None:
         self._world = world
-        self._states: ShareStates | None = None
+        self._states: StatePersister | None = None
         self._groups: ShareGroupService | None = None
         self._is_used = asyncio.Event()
         world.groups.share_service = self.groups
 
-    def states(self) -> ShareStates:
+    def states(self) -> StatePersister:
         """The stored state of all share partitions, wherever their coordinators are."""
         if self._states is None:
-            from kraft.server.broker.coordination.share_state.access import ShareStates
+            from kraft.server.broker.shares.state.persister import StatePersister
 
-            self._states = ShareStates(self._world)
+            self._states = StatePersister(self._world)
             self._is_used.set()
         return self._states
 
     def groups(self) -> ShareGroupService:
         """The share groups that this broker coordinates."""
         if self._groups is None:
-            from kraft.server.broker.coordination.share_groups import ShareGroupService
+            from kraft.server.broker.shares.groups.service import ShareGroupService
 
             self._groups = ShareGroupService(self._world, self.states())
         return self._groups

@@ -16,10 +16,10 @@ from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, build_batch
 from kraft.process.events import Events
-from kraft.server.broker.shares.letter_channel import NO_ROOM, send_letters
-from kraft.server.broker.shares.letter_rights import LetterRights
-from kraft.server.broker.shares.letters import Letter, LetterReader, grouped
-from kraft.server.broker.shares.world import LeaderWorld
+from kraft.server.broker.shares.leader.context import LeaderContext
+from kraft.server.broker.shares.leader.dead_letter_appends import NO_ROOM, send_dead_letters
+from kraft.server.broker.shares.leader.dead_letter_rights import DeadLetterRights
+from kraft.server.broker.shares.leader.dead_letters import DeadLetterReader, Letter, grouped
 from logstore.disk.storage import StorageError
 from logstore.steps import guarded, in_thread
 from metadata.configs.keys import TOPIC_KEYS, value_of
@@ -44,7 +44,7 @@ class DeadLetters:
 
     def __init__(
         self,
-        world: LeaderWorld,
+        world: LeaderContext,
         replica: LocalReplica,
         core: SharePartition,
         events: Events,
@@ -66,8 +66,8 @@ class DeadLetters:
         is_full = isinstance(self._role, LeaderRole) and bool(self._role.full)
         return is_full and self.problem is not None and self.problem.code is NO_ROOM
 
-    def _rights(self) -> LetterRights:
-        return LetterRights(self._context, self._core.key.group_id)
+    def _rights(self) -> DeadLetterRights:
+        return DeadLetterRights(self._context, self._core.key.group_id)
 
     def _hold_retention(self) -> None:
         oldest = next(self._core.dead_records(), None)
@@ -128,7 +128,7 @@ class DeadLetters:
             config = self._context.configuration.log_config(self._context.metadata.image, topic.name)
             limit = min(config.max_message_bytes, config.segment_bytes)
             copies, committed = core.settings.dead_letter_copies_record, core.settings.read_committed
-            reader = LetterReader(
+            reader = DeadLetterReader(
                 self._replica, core.key.group_id, dead, copies=copies, read_committed=committed
             )
             for group in grouped(await self._read(reader), limit - BATCH_OVERHEAD):
@@ -152,7 +152,7 @@ class DeadLetters:
         self.problem = None
         self._on_archived()
 
-    async def _read(self, reader: LetterReader) -> list[Letter]:
+    async def _read(self, reader: DeadLetterReader) -> list[Letter]:
         def check_role() -> None:
             if self._replica.role is not self._role:
                 raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
@@ -172,7 +172,7 @@ class DeadLetters:
         return await self._world.records.search(in_thread(lambda: build_batch(records, compression=codec)))
 
     async def _send(self, topic: TopicImage, group: list[Letter], batch: bytes) -> None:
-        await send_letters(self._context, topic, self._replica.index % len(topic.partitions), batch)
+        await send_dead_letters(self._context, topic, self._replica.index % len(topic.partitions), batch)
         for letter in group:
             self._core.archive(letter.offset, has_dead_letter=True)
         self._on_archived()

@@ -12,8 +12,8 @@ from kafkawire.batches.reader import parse_records
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, DecodedRecord, RawRecord, check_crc, read_header
-from kraft.server.broker.shares.stored_batches import is_aborted
-from kraft.server.broker.shares.unreadable import can_be_repaired, end_of_unreadable
+from kraft.server.broker.shares.leader.stored_batches import is_aborted
+from kraft.server.broker.shares.leader.unreadable import can_be_repaired, end_of_unreadable
 from logstore.segments.stored_records import visit_records
 from logstore.steps import LogSteps
 from replication.partition import LocalReplica
@@ -42,7 +42,7 @@ class Letter(NamedTuple):
     """The codec of the record's batch."""
 
 
-class LetterReader:
+class DeadLetterReader:
     """Reads the letters of ascending records. With `copies`, the letters get keys and values.
 
     With `read_committed`, no letter has a record that may be aborted, since a replay would commit the record.

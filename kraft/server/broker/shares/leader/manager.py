@@ -10,25 +10,25 @@ from coordinator.share_state.values import ShareKey
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.context import BrokerContext
-from kraft.server.broker.shares.led_partition import LedPartition
-from kraft.server.broker.shares.world import LeaderWorld
+from kraft.server.broker.shares.leader.context import LeaderContext
+from kraft.server.broker.shares.leader.driver import SharePartitionDriver
 from metadata.delta import MetadataDelta
 
 
-class ShareLeader:
+class SharePartitionManager:
     """Finds, creates and drops the share partitions, and connects them with the share sessions."""
 
     def __init__(self, context: BrokerContext) -> None:
-        self.world = LeaderWorld(context)
+        self.world = LeaderContext(context)
         self.sessions = ShareSessions(context.configuration.number("group.share.max.share.sessions"))
         self._replicas = context.replicas
-        self._groups: dict[str, dict[TopicIdPartition, LedPartition]] = {}
+        self._groups: dict[str, dict[TopicIdPartition, SharePartitionDriver]] = {}
         self._is_closed = False
         self.world.states.on_reset.append(self._reset)
 
     # -- share partitions -------------------------------------------------------------------------
 
-    def loaded(self, group_id: str, key: TopicIdPartition) -> LedPartition | None:
+    def loaded(self, group_id: str, key: TopicIdPartition) -> SharePartitionDriver | None:
         """The share partition, if it exists. Raises KafkaError unless this broker leads the partition."""
         role = self._replicas.find(*key).leads()
         if self._is_closed:
@@ -39,32 +39,32 @@ class ShareLeader:
             return None
         return led
 
-    def lead(self, session: ShareSession, key: TopicIdPartition) -> LedPartition:
+    def lead(self, session: ShareSession, key: TopicIdPartition) -> SharePartitionDriver:
         """The share partition for a fetch, which may be loading. Raises like `loaded`."""
         led = self.loaded(session.group_id, key) or self._create(session.group_id, key)
         led.attach(session)
         return led
 
-    def resume(self, group_id: str, key: TopicIdPartition) -> LedPartition:
+    def resume(self, group_id: str, key: TopicIdPartition) -> SharePartitionDriver:
         """Load a share partition for the sake of its dead letters. Raises like `loaded`."""
         if (led := self.loaded(group_id, key)) is None:
             led = self._create(group_id, key)
             led.load_alone()
         return led
 
-    def _create(self, group_id: str, key: TopicIdPartition) -> LedPartition:
-        led = LedPartition(self.world, group_id, self._replicas.find(*key), self._forget)
+    def _create(self, group_id: str, key: TopicIdPartition) -> SharePartitionDriver:
+        led = SharePartitionDriver(self.world, group_id, self._replicas.find(*key), self._forget)
         self._groups.setdefault(group_id, {})[key] = led
         return led
 
-    def _get(self, group_id: str, key: TopicIdPartition) -> LedPartition | None:
+    def _get(self, group_id: str, key: TopicIdPartition) -> SharePartitionDriver | None:
         group = self._groups.get(group_id)
         return None if group is None else group.get(key)
 
-    def _all(self) -> list[LedPartition]:
+    def _all(self) -> list[SharePartitionDriver]:
         return [led for group in self._groups.values() for led in group.values()]
 
-    def _forget(self, led: LedPartition) -> None:
+    def _forget(self, led: SharePartitionDriver) -> None:
         group = self._groups[led.group_id]
         del group[led.replica.key]
         if not group:
@@ -125,9 +125,9 @@ class ShareLeader:
         await self.world.tasks_ended()
 
 
-def leader_of(context: BrokerContext) -> ShareLeader:
-    """The broker's `ShareLeader`, which is created at its first use."""
+def leader_of(context: BrokerContext) -> SharePartitionManager:
+    """The broker's `SharePartitionManager`, which is created at its first use."""
     leader = context.shares.leader
-    if not isinstance(leader, ShareLeader):
-        leader = context.shares.leader = ShareLeader(context)
+    if not isinstance(leader, SharePartitionManager):
+        leader = context.shares.leader = SharePartitionManager(context)
     return leader

@@ -22,8 +22,8 @@ from coordinator.share_state.values import UNSET, ShareKey, StoredState
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.queues import GroupTasks, PartitionTasks, TaskCounts
 from kraft.server.broker.context import BrokerContext
-from kraft.server.broker.coordination.share_world import TASKS
-from kraft.server.broker.shares.oldest import timestamp_at
+from kraft.server.broker.shares.context import TASKS
+from kraft.server.broker.shares.leader.oldest import timestamp_at
 from kraft.server.transport.errors import PeerError
 from metadata.configs.share_settings import ShareSettings, share_settings
 

@@ -23,10 +23,10 @@ FORGET: Final = "shares.forget"
 RESTORE: Final = "shares.restore"
 """Tells a group's coordinator that a partition's leader has found no state."""
 TASKS: Final = "shares.tasks"
-"""Asks a partition's leader for the figures of share partitions; see `monitoring/share_tasks.py`."""
+"""Asks a partition's leader for the figures of share partitions; see `groups/task_counts.py`."""
 
 
-class ShareWorld(msgspec.Struct, frozen=True):
+class ShareContext(msgspec.Struct, frozen=True):
     """`peer` returns the link to a broker, and `sync` writes logs to their disks."""
 
     configuration: BrokerConfiguration

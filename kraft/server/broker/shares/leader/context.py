@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.records.record_work import RecordWork
-from kraft.server.broker.shares.stored_batches import KeptBytes
+from kraft.server.broker.shares.leader.stored_batches import KeptBytes
 from metadata.configs.share_settings import KnownShareSettings, ShareSettings
 from metadata.levels import SHARE_VERSION, level_of
 
@@ -18,7 +18,7 @@ _DEAD_LETTERS_FROM = 2
 """The level of `share.version` that has dead letters (KIP-1191)."""
 
 
-class LeaderWorld:
+class LeaderContext:
     """The broker, the stored states, the groups' settings, and the background tasks."""
 
     def __init__(self, context: BrokerContext) -> None:

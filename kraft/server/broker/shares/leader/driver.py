@@ -1,6 +1,6 @@
 """The shell of one share partition: loads and writes its state, keeps its timer, and serves waiting fetches.
 
-A `LedPartition` lasts for one leader epoch and one state epoch. It is unloaded when no share session names it
+A driver lasts for one leader epoch and one state epoch. It is unloaded when no share session names it
 and the stored state has everything.
 
 A deposed leader must not hand out a record that its successor has finished, so acquisitions need a *lease*:
@@ -30,10 +30,10 @@ from coordinator.share_state.values import UNSET, ShareKey, StoredState
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.events import Events
-from kraft.server.broker.shares.dead_letters import DeadLetters
-from kraft.server.broker.shares.oldest import NO_TIMESTAMP, timestamp_at
-from kraft.server.broker.shares.stored_batches import Payload, StoredBatches
-from kraft.server.broker.shares.world import LeaderWorld
+from kraft.server.broker.shares.leader.context import LeaderContext
+from kraft.server.broker.shares.leader.dead_letter_writer import DeadLetters
+from kraft.server.broker.shares.leader.oldest import NO_TIMESTAMP, timestamp_at
+from kraft.server.broker.shares.leader.stored_batches import Payload, StoredBatches
 from logstore.disk.storage import StorageError
 from logstore.steps import guarded
 from replication.leader import LeaderRole
@@ -75,15 +75,15 @@ class AwaitedWrite(Protocol):
     def stored(self, key: TopicIdPartition, code: ErrorCode) -> None: ...
 
 
-class LedPartition:
+class SharePartitionDriver:
     """One share partition on its leader. `on_closed` is called when its life ends."""
 
     def __init__(
         self,
-        world: LeaderWorld,
+        world: LeaderContext,
         group_id: str,
         replica: LocalReplica,
-        on_closed: Callable[[LedPartition], None],
+        on_closed: Callable[[SharePartitionDriver], None],
     ) -> None:
         self.group_id = group_id
         self.replica = replica

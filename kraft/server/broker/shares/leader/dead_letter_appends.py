@@ -33,7 +33,7 @@ NO_ROOM: Final = ErrorCode.THROTTLING_QUOTA_EXCEEDED
 _ACKS_ALL: Final = -1
 
 
-async def send_letters(context: BrokerContext, topic: TopicImage, index: int, batch: bytes) -> None:
+async def send_dead_letters(context: BrokerContext, topic: TopicImage, index: int, batch: bytes) -> None:
     """Return when the batch is committed. Raises KafkaError."""
     leader = topic.partitions[index].leader
     if leader == context.node_id:
@@ -48,7 +48,7 @@ async def send_letters(context: BrokerContext, topic: TopicImage, index: int, ba
         raise KafkaError(ErrorCode.NETWORK_EXCEPTION, f"broker {leader} does not answer") from error
 
 
-async def receive_letters(context: BrokerContext, value: Any) -> CallResult:
+async def receive_dead_letters(context: BrokerContext, value: Any) -> CallResult:
     """Answer WRITE_DEAD_LETTERS."""
     topic_id, index, batch = value
     await _write(context, topic_id, index, batch)

@@ -29,10 +29,10 @@ from coordinator.share_state.values import UNSET, ShareKey
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.events import Events
-from kraft.server.broker.coordination.share_state.access import ShareStates
-from kraft.server.broker.coordination.share_state.coordinator import DELETE, INITIALIZE, RESET
-from kraft.server.broker.coordination.share_world import RESTORE, ShareWorld
 from kraft.server.broker.monitoring.high_watermarks import HighWatermarks, OffsetRange
+from kraft.server.broker.shares.context import RESTORE, ShareContext
+from kraft.server.broker.shares.state.coordinator import DELETE, INITIALIZE, RESET
+from kraft.server.broker.shares.state.persister import StatePersister
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
 from metadata.image import CONSUMER_OFFSETS, SHARE_GROUP_STATE
@@ -57,7 +57,7 @@ class ShareOffset(NamedTuple):
 class ShareGroupService:
     """The share groups that this broker coordinates. Methods raise KafkaError as `ShareGroups` does."""
 
-    def __init__(self, world: ShareWorld, states: ShareStates) -> None:
+    def __init__(self, world: ShareContext, states: StatePersister) -> None:
         self._world = world
         self._groups = world.groups
         self._states = states
