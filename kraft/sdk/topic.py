@@ -169,7 +169,7 @@ class AsyncTopic(TypedTopic[K, V]):
         """Make a worker of the queue `name`: `async with topic.queue("resize") as queue`.
 
         Any number of workers share the topic's records as tasks, whatever the number of partitions. The queue
-        is a share group, and needs kraft-node 0.5 or Apache Kafka 4.2.
+        is a share group, and needs kraft-node or Apache Kafka 4.2.
         """
         from kraft.sdk.queues.queue import Queue
 
