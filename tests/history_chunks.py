@@ -1,11 +1,16 @@
-"""Splits a simulation's seeds between `make test` and `make test-long`. CI runs both."""
+"""How many histories a bulk search runs: HISTORY_PERCENT of its full count, from the first seed on."""
+
+import math
+import os
 
 import pytest
 
 
-def first_seeds(histories: int, chunk: int) -> list:
-    """The first seed of each chunk. Chunks after the first tenth of the histories are marked `long`."""
-    return [
-        pytest.param(first, marks=[pytest.mark.long] if first >= histories / 10 else [])
-        for first in range(0, histories, chunk)
-    ]
+def histories(full_count: int) -> int:
+    """This run's share of a search's histories."""
+    return math.ceil(full_count * int(os.environ.get("HISTORY_PERCENT", "100")) / 100)
+
+
+def first_seeds(full_count: int, chunk: int) -> list:
+    """The first seed of each chunk of this run's share, marked `long`."""
+    return [pytest.param(first, marks=pytest.mark.long) for first in range(0, histories(full_count), chunk)]
