@@ -18,6 +18,7 @@ import msgspec
 
 from cli.output import announce
 from kraft.admin.operations.safe_text import counted
+from kraft.credentials.secret_keys import is_secret_key
 from kraft.launch.children import ManagedProcess, StartError
 from kraft.launch.local_cluster import (
     DEVELOPMENT_SETTINGS,
@@ -30,7 +31,6 @@ from kraft.launch.local_cluster import (
 from kraft.launch.secure import PASSWORD_FILE
 from kraft.process.bind_errors import bind_failure
 from kraft.process.complaints import MISUSE, complain, complaints_in
-from kraft.process.secret_keys import is_secret_key
 from kraft.process.signals import stop_signals
 from kraft.server.config import ConfigError
 from kraft.server.config.sources import from_assignments

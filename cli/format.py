@@ -19,8 +19,8 @@ from cli.run import RunOptions, gather_config
 from cli.terminal.streams import current_terminal
 from kafkawire.access.scram_keys import DIGESTS, MIN_ITERATIONS, keys_of
 from kafkawire.codec.properties import decode_text
+from kraft.credentials.initial_users import InitialUser, check_credential, initial_user, write_initial_users
 from kraft.process.complaints import complain
-from kraft.process.initial_users import InitialUser, check_credential, initial_user, write_initial_users
 from kraft.server.config import ConfigError, NodeConfig
 from kraft.server.config.files import read_text
 from kraft.server.data_directories import FormatError, claim_directories, directories_of, locked_directories

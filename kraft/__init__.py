@@ -75,7 +75,7 @@ _MOVED = {
         ("kraft.broker.handlers.records", "kraft.server.stepping", "read_turns"),
         ("kraft.broker.network", "kraft.server.stepping", "turns"),
         ("kraft.controller", "kraft.server.stepping", "step_queue"),
-        ("kraft.launch.secure", "kraft.process", "certificate_folder client_forms"),
+        ("kraft.launch.secure", "kraft.credentials", "certificate_folder client_forms"),
         ("kraft.console", "kraft.server", "gateway"),
         ("kraft.console.gateway", "kraft.admin.console", "handover"),
         ("kraft.client", "kraft.client.producing", "batches lanes outbox partitioning transaction_requests"),
@@ -87,7 +87,7 @@ _MOVED = {
 } | {
     "kraft.broker.disks.spread_steps": "kraft.server.stepping.spread",
     "kraft.formatting": "kraft.server.data_directories",
-    "kraft.launch.secure.files": "kraft.process.private_files",
+    "kraft.launch.secure.files": "kraft.credentials.private_files",
     "kraft.listening": "kraft.server.ports",
     "kraft.processes": "kraft.launch.children",
     "kraft.sync.workers": "kraft.sdk.workers",

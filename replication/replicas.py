@@ -24,7 +24,7 @@ from metadata.delta import MetadataDelta, PartitionDelta, changes_for
 from metadata.image import EMPTY_IMAGE, INTERNAL_TOPICS, MetadataImage, PartitionImage, TopicsImage
 from metadata.levels import Level, allows
 from replication.due_changes import DueChanges, Urgency
-from replication.fetches.fetcher import LeaderFetcher
+from replication.fetches.fetcher import ReplicaFetcher
 from replication.fetches.throttles import ByteBudget
 from replication.follower import FollowerRole
 from replication.leader import LeaderRole
@@ -80,11 +80,11 @@ class Replicas:
         host: LogHost,
         settings: TopicSettings,
         outbox: PendingWork[LocalReplica],
-        on_fetcher: Callable[[LeaderFetcher], None],
+        on_fetcher: Callable[[ReplicaFetcher], None],
     ) -> None:
         self.local_id = local_id
         self.outbox = outbox
-        self.fetchers: dict[int, LeaderFetcher] = {}
+        self.fetchers: dict[int, ReplicaFetcher] = {}
         self.leaderless = LeaderlessReplicas()
         self.is_cut_off = False
         """Whether other brokers have probably taken over the replicated partitions; see `set_cut_off`."""
@@ -432,7 +432,7 @@ class Replicas:
                 partition.needs_comparison = False  # the new leader has followed this log
             fetcher = self.fetchers.get(after.leader_id)
             if fetcher is None:
-                fetcher = LeaderFetcher(
+                fetcher = ReplicaFetcher(
                     after.leader_id, self.local_id, self._follower_budget, self._is_in_sync
                 )
                 self.fetchers[after.leader_id] = fetcher
@@ -478,7 +478,7 @@ class Replicas:
                 partition.tick(now)
             yield None
 
-    def synced(self, ends: Mapping[LocalReplica, int], now: float) -> list[LeaderFetcher]:
+    def synced(self, ends: Mapping[LocalReplica, int], now: float) -> list[ReplicaFetcher]:
         """The logs in `ends` are synced up to these offsets; returns the fetchers that may go on."""
         for partition, end in ends.items():
             if self._by_key.get(partition.key) is partition:

@@ -12,12 +12,12 @@ from kafkawire.frequent.produce_client import decode_produce_response, encode_pr
 from kafkawire.headers import parse_request_header
 from kafkawire.produce import ProducePartition, ProduceRequest, ProduceResult
 from kraft.process.clock import SystemClock
-from kraft.server.broker.coordination.transaction_verification import TransactionVerification
 from kraft.server.broker.handlers.records.produce import ProduceHandler
+from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.monitoring.traffic import BrokerTraffic
 from kraft.server.broker.network.dispatch import Request
 from kraft.server.broker.network.session import ClientSession
-from kraft.server.broker.peers.metadata_cache import MetadataCache
+from kraft.server.broker.transactions.verification import TransactionVerification
 from kraft.server.stepping.turns import Turns
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage

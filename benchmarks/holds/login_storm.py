@@ -23,8 +23,8 @@ from benchmarks.holds.metered_node import PassReports
 from kafkawire.apis import ApiKey
 from kafkawire.messages import decode_response, encode_request, request_class
 from kraft.client.security.passwords import ScramLogin
+from kraft.credentials.initial_users import initial_user, write_initial_users
 from kraft.launch.local_cluster import HOST, LocalCluster, plan_cluster
-from kraft.process.initial_users import initial_user, write_initial_users
 from kraft.server.system.open_files import raise_limit
 
 MECHANISM = "SCRAM-SHA-512"

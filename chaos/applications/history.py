@@ -24,8 +24,8 @@ from chaos.simulation.scenario import Scenario
 from kraft.client.cluster import ClusterClient
 from kraft.client.consumer import EARLIEST, LATEST, Consumer, ConsumerOptions, TopicPartition
 from kraft.sdk.typed_topic import TypedTopic
+from kraft.server.broker.cluster.isolation import isolation_timeout
 from kraft.server.broker.configuration import BrokerConfiguration
-from kraft.server.broker.peers.isolation import isolation_timeout
 from kraft.testing.virtual.simulation import Simulation, SimulationOptions
 
 K = TypeVar("K")

@@ -21,18 +21,18 @@ from coordinator.transaction.states import TransactionMetadata
 from kafkawire.aliases import PartitionName
 from kafkawire.batches.header import BatchHeader
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.server.broker.cluster.controller_links import ControllerLinks
+from kraft.server.broker.cluster.isolation import Isolation
 from kraft.server.broker.configuration import BrokerConfiguration
-from kraft.server.broker.coordination.groups import GroupCoordinator
 from kraft.server.broker.coordination.host import Host, resolve
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime, _Loading
-from kraft.server.broker.coordination.transaction_verification import TransactionVerification
 from kraft.server.broker.disks import log_directories, log_moves, log_syncs, offset_checkpoints, stray_logs
 from kraft.server.broker.disks.ballast import Ballast
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.partition_metadata import TopicIds, read_topic_id
+from kraft.server.broker.groups.coordinator import GroupCoordinator
 from kraft.server.broker.handlers.records.refused_batches import RefusedBatches
-from kraft.server.broker.peers.controller_links import ControllerLinks
-from kraft.server.broker.peers.isolation import Isolation
+from kraft.server.broker.transactions.verification import TransactionVerification
 from kraft.server.controller import quorum_entry
 from kraft.server.controller.pipeline import EncodedStep, Pipeline
 from logstore import preparation

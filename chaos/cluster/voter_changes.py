@@ -106,13 +106,13 @@ class VoterChanges(BitFlips):
     def _add(self, machine: Machine) -> str | None:
         node_id = machine.node_id
         self._removed.discard(node_id)
-        return self._give(f"add {node_id}", lambda member: member.seats.add(node_id, timeout=TIMEOUT))
+        return self._give(f"add {node_id}", lambda member: member.voters.add(node_id, timeout=TIMEOUT))
 
     def _remove(self, machine: Machine) -> str | None:
         node_id = machine.node_id
 
         async def remove(member: QuorumMember) -> None:
-            await member.seats.remove(node_id, remember=True, timeout=TIMEOUT)
+            await member.voters.remove(node_id, remember=True, timeout=TIMEOUT)
             self._removed.add(node_id)
 
         return self._give(f"remove {node_id}", remove)

@@ -15,7 +15,7 @@ from chaos.damage.files import HARMS, REMOVE, choose_file, damage_file, director
 from chaos.damage.storage import DiskImage
 from chaos.simulation.disk import DiskConditions
 from kafkawire.aliases import TopicIdPartition
-from kraft.server.broker.peers.lifecycle import CopiedNodeError
+from kraft.server.broker.cluster.lifecycle import CopiedNodeError
 from logstore.checkpoints import META_PROPERTIES
 from logstore.disk.files import LOG
 

@@ -11,10 +11,10 @@ from chaos.operations.history import LAST_DISK, OLD_CONTROLLERS, STRANGE_CONTROL
 from chaos.simulation.planting import Mutant
 from chaos.simulation.scenario import Scenario
 from kraft.server.broker import broker
-from kraft.server.broker.coordination.producer_ids import ProducerIds
+from kraft.server.broker.cluster.registration import registration
 from kraft.server.broker.disks.cluster_memory import ClusterMemory
 from kraft.server.broker.disks.stray_logs import StrayLogs
-from kraft.server.broker.peers.registration import registration
+from kraft.server.broker.transactions.producer_ids import ProducerIds
 from metadata.controller import brokers
 from metadata.controller.commands.all_commands import RegisterBroker
 from metadata.controller.partitions import best_copy, former_isr

@@ -21,8 +21,8 @@ from chaos.simulation.trace import Trace
 from chaos.simulation.virtual_time import EPOCH_MS, EventQueue, SimulatedClock
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.server.broker.cluster.registration import BrokerAddresses, BrokerIdentity, registration
 from kraft.server.broker.disks.log_directories import LogDirectories
-from kraft.server.broker.peers.registration import BrokerAddresses, BrokerIdentity, registration
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError
 from logstore.steps import run
@@ -35,7 +35,7 @@ from metadata.controller.commands.all_commands import (
 )
 from metadata.image import MetadataImage
 from metadata.records import Endpoint, PeerEndpoint
-from replication.fetches.fetcher import LeaderFetcher
+from replication.fetches.fetcher import ReplicaFetcher
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
@@ -332,10 +332,10 @@ class BrokerProcess:
             self.directories.set_strays_aside()
             self._heartbeat()
 
-    def _fetcher_changed(self, fetcher: LeaderFetcher) -> None:
+    def _fetcher_changed(self, fetcher: ReplicaFetcher) -> None:
         self.following.changed(fetcher)
 
-    def fetchers_synced(self, fetchers: list[LeaderFetcher]) -> None:
+    def fetchers_synced(self, fetchers: list[ReplicaFetcher]) -> None:
         """Let these fetchers fetch again."""
         for fetcher in fetchers:
             self.following.changed(fetcher)

@@ -1,4 +1,4 @@
-"""Replica fetches between simulated brokers: `kraft.server.broker.peers.replica_fetches` without asyncio.
+"""Replica fetches between simulated brokers: `broker.replication.fetcher_manager` without asyncio.
 
 Most sessions are streams (see `streaming`). The others consist of calls, as with a broker before 0.5.0.
 """
@@ -15,7 +15,7 @@ from logstore.disk.storage import StorageError
 from logstore.log import LogSlice
 from metadata.image import MetadataImage
 from replication.fetches.fetch_messages import ReplicaFetch, ReplicaFetchReply
-from replication.fetches.fetcher import LeaderFetcher
+from replication.fetches.fetcher import ReplicaFetcher
 from replication.fetches.sessions import ReplicaSession, ReplicaSessions
 from replication.fetches.streams import ReplyStream
 
@@ -32,7 +32,7 @@ class _Loop:
 
     __slots__ = ("backing_off", "fetcher", "has_session", "stream", "timer", "token", "waiting")
 
-    def __init__(self, fetcher: LeaderFetcher) -> None:
+    def __init__(self, fetcher: ReplicaFetcher) -> None:
         self.fetcher = fetcher
         self.token = 0
         self.has_session = False
@@ -53,7 +53,7 @@ class ModelFollowerLoops:
         self._server = server
         self._loops: dict[int, _Loop] = {}
 
-    def changed(self, fetcher: LeaderFetcher) -> None:
+    def changed(self, fetcher: ReplicaFetcher) -> None:
         """Called when a fetcher's request has changed."""
         loop = self._loops.get(fetcher.leader_id)
         if loop is None:

@@ -15,7 +15,7 @@ from logstore.recovery import summary
 from logstore.steps import LogSteps
 from metadata.image import PartitionImage
 from replication.fetches.fetch_messages import FetchedPartition, ReplicaFetchReply
-from replication.fetches.fetcher import LeaderFetcher
+from replication.fetches.fetcher import ReplicaFetcher
 from replication.fetches.sessions import _Fetching
 from replication.follower import FollowerRole
 from replication.isr import CommittedIsr, IsrChange, PendingExpand, PendingShrink
@@ -27,7 +27,7 @@ _update = LocalReplica.update
 _fetched_by = LocalReplica.fetched_by
 _configure = LocalReplica.configure
 _note_sent = _Fetching.note_sent
-_apply_steps = LeaderFetcher.apply_steps
+_apply_steps = ReplicaFetcher.apply_steps
 
 
 def _truncate_to_high_watermark(
@@ -184,7 +184,7 @@ def _sent_is_acknowledged(self: _Fetching, entry: FetchedPartition) -> None:
 
 
 def _apply_anywhere(
-    self: LeaderFetcher, reply: ReplicaFetchReply, payload: memoryview, now: float
+    self: ReplicaFetcher, reply: ReplicaFetchReply, payload: memoryview, now: float
 ) -> LogSteps[None]:
     entries = [replace(each, offset=-1, next_offset=-1) for each in reply.partitions]
     for each in entries:
@@ -295,7 +295,7 @@ MUTANTS: Mapping[str, Mutant] = {
     ),
     "stale-replies-are-applied": Mutant(
         "a follower appends the replies that were in flight when its log or leader epoch changed",
-        ((LeaderFetcher, "apply_steps", _apply_anywhere),),
+        ((ReplicaFetcher, "apply_steps", _apply_anywhere),),
     ),
     "summary-without-epochs": Mutant(
         "a log that opens from its summary has no leader epochs",

@@ -10,7 +10,7 @@ from typing import Protocol
 from chaos.replication.world import ControllerNode, Links, SimulatedSettings
 from chaos.simulation.virtual_time import EventQueue
 from kraft.server.broker.disks.log_directories import LogDirectories
-from replication.fetches.fetcher import LeaderFetcher
+from replication.fetches.fetcher import ReplicaFetcher
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
@@ -50,5 +50,5 @@ class Process(Protocol):
     def later(self, delay: float, action: Callable[..., object], *args: object) -> None:
         """Run a callback after `delay` seconds."""
 
-    def fetchers_synced(self, fetchers: list[LeaderFetcher]) -> None:
+    def fetchers_synced(self, fetchers: list[ReplicaFetcher]) -> None:
         """Let these fetchers fetch again."""

@@ -1,4 +1,4 @@
-"""A fetch stream between simulated brokers: `kraft.server.broker.peers.replica_streams` without asyncio."""
+"""A fetch stream between simulated brokers: `broker.replication.fetch_streams` without asyncio."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from kafkawire.errors import KafkaError
 from logstore.disk.storage import StorageError
 from logstore.log import LogSlice
 from replication.fetches.fetch_messages import ReplicaFetchReply, StreamFetch
-from replication.fetches.fetcher import LeaderFetcher
+from replication.fetches.fetcher import ReplicaFetcher
 from replication.fetches.streams import REPLY_BYTES, ReplyStream
 
 WAIT = 0.3
@@ -27,7 +27,7 @@ class ModelStream:
     def __init__(
         self,
         follower: Process,
-        fetcher: LeaderFetcher,
+        fetcher: ReplicaFetcher,
         leader: Process,
         replies: ReplyStream,
         on_end: Callable[[], None],

@@ -7,7 +7,7 @@ from functools import partial
 
 from chaos.replication.process import Process
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.server.broker.peers.isr_updates import alter_partition_item
+from kraft.server.broker.replication.isr_updates import alter_partition_item
 from logstore.disk.storage import Syncable
 from metadata.controller.commands.all_commands import (
     AlterPartition,
@@ -25,7 +25,7 @@ Changes = list[tuple[LocalReplica, IsrChange]]
 
 
 class ModelIsrUpdates:
-    """Mirrors `kraft.server.broker.peers.isr_updates` without asyncio. One request is in flight at a time."""
+    """Mirrors `broker.replication.isr_updates` without asyncio. One request is in flight at a time."""
 
     def __init__(self, process: Process) -> None:
         self._process = process

@@ -20,7 +20,7 @@ from interop.aiokafka.coordinated import GroupMember, Transactions
 from interop.shared.client import (
     Client,
     Member,
-    Membership,
+    MemberSettings,
     Placed,
     Row,
     SeenGroup,
@@ -141,7 +141,7 @@ class Aiokafka(Client):
 
     # Groups and transactions
 
-    def join(self, membership: Membership) -> Member:
+    def join(self, membership: MemberSettings) -> Member:
         return GroupMember(self._runner, self.at, membership)
 
     def transactional(self, transactional_id: str) -> TransactionalProducer:

@@ -15,14 +15,14 @@ from aiokafka import (
 from aiokafka.coordinator.assignors.range import RangePartitionAssignor
 from aiokafka.structs import ConsumerRecord
 
-from interop.shared.client import Member, Membership, TransactionalProducer, Where
+from interop.shared.client import Member, MemberSettings, TransactionalProducer, Where
 from interop.shared.reporting import TIMEOUT, Unsupported
 
 
 class GroupMember(Member):
     """A subscribed consumer. Like all members, it runs only while the runner's loop runs."""
 
-    def __init__(self, runner: asyncio.Runner, at: Where, how: Membership) -> None:
+    def __init__(self, runner: asyncio.Runner, at: Where, how: MemberSettings) -> None:
         super().__init__()
         if how.next_gen:
             raise Unsupported("the library speaks the classic group protocol only")
@@ -34,7 +34,7 @@ class GroupMember(Member):
         self._partition = TopicPartition(how.topic, 0)
         runner.run(self._start(at, how))
 
-    async def _start(self, at: Where, how: Membership) -> None:
+    async def _start(self, at: Where, how: MemberSettings) -> None:
         self.consumer = AIOKafkaConsumer(
             bootstrap_servers=at.bootstrap,
             group_id=how.group,
@@ -108,7 +108,7 @@ class Transactions(TransactionalProducer):
             sent = [await self._producer.send(topic, b"%d" % number, partition=0) for number in numbers]
             await asyncio.gather(*sent)
 
-    def send_offset(self, reader: Member, membership: Membership, offset: int) -> None:
+    def send_offset(self, reader: Member, membership: MemberSettings, offset: int) -> None:
         position = {TopicPartition(membership.topic, 0): OffsetAndMetadata(offset, "")}
         self._runner.run(self._producer.send_offsets_to_transaction(position, membership.group))
 

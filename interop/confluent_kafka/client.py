@@ -36,7 +36,7 @@ from interop.confluent_kafka.coordinated import GroupMember, Transactions
 from interop.shared.client import (
     Client,
     Member,
-    Membership,
+    MemberSettings,
     Placed,
     Row,
     SeenGroup,
@@ -120,7 +120,7 @@ class ConfluentKafka(Client):
     def stable_offset(self, topic: str) -> int | None:
         return self._offset(topic, OffsetSpec.latest(), isolation_level=IsolationLevel.READ_COMMITTED)
 
-    def join(self, membership: Membership) -> Member:
+    def join(self, membership: MemberSettings) -> Member:
         return GroupMember(self.at, membership)
 
     def transactional(self, transactional_id: str) -> TransactionalProducer:

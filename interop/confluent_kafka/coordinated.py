@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 from interop.confluent_kafka.connections import Deliveries, Setting, checked, settings
-from interop.shared.client import Member, Membership, TransactionalProducer, Where
+from interop.shared.client import Member, MemberSettings, TransactionalProducer, Where
 from interop.shared.reporting import TIMEOUT
 
 
-def _settings(how: Membership) -> dict[str, Setting]:
+def _settings(how: MemberSettings) -> dict[str, Setting]:
     config: dict[str, Setting] = {"group_id": how.group}
     if how.next_gen:
         config["group_protocol"] = "consumer"
@@ -26,7 +26,7 @@ def _settings(how: Membership) -> dict[str, Setting]:
 class GroupMember(Member):
     """A consumer that has subscribed."""
 
-    def __init__(self, at: Where, how: Membership) -> None:
+    def __init__(self, at: Where, how: MemberSettings) -> None:
         super().__init__()
         self._topic = how.topic
         self.consumer = Consumer(
@@ -77,7 +77,7 @@ class Transactions(TransactionalProducer):
             deliveries.send(topic, b"%d" % number, partition=0)
         deliveries.flush()
 
-    def send_offset(self, reader: Member, membership: Membership, offset: int) -> None:
+    def send_offset(self, reader: Member, membership: MemberSettings, offset: int) -> None:
         assert isinstance(reader, GroupMember)
         position = TopicPartition(membership.topic, 0, offset)
         metadata = reader.consumer.consumer_group_metadata()

@@ -25,7 +25,7 @@ from interop.kafka_python.coordinated import GroupMember, Transactions
 from interop.shared.client import (
     Client,
     Member,
-    Membership,
+    MemberSettings,
     Placed,
     Row,
     SeenGroup,
@@ -135,7 +135,7 @@ class KafkaPython(Client):
 
     # Groups and transactions
 
-    def join(self, membership: Membership) -> Member:
+    def join(self, membership: MemberSettings) -> Member:
         return GroupMember(self.at, membership)
 
     def transactional(self, transactional_id: str) -> TransactionalProducer:

@@ -10,14 +10,14 @@ from kafka.coordinator.assignors.cooperative_sticky import CooperativeStickyAssi
 from kafka.coordinator.assignors.range import RangePartitionAssignor
 
 from interop.kafka_python.consumer_thread import ConsumerThread
-from interop.shared.client import Member, Membership, TransactionalProducer, Where
+from interop.shared.client import Member, MemberSettings, TransactionalProducer, Where
 from interop.shared.reporting import TIMEOUT, Unsupported
 
 
 class GroupMember(Member):
     """A consumer that has subscribed."""
 
-    def __init__(self, at: Where, how: Membership) -> None:
+    def __init__(self, at: Where, how: MemberSettings) -> None:
         super().__init__()
         if how.next_gen:
             raise Unsupported("the library speaks the classic group protocol only")
@@ -85,7 +85,7 @@ class Transactions(TransactionalProducer):
         for sent in [self._producer.send(topic, b"%d" % number, partition=0) for number in numbers]:
             sent.get(TIMEOUT)
 
-    def send_offset(self, reader: Member, membership: Membership, offset: int) -> None:
+    def send_offset(self, reader: Member, membership: MemberSettings, offset: int) -> None:
         assert isinstance(reader, GroupMember)
         position = {TopicPartition(membership.topic, 0): OffsetAndMetadata(offset, "", -1)}
         self._producer.send_offsets_to_transaction(position, reader.metadata())

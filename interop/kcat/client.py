@@ -13,7 +13,7 @@ from typing import Any
 from interop.kcat.coordinated import GroupMember, offset_at, part
 from interop.kcat.program import SEPARATOR, KcatError, Running, messages, once, settings
 from interop.shared.administration import TOPIC, list_offsets
-from interop.shared.client import Client, Member, Membership, Placed, Row
+from interop.shared.client import Client, Member, MemberSettings, Placed, Row
 from interop.shared.data import PARTITIONS, make_topic, read_numbers
 from interop.shared.groups import group_of, membership, poll_until
 from interop.shared.reporting import Deadline, Unsupported, expect, refused
@@ -136,13 +136,13 @@ class Kcat(Client):
 
     # Groups and transactions
 
-    def join(self, membership: Membership) -> Member:
+    def join(self, membership: MemberSettings) -> Member:
         return GroupMember(self.at, membership)
 
     def _static_membership(self) -> None:
         """Like the shared step; the returning member starts at the earliest record."""
         how = membership(self, "static")
-        first, second = (Membership(how.group, how.topic, instance) for instance in "ab")
+        first, second = (MemberSettings(how.group, how.topic, instance) for instance in "ab")
         with group_of(self, first, second) as members:
             had, rebalances = members[1].partitions, members[0].rebalances
             members[1].close()

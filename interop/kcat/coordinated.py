@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 from interop.kcat.program import Running, messages, once, rebalances, settings
-from interop.shared.client import Member, Membership, Where
+from interop.shared.client import Member, MemberSettings, Where
 from interop.shared.groups import PARTITIONS
 from interop.shared.reporting import Unsupported
 
@@ -18,7 +18,7 @@ def part(topic: str, partition: int) -> str:
 class GroupMember(Member):
     """A kcat that consumes as a member of a group."""
 
-    def __init__(self, at: Where, how: Membership) -> None:
+    def __init__(self, at: Where, how: MemberSettings) -> None:
         super().__init__()
         if how.next_gen:
             raise Unsupported("this librdkafka speaks the classic group protocol only")

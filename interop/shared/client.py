@@ -59,7 +59,7 @@ class Placed(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Membership:
+class MemberSettings:
     """Group settings. Defaults: classic protocol, `range` assignor, 6 s session timeout."""
 
     group: str
@@ -114,7 +114,7 @@ class TransactionalProducer:
         """Send, and wait for the acknowledgements."""
         raise Unsupported("no transactions")
 
-    def send_offset(self, reader: Member, membership: Membership, offset: int) -> None:
+    def send_offset(self, reader: Member, membership: MemberSettings, offset: int) -> None:
         """Add the group's offset for partition 0 to the transaction."""
         raise Unsupported("no offsets in transactions")
 
@@ -205,7 +205,7 @@ class Client:
 
     # Groups and transactions
 
-    def join(self, membership: Membership) -> Member:
+    def join(self, membership: MemberSettings) -> Member:
         """Create a member, which may need several polls to get partitions."""
         raise Unsupported("no consumer groups")
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
-from interop.shared.client import Client, Member, Membership
+from interop.shared.client import Client, Member, MemberSettings
 from interop.shared.data import make_topic, send_numbers
 from interop.shared.reporting import Deadline, Unexpected, expect
 
@@ -37,7 +37,7 @@ def has_all(member: Member) -> bool:
 
 
 @contextlib.contextmanager
-def group_of(client: Client, *memberships: Membership) -> Iterator[list[Member]]:
+def group_of(client: Client, *memberships: MemberSettings) -> Iterator[list[Member]]:
     """Members that share four partitions evenly. Each joins after the group has stabilised.
 
     Members in the list are closed on exit.
@@ -56,9 +56,9 @@ def group_of(client: Client, *memberships: Membership) -> Iterator[list[Member]]
             member.close()
 
 
-def membership(client: Client, of: str) -> Membership:
+def membership(client: Client, of: str) -> MemberSettings:
     """Settings for a group with a new topic of four partitions."""
-    return Membership(client.at.name(of), make_topic(client, of, PARTITIONS))
+    return MemberSettings(client.at.name(of), make_topic(client, of, PARTITIONS))
 
 
 def expect_once(client: Client, topic: str, members: Sequence[Member], numbers: range) -> None:
@@ -72,7 +72,7 @@ def expect_once(client: Client, topic: str, members: Sequence[Member], numbers: 
     expect("records", seen(), list(numbers))
 
 
-def _two_members(client: Client, how: Membership) -> None:
+def _two_members(client: Client, how: MemberSettings) -> None:
     with group_of(client, how, how) as members:
         expect_once(client, how.topic, members, range(40))
         for member in members:
@@ -113,7 +113,7 @@ def rebalance_on_close_without_leave(client: Client) -> None:
 
 
 @contextlib.contextmanager
-def _other_process(client: Client, how: Membership) -> Iterator[subprocess.Popen[str]]:
+def _other_process(client: Client, how: MemberSettings) -> Iterator[subprocess.Popen[str]]:
     """A member subprocess that can be killed without leaving the group. Always killed on exit."""
     command = [sys.executable, "-P", "-m", client.package, "--bootstrap", client.at.bootstrap]
     command += ["--prefix", client.at.prefix, "--member", how.group, how.topic]
@@ -135,7 +135,7 @@ def _wait_until_ready(process: subprocess.Popen[str]) -> None:
 
 def poll_until_killed(client: Client, group: str, topic: str) -> None:
     """The main loop of `_other_process`."""
-    member = client.join(Membership(group, topic))
+    member = client.join(MemberSettings(group, topic))
     poll_until([member], lambda: member.partitions, "partitions")
     print(READY, flush=True)
     while True:
@@ -165,7 +165,7 @@ def cooperative_rebalance(client: Client) -> None:
 
 def commit_and_resume(client: Client) -> None:
     """A new member resumes at the previous member's committed offset."""
-    how = Membership(client.at.name("resume"), make_topic(client, "resume"))
+    how = MemberSettings(client.at.name("resume"), make_topic(client, "resume"))
     send_numbers(client, how.topic, range(20))
     for start, commits in ((0, 12), (12, 20)):
         member = client.join(how)

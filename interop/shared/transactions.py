@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 
-from interop.shared.client import Client, Member, Membership
+from interop.shared.client import Client, Member, MemberSettings
 from interop.shared.data import make_topic, read_numbers, send_numbers
 from interop.shared.groups import poll_until
 from interop.shared.reporting import Deadline, expect, refused
@@ -16,7 +16,7 @@ COPY = "copy"
 
 def transactions_copy(client: Client) -> None:
     """Copy values doubled, with one transaction per batch and its offsets. Abort the second batch once."""
-    how = Membership(client.at.name(COPY), make_topic(client, "source"))
+    how = MemberSettings(client.at.name(COPY), make_topic(client, "source"))
     target = make_topic(client, "target")
     send_numbers(client, how.topic, range(COUNT))
     with (

@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Self
 
 import msgspec
 
+from kraft.credentials.secret_keys import is_secret_key, variable_of
 from kraft.launch.children import ManagedProcess, Spawn, concurrently, reserve_port, spawn_program
 from kraft.process.readiness import NodeAddresses
-from kraft.process.secret_keys import is_secret_key, variable_of
 
 if TYPE_CHECKING:
     from kraft.launch.secure.local_security import LocalSecurity

@@ -23,7 +23,7 @@ from functools import lru_cache
 
 import msgspec
 
-from kraft.process.initial_users import INITIAL_USERS, parse_initial_users
+from kraft.credentials.initial_users import INITIAL_USERS, parse_initial_users
 from kraft.server.config import NodeConfig, Secret
 from kraft.server.config.start import MEMBERSHIP_FILE
 from logstore.checkpoints import (

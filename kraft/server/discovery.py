@@ -9,7 +9,7 @@ from typing import Final
 
 from kafkawire.errors import KafkaError
 from kraft.process.events import Events
-from kraft.server.broker.peers.lifecycle import CopiedNodeError
+from kraft.server.broker.cluster.lifecycle import CopiedNodeError
 from kraft.server.config import Address, NodeConfig
 from kraft.server.controller.quorum_entry import ASK_INTERVAL, Whereabouts, whereabouts_of
 from kraft.server.ports import advertised_problem

@@ -19,14 +19,14 @@ from kraft.process.events import Events
 from kraft.process.readiness import NodeAddresses
 from kraft.server.admin_clients.connections import AdminClients, ControllerParts
 from kraft.server.broker.broker import BrokerServer
+from kraft.server.broker.cluster.controller_client import ControllerClient
+from kraft.server.broker.cluster.controller_links import Addresses, VoterFile
+from kraft.server.broker.cluster.lifecycle import BrokerSupersededError, CopiedNodeError
+from kraft.server.broker.cluster.registration import BrokerAddresses, BrokerIdentity
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.disks.directory_states import DirectoryStates
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.reserve import RESERVE_KEY, DiskReserve
-from kraft.server.broker.peers.controller_channel import ControllerChannel
-from kraft.server.broker.peers.controller_links import Addresses, VoterFile
-from kraft.server.broker.peers.lifecycle import BrokerSupersededError, CopiedNodeError
-from kraft.server.broker.peers.registration import BrokerAddresses, BrokerIdentity
 from kraft.server.config import Address, NodeConfig
 from kraft.server.controller.controller_levels import with_level
 from kraft.server.controller.join_tokens import serve_rotation
@@ -355,7 +355,7 @@ class Node:
 
     def _channel(
         self, stack: contextlib.AsyncExitStack, member: QuorumMember | None, broker: BrokerServer | None
-    ) -> ControllerChannel:
+    ) -> ControllerClient:
         """The way to the active controller: the broker's, or the quorum's links and a link to this node."""
         if broker is not None:
             return broker.controller
@@ -363,7 +363,7 @@ class Node:
         own = self._peer(self._config.node_id, local_address(self._config.network.node_listener))
         own.start()
         stack.push_async_callback(own.close)
-        return ControllerChannel(ChainMap({own.peer_id: own}, member.links.peers), self._clock.monotonic)
+        return ControllerClient(ChainMap({own.peer_id: own}, member.links.peers), self._clock.monotonic)
 
     def _add_joining(
         self,

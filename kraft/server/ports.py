@@ -8,8 +8,8 @@ from functools import partial
 
 from kraft.process.bind_errors import bind_failure
 from kraft.process.events import Events
+from kraft.server.broker.cluster.registration import BrokerAddresses
 from kraft.server.broker.network.listener import Listeners
-from kraft.server.broker.peers.registration import BrokerAddresses
 from kraft.server.config import Address, NetworkConfig, SecurityProtocol
 from kraft.server.transport.binding import bind_host
 from kraft.server.transport.client.names import SharedLookupResolver

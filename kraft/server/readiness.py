@@ -12,7 +12,7 @@ from aiohttp import web
 from kafkawire.errors import KafkaError
 from kraft.process.systemd import notify_systemd
 from kraft.server.broker.broker import BrokerServer
-from kraft.server.broker.peers.controller_channel import ControllerChannel
+from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.controller.quorum_member import QuorumMember
 from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.stepping.budgets import DEADLINES_PER_STEP
@@ -49,7 +49,7 @@ class Readiness:
         node_id: int,
         member: QuorumMember | None,
         broker: BrokerServer | None,
-        channel: Callable[[], ControllerChannel],
+        channel: Callable[[], ControllerClient],
         phases: Phases,
         tls: NodeTls,
         further: FurtherProcesses | None = None,

@@ -63,7 +63,7 @@ class _Asked(msgspec.Struct):
     """Whether the leader goes on without another fetch offset."""
 
 
-class LeaderFetcher:
+class ReplicaFetcher:
     """Builds fetch requests for `leader_id` and applies the replies.
 
     A session consists either of calls (`next_request`), with one call in flight, or of the fetches of one

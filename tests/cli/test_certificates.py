@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 
 from kafkawire.codec.properties import escaped_properties, unescape
+from kraft.credentials.certificate_folder import CertificateFolder
+from kraft.credentials.client_forms import java_properties
 from kraft.launch.secure.local_security import LocalSecurity
-from kraft.process.certificate_folder import CertificateFolder
-from kraft.process.client_forms import java_properties
 from kraft.sdk.settings import parse_settings
 from kraft.sdk.settings.security import security_of
 from tests.admin.support import CommandRunner

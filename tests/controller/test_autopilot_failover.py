@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kafkawire.private.call import Nothing
 from kraft.server.controller.autopilot import Autopilot
-from kraft.server.controller.quorum_seats import QuorumSeats
+from kraft.server.controller.voter_manager import VoterManager
 from metadata.controller.commands.all_commands import (
     AlterConfigOp,
     AlterConfigsResource,
@@ -20,8 +20,8 @@ async def test_a_new_active_controller_goes_on_with_the_timer_of_a_dead_broker()
     quorum = Quorum()
     clock, pilots = VirtualClock(quorum.queue), {}
     for node in quorum.nodes:
-        seats = QuorumSeats(node.driver, node.service, clock.monotonic)
-        pilots[node] = Autopilot(node.service, seats, ControllerConfig(CLUSTER), clock)
+        voters = VoterManager(node.driver, node.service, clock.monotonic)
+        pilots[node] = Autopilot(node.service, voters, ControllerConfig(CLUSTER), clock)
     old = await quorum.active()
     values = {"autopilot.enable": "true", "autopilot.replace.after.ms": "2000"}
     changes = tuple(ConfigAlteration(key, AlterConfigOp.SET, value) for key, value in values.items())

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from kraft.server.broker.peers.metadata_feed import MetadataFeed
+from kraft.server.broker.metadata.feed import MetadataFeed
 from kraft.server.controller import endpoints
 from kraft.server.controller.endpoints import ControllerEndpoints
 from kraft.server.transport.handshake import Identity, PeerSession

@@ -14,8 +14,8 @@ from coordinator.group.config import GroupConfig
 from coordinator.group.consumer.commands import ConsumerHeartbeat, ConsumerHeartbeatReply
 from coordinator.group.topics import KnownTopic
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.server.broker.coordination.groups import GroupCoordinator
 from kraft.server.broker.coordination.runtime import RuntimeWorld
+from kraft.server.broker.groups.coordinator import GroupCoordinator
 from metadata.image import CONSUMER_OFFSETS
 from tests.background import running
 

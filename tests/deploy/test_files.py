@@ -24,7 +24,7 @@ from cli.run import read_start
 from kraft.client.cluster import ClusterClient
 from kraft.launch.children import reserve_port
 from kraft.server.config.network import DEFAULT_KAFKA_PORT, DEFAULT_NODE_PORT
-from kraft.server.joining.membership import ClusterSecrets, Membership
+from kraft.server.joining.membership import ClusterSecrets, MembershipFile
 from kraft.server.joining.secure_files import SecureFiles
 from kraft.server.joining.settings import member_config
 from tests.deploy.probes import OWN, PATIENT, TIMEOUT, until_ready
@@ -106,7 +106,9 @@ def test_a_pod_has_its_zone_as_rack_and_the_bootstrap_name_in_its_certificate(
     own = {"$(POD_NAME)": "kraft-0", "$(POD_NAMESPACE)": "shop", "/var/lib/kraft": tmp_path}
     variables = dict(zip(variables, replaced([*variables.values()], own), strict=True))
     start = read_start(read_arguments(replaced(CONTAINER["args"][1:], own)), variables)
-    config = member_config(start, Membership(1, "c", ClusterSecrets("s" * 16, b"", b""), "a", is_secure=True))
+    config = member_config(
+        start, MembershipFile(1, "c", ClusterSecrets("s" * 16, b"", b""), "a", is_secure=True)
+    )
     assert config.rack == (zone or None)
     files = SecureFiles(start.directory)
     files.found("password")

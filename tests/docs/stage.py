@@ -18,9 +18,9 @@ from kraft.admin.operations.groups.offsets import commit_offsets
 from kraft.admin.operations.requests import ask_brokers, ask_controller
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import create_topic
+from kraft.credentials.certificates import Validity, make_authority
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import HOST, ClusterPlan, NodePlan, plan_cluster
-from kraft.process.certificates import Validity, make_authority
 from tests.admin.commands.clients.scenes import fill_topic, join_classic, open_transaction
 from tests.admin.queues.scenes import fail_one_task
 from tests.admin.records.registry import SubjectRegistry, avro_record, serving_registry

@@ -11,7 +11,7 @@ import pytest
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.messages import request_class
-from kraft.process.initial_users import initial_user, write_initial_users
+from kraft.credentials.initial_users import initial_user, write_initial_users
 from tests.security.sasl.logins import SHA_256, SHA_512, Client, RefusedError, node_config, running
 
 FOLDERS = ("secured", "formatted")

@@ -17,13 +17,13 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from cli.plain_arguments import read_arguments
 from cli.run import read_start
-from kraft.process.certificate_folder import CertificateFolder
-from kraft.process.certificates import Identity, Validity, issue_client, make_authority
-from kraft.process.shared_authority import SharedAuthority, Version
+from kraft.credentials.certificate_folder import CertificateFolder
+from kraft.credentials.certificates import Identity, Validity, issue_client, make_authority
+from kraft.credentials.shared_authority import SharedAuthority, Version
 from kraft.server.config import Address
 from kraft.server.joining.certificate_keeper import CHECK_INTERVAL, CertificateKeeper
 from kraft.server.joining.exchange import Comparison, Standing
-from kraft.server.joining.membership import ClusterSecrets, Membership, write_membership
+from kraft.server.joining.membership import ClusterSecrets, MembershipFile, write_membership
 from kraft.server.joining.secure_files import MAX_KEPT_HOSTS, SecureFiles
 from kraft.server.joining.settings import member_config
 from tests.joining.nodes import kraft
@@ -57,7 +57,7 @@ class Member:
         self.cluster, self.directory = cluster, directory
         self.is_on = self.is_served = True
         self.skew = 0.0
-        stored = Membership(1, "c", ClusterSecrets("s" * 16, b"", b""), directory.name, is_secure=True)
+        stored = MembershipFile(1, "c", ClusterSecrets("s" * 16, b"", b""), directory.name, is_secure=True)
         write_membership(str(directory), stored)
         start = read_start(read_arguments(["--log-dirs", str(directory), *flags]), {})
         self.config = member_config(start, stored)

@@ -14,8 +14,8 @@ from msgspec.structs import replace
 
 from cli.plain_arguments import read_arguments
 from cli.run import gather_config, read_start
+from kraft.credentials.certificate_folder import CertificateFolder
 from kraft.launch.children import reserve_port
-from kraft.process.certificate_folder import CertificateFolder
 from kraft.process.events import HumanFormatter
 from kraft.server.config import Address, ConfigError, NodeConfig, SecurityProtocol
 from kraft.server.config.start import Start
@@ -24,7 +24,7 @@ from kraft.server.joining import applicant, entry, former_cluster, own_host
 from kraft.server.joining.calls import ask
 from kraft.server.joining.errors import JoinError
 from kraft.server.joining.exchange import Question, Waiting
-from kraft.server.joining.membership import ClusterSecrets, Membership, read_membership, write_membership
+from kraft.server.joining.membership import ClusterSecrets, MembershipFile, read_membership, write_membership
 from kraft.server.joining.own_host import choose_host, present_host, routed_interfaces
 from kraft.server.joining.secure_files import SecureFiles
 from kraft.server.joining.settings import member_config
@@ -35,7 +35,7 @@ from kraft.server.transport.client.client import Peer
 from logstore.checkpoints import MetaProperties, write_meta_properties
 from logstore.disk.storage import LocalStorage
 
-MEMBER = Membership(4, "cluster", ClusterSecrets("s" * 16, b"k", b"f"), "10.0.0.4", (Address("a", 9093),))
+MEMBER = MembershipFile(4, "cluster", ClusterSecrets("s" * 16, b"k", b"f"), "10.0.0.4", (Address("a", 9093),))
 
 
 @pytest.fixture(autouse=True)

@@ -13,9 +13,9 @@ import aiohttp
 import pytest
 from msgspec.structs import replace
 
+from kraft.credentials.certificate_folder import CertificateFolder
+from kraft.credentials.certificates import LOOPBACK
 from kraft.launch.children import StartError, concurrently, reserve_port
-from kraft.process.certificate_folder import CertificateFolder
-from kraft.process.certificates import LOOPBACK
 from kraft.server.joining.membership import read_membership
 from tests.admin.support import PATIENCE, isolate, until
 from tests.deploy.probes import until_ready

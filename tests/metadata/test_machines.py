@@ -17,10 +17,10 @@ from kraft.admin.operations.reassignment.placement import (
     PlacementGoal,
     place_replicas,
 )
+from kraft.server.broker.cluster.isolation import Isolation
 from kraft.server.broker.coordination.internal_topic_growth import next_command
 from kraft.server.broker.coordination.internal_topics import Wanted
-from kraft.server.broker.peers.isolation import Isolation
-from kraft.server.broker.peers.metadata_cache import MetadataCache
+from kraft.server.broker.metadata.cache import MetadataCache
 from metadata.controller.commands.all_commands import (
     CreatePartitions,
     CreateTopicResult,

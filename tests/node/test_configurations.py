@@ -22,7 +22,7 @@ from kafkawire.errors import ErrorCode
 from kafkawire.messages import request_class
 from kraft.client.cluster import ClusterClient
 from kraft.launch.children import reserve_port
-from kraft.server.broker.peers.lifecycle import heartbeat_settings
+from kraft.server.broker.cluster.lifecycle import heartbeat_settings
 from kraft.server.config import Address
 from kraft.server.node import Node, NodeFailureError
 from kraft.server.ports import advertised_problem

@@ -24,11 +24,11 @@ from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import HOST, ClusterPlan, NodePlan
 from kraft.server import discovery
-from kraft.server.broker.peers.controller_links import KNOWN_VOTERS, VoterFile
+from kraft.server.broker.cluster.controller_links import KNOWN_VOTERS, VoterFile
 from kraft.server.config import build_config
 from kraft.server.config.sources import from_assignments
 from kraft.server.controller import quorum_entry
-from kraft.server.controller.quorum_seats import QuorumSeats
+from kraft.server.controller.voter_manager import VoterManager
 from kraft.server.node import Node, NodeFailureError, quorum_config
 from kraft.server.quorum.driver import QuorumDriver
 from kraft.server.quorum.storage.stored import LOG_DIRECTORY
@@ -385,14 +385,14 @@ async def test_a_controller_that_cannot_join_says_why(
 async def test_a_returning_voter_that_cannot_be_reached_holds_up_no_other_change(
     nodes: Nodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    all_seats: list[QuorumSeats] = []
-    register = QuorumSeats.register
+    all_seats: list[VoterManager] = []
+    register = VoterManager.register
 
-    def noted(seats: QuorumSeats, handlers: Handlers) -> None:
+    def noted(seats: VoterManager, handlers: Handlers) -> None:
         all_seats.append(seats)
         register(seats, handlers)
 
-    monkeypatch.setattr(QuorumSeats, "register", noted)
+    monkeypatch.setattr(VoterManager, "register", noted)
     await nodes.start(101, STANDALONE)
     await asyncio.gather(nodes.start(BROKER), nodes.start(102, AUTO_JOIN), nodes.start(103, AUTO_JOIN))
     await nodes.until_shown(dict.fromkeys((101, 102, 103), "voter"))

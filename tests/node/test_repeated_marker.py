@@ -20,7 +20,7 @@ from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import ControlType, build_batch
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
-from kraft.server.broker.coordination.transaction_markers import MarkerWriter
+from kraft.server.broker.transactions.markers import MarkerWriter
 
 ID = "who-repeats"
 

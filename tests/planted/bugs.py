@@ -96,7 +96,7 @@ BUGS = {
         "replication.replicas:Replicas.open_logs",
         "OPENED_TOGETHER",
         "None",
-        "broker/peers/test_replica_changes.py",
+        "broker/replication/test_replica_changes.py",
         "test_heartbeats_have_their_turn_while_logs_are_opened",
     ),
     "bytes-are-no-sign-of-life": PlantedEdit(
@@ -286,10 +286,10 @@ BUGS = {
         "test_epochs_that_changed_beside_the_log_are_found_out_from_its_batches[True-config0]",
     ),
     "copy-of-a-broker-is-answered": PlantedEdit(
-        "kraft.server.broker.peers.neighbours:Neighbours.check_registered",
+        "kraft.server.broker.cluster.broker_links:BrokerLinks.check_registered",
         "known is not None",
         "False",
-        "broker/peers/test_neighbours.py",
+        "broker/cluster/test_broker_links.py",
         "test_only_the_registered_process_of_a_broker_is_answered",
     ),
     # Queues without an intact majority, which the simulation of damage never meets.

@@ -51,7 +51,7 @@ from metadata.image import MetadataImage, PartitionImage
 from metadata.levels import BROKER_FEATURES
 from metadata.records import ConfigResourceType, Endpoint, PeerEndpoint
 from replication.fetches.fetch_messages import ReplicaFetch, ReplicaFetchReply
-from replication.fetches.fetcher import LeaderFetcher
+from replication.fetches.fetcher import ReplicaFetcher
 from replication.fetches.sessions import ReplicaSessions
 from replication.isr import IsrChange
 from replication.leader import LeaderRole
@@ -151,7 +151,7 @@ class Broker:
     static: Mapping[str, str] = field(default_factory=dict)
     replicas: Replicas = field(init=False)
     sessions: ReplicaSessions = field(init=False)
-    fetchers_told: list[LeaderFetcher] = field(init=False)
+    fetchers_told: list[ReplicaFetcher] = field(init=False)
     cuts: list[LocalReplica] = field(init=False)
     kept: list[range] = field(init=False)
     """The offsets that were to be set aside before each truncation."""

@@ -22,8 +22,8 @@ from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import plan_cluster
 from kraft.process.clock import SystemClock
-from kraft.server.broker.peers.replica_fetch_replies import FetchServer
-from kraft.server.broker.peers.replica_fetches import FETCH
+from kraft.server.broker.replication.fetch_server import FetchServer
+from kraft.server.broker.replication.fetcher_manager import FETCH
 from kraft.server.controller.endpoints import FEED_ITEM
 from kraft.server.node import MAX_METADATA_BATCH
 from kraft.server.quorum.config import MAX_CARRIED_BYTES

@@ -15,7 +15,7 @@ import msgspec
 import pytest
 from aiohttp import web
 
-from kraft.process.certificates import Identity, Validity, issue_node, make_authority
+from kraft.credentials.certificates import Identity, Validity, issue_node, make_authority
 from kraft.process.http_port import MAX_HEADER_BYTES
 from kraft.server.config import Setting, build_config
 from kraft.server.security.tls.node_tls import NodeTls

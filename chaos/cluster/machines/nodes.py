@@ -23,13 +23,13 @@ from chaos.cluster.machines.streams import StreamEnd, Streams, StreamTransport
 from chaos.simulation.batches import BatchOnDisk, stored_batches
 from chaos.simulation.disk import CuttableStorage, DiskConditions, PowerCutError, SimulatedDisk
 from chaos.simulation.virtual_time import SimulatedClock
+from kraft.server.broker.cluster.controller_links import VoterFile
+from kraft.server.broker.cluster.lifecycle import BrokerSupersededError
+from kraft.server.broker.cluster.registration import BrokerAddresses, BrokerIdentity
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.disks.directory_states import DirectoryStates
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.reserve import AUTOMATIC, RESERVE_KEY, DiskReserve
-from kraft.server.broker.peers.controller_links import VoterFile
-from kraft.server.broker.peers.lifecycle import BrokerSupersededError
-from kraft.server.broker.peers.registration import BrokerAddresses, BrokerIdentity
 from kraft.server.config import Address, NodeConfig
 from kraft.server.controller.controller_levels import with_level
 from kraft.server.controller.quorum_entry import EntrySettings

@@ -15,15 +15,16 @@ from types import ModuleType
 
 from kraft.client import cluster
 from kraft.server.broker import broker
-from kraft.server.broker.coordination import transactions as coordinator
-from kraft.server.broker.peers import controller_channel, metadata_feed
+from kraft.server.broker.cluster import controller_client
+from kraft.server.broker.metadata import feed as metadata_feed
+from kraft.server.broker.transactions import coordinator
 from metadata import loader
 from metadata.image import MetadataImage
 from metadata.records import MetadataRecord
 
 PAUSES: tuple[tuple[ModuleType, str, float], ...] = (
     (broker, "TICK_INTERVAL", 0.4),
-    (controller_channel, "RETRY_BACKOFF", 0.2),
+    (controller_client, "RETRY_BACKOFF", 0.2),
     (metadata_feed, "RETRY_BACKOFF", 0.1),
     (coordinator, "WATCH_INTERVAL", 1.5),
     (cluster, "FIRST_BACKOFF", 0.03),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from chaos.harness.clients.tasks import ClientRole, Task
-from kraft.process.client_forms import ClientLogin
+from kraft.credentials.client_forms import ClientLogin
 from kraft.sdk.settings import parse_settings
 
 

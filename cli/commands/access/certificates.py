@@ -19,8 +19,8 @@ from cli.terminal.tables import Block, Styled, Table
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid, not_found
 from kraft.admin.operations.name_patterns import matching
 from kraft.admin.operations.units import format_duration, parse_duration_ms
-from kraft.process.certificate_expiry import WARNING_PERIOD
-from kraft.process.certificate_folder import (
+from kraft.credentials.certificate_expiry import WARNING_PERIOD
+from kraft.credentials.certificate_folder import (
     AUTHORITY_DAYS,
     CERTIFICATE_DAYS,
     CertificateFolder,
@@ -28,10 +28,10 @@ from kraft.process.certificate_folder import (
     Kind,
     StoredCertificate,
 )
-from kraft.process.certificates import Identity, Validity
-from kraft.process.client_forms import java_properties
-from kraft.process.own_authority import read_own_authority
-from kraft.process.shared_authority import Progress, SharedAuthority
+from kraft.credentials.certificates import Identity, Validity
+from kraft.credentials.client_forms import java_properties
+from kraft.credentials.own_authority import read_own_authority
+from kraft.credentials.shared_authority import Progress, SharedAuthority
 
 noun = Noun()
 

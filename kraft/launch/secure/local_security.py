@@ -23,6 +23,10 @@ from kraft.client.cluster import Backoff, ClusterClient, ClusterOptions
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.security.options import Security
 from kraft.client.security.passwords import PlainLogin
+from kraft.credentials.certificate_folder import CertificateFolder, CertificateFolderError
+from kraft.credentials.certificates import LOOPBACK
+from kraft.credentials.client_forms import MECHANISM, PROTOCOL, ClientLogin
+from kraft.credentials.private_files import replace_file
 from kraft.launch.children import StartError
 from kraft.launch.secure import PASSWORD_FILE
 from kraft.launch.secure.accounts import (
@@ -33,10 +37,6 @@ from kraft.launch.secure.accounts import (
     read_accounts,
     remove_accounts,
 )
-from kraft.process.certificate_folder import CertificateFolder, CertificateFolderError
-from kraft.process.certificates import LOOPBACK
-from kraft.process.client_forms import MECHANISM, PROTOCOL, ClientLogin
-from kraft.process.private_files import replace_file
 
 ADMIN, WRITER, READER = USERS = ("admin", "writer", "reader")
 LAUNCHER: Final = "kraft-launcher"

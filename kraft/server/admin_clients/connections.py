@@ -17,16 +17,16 @@ from kraft.process.clock import Clock
 from kraft.server.admin_clients.admission import AdminCaller, Admission
 from kraft.server.admin_clients.requests import AdminRequests
 from kraft.server.broker.access.rights import ClientRights
+from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.context import AdminContext
+from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.network.connection import ClientConnection, SharedByConnections
 from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.logins import Logins
 from kraft.server.broker.network.outgoing import ResponsePart
 from kraft.server.broker.network.request_memory import RequestMemory
 from kraft.server.broker.network.unread_responses import UnreadResponses
-from kraft.server.broker.peers.controller_channel import ControllerChannel
-from kraft.server.broker.peers.metadata_cache import MetadataCache
 from kraft.server.config import NodeConfig
 from kraft.server.controller.quorum_member import QuorumMember
 from kraft.server.security.access_control import AccessControl
@@ -48,12 +48,12 @@ _ALTER_CONFIGS: Final = ApiKey.INCREMENTAL_ALTER_CONFIGS.to_bytes(2)
 
 
 class ControllerParts(msgspec.Struct, frozen=True):
-    """The parts of a node that serve its admin clients. `channel` reaches the active controller."""
+    """The parts of a node that serve its admin clients. `controller` reaches the active controller."""
 
     config: NodeConfig
     cluster_id: str
     member: QuorumMember
-    channel: ControllerChannel
+    controller: ControllerClient
     tls: NodeTls
     audit: AuditLog
     clock: Clock
@@ -70,7 +70,7 @@ def _context(parts: ControllerParts, metadata: MetadataCache) -> AdminContext:
         clock=parts.clock,
         configuration=BrokerConfiguration(config.node_id, config.static, parts.tls),
         metadata=metadata,
-        controller=parts.channel,
+        controller=parts.controller,
         turns=Turns(now),
         rights=ClientRights(control, metadata, lambda: metadata.image.topics),
     )
@@ -145,7 +145,7 @@ class AdminClients:
         driver = self._parts.member.driver
         try:
             async with asyncio.timeout(CATCH_UP_TIMEOUT):
-                quorum = await self._parts.channel.describe_quorum(CATCH_UP_TIMEOUT)
+                quorum = await self._parts.controller.describe_quorum(CATCH_UP_TIMEOUT)
                 while driver.applied_index + 1 < quorum.high_watermark:  # noqa: ASYNC110 - has no event
                     await asyncio.sleep(_CATCH_UP_CHECK)
         except (TimeoutError, KafkaError):

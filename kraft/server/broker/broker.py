@@ -15,14 +15,25 @@ from kraft.server.broker.access.gate import PermissionGate
 from kraft.server.broker.access.permissions import PERMISSIONS
 from kraft.server.broker.access.rights import ClientRights
 from kraft.server.broker.access.stored_acls import check_stored_acls
+from kraft.server.broker.cluster.broker_links import PING, BrokerLinks
+from kraft.server.broker.cluster.contact_watch import ContactWatch
+from kraft.server.broker.cluster.controller_client import ControllerClient
+from kraft.server.broker.cluster.controller_links import ControllerLinks
+from kraft.server.broker.cluster.isolation import Isolation, isolation_timeout
+from kraft.server.broker.cluster.lifecycle import LEAVING_INTERVAL, BrokerLifecycle, heartbeat_settings
+from kraft.server.broker.cluster.registration import (
+    BrokerAddresses,
+    BrokerIdentity,
+    highest_producer_id,
+    online_ids,
+    registration,
+    unknown_leader_epoch,
+)
+from kraft.server.broker.cluster.size_reports import report_sizes
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.context import BrokerContext
-from kraft.server.broker.coordination.group_wiring import group_coordinator
-from kraft.server.broker.coordination.groups import GroupCoordinator
 from kraft.server.broker.coordination.internal_topic_growth import InternalTopicGrowth
 from kraft.server.broker.coordination.internal_topics import InternalTopics
-from kraft.server.broker.coordination.producer_ids import ProducerIds
-from kraft.server.broker.coordination.transaction_wiring import Transactions, TransactionWorld
 from kraft.server.broker.disks.directory_watch import DirectoryWatch
 from kraft.server.broker.disks.durability import Durability, DurabilitySettings, SparedRecords
 from kraft.server.broker.disks.full_disks import FullDisks
@@ -31,11 +42,16 @@ from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.log_moves import LogMoves
 from kraft.server.broker.disks.log_scrubber import POLL_INTERVAL, LogScrubber, ScrubberSettings
 from kraft.server.broker.disks.stalls import StallDetector
+from kraft.server.broker.groups.coordinator import GroupCoordinator
+from kraft.server.broker.groups.wiring import group_coordinator
 from kraft.server.broker.handlers import frame_handlers, message_handlers
 from kraft.server.broker.handlers.cluster.api_versions import api_versions
 from kraft.server.broker.handlers.records.fetch import FetchHandler
-from kraft.server.broker.handlers.records.fetch_sessions import ClientSessions
+from kraft.server.broker.handlers.records.fetch_sessions import FetchSessionCache
 from kraft.server.broker.handlers.stale_metadata import withhold_when_cut_off
+from kraft.server.broker.metadata.cache import MetadataCache
+from kraft.server.broker.metadata.feed import MetadataFeed
+from kraft.server.broker.metadata.suspected_leaders import SuspectedLeaders
 from kraft.server.broker.monitoring.high_watermarks import HighWatermarks
 from kraft.server.broker.monitoring.traffic import BrokerTraffic
 from kraft.server.broker.network.connection_limits import connection_limits
@@ -45,35 +61,25 @@ from kraft.server.broker.network.dynamic_listeners import apply_tls_configs, ser
 from kraft.server.broker.network.listener import Listeners
 from kraft.server.broker.network.logins import Logins
 from kraft.server.broker.network.unsupported_clients import UnsupportedClients
-from kraft.server.broker.peers.contact_watch import ContactWatch
-from kraft.server.broker.peers.controller_channel import ControllerChannel
-from kraft.server.broker.peers.controller_links import ControllerLinks
-from kraft.server.broker.peers.isolation import Isolation, isolation_timeout
-from kraft.server.broker.peers.isr_updates import IsrUpdates
-from kraft.server.broker.peers.lifecycle import LEAVING_INTERVAL, BrokerLifecycle, heartbeat_settings
-from kraft.server.broker.peers.metadata_cache import MetadataCache
-from kraft.server.broker.peers.metadata_feed import MetadataFeed
-from kraft.server.broker.peers.neighbours import PING, Neighbours
-from kraft.server.broker.peers.registration import (
-    BrokerAddresses,
-    BrokerIdentity,
-    highest_producer_id,
-    online_ids,
-    registration,
-    unknown_leader_epoch,
-)
-from kraft.server.broker.peers.replica_changes import ReplicaChanges
-from kraft.server.broker.peers.replica_copies import COPY, CopyServer
-from kraft.server.broker.peers.replica_fetch_replies import FetchServer
-from kraft.server.broker.peers.replica_fetches import CHECKSUMS, FETCH, NUDGE, FetchSettings, FollowerLoops
-from kraft.server.broker.peers.replica_streams import STREAM
-from kraft.server.broker.peers.size_reports import report_sizes
-from kraft.server.broker.peers.suspected_leaders import SuspectedLeaders
 from kraft.server.broker.quotas.client_quotas import ClientQuotas
+from kraft.server.broker.replication.fetch_server import FetchServer
+from kraft.server.broker.replication.fetch_streams import STREAM
+from kraft.server.broker.replication.fetcher_manager import (
+    CHECKSUMS,
+    FETCH,
+    NUDGE,
+    FetchSettings,
+    ReplicaFetcherManager,
+)
+from kraft.server.broker.replication.isr_updates import IsrUpdates
+from kraft.server.broker.replication.replica_changes import ReplicaChanges
+from kraft.server.broker.replication.replica_copies import COPY, CopyServer
 from kraft.server.broker.shares.context import TASKS, ShareContext
 from kraft.server.broker.shares.door import WRITE_DEAD_LETTERS, ShareDoor
 from kraft.server.broker.shares.leader.dead_letter_appends import receive_dead_letters
 from kraft.server.broker.shares.shares import ShareCoordination
+from kraft.server.broker.transactions.producer_ids import ProducerIds
+from kraft.server.broker.transactions.wiring import Transactions, TransactionWorld
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.stepping.spread import spread
@@ -86,7 +92,7 @@ from metadata.calls import other_metadata
 from metadata.delta import MetadataDelta
 from metadata.image import SHARE_GROUP_STATE, BrokerState, MetadataImage
 from metadata.levels import Level, allows
-from replication.fetches.fetcher import LeaderFetcher
+from replication.fetches.fetcher import ReplicaFetcher
 from replication.outbox import PendingWork
 from replication.replicas import Replicas
 
@@ -112,9 +118,9 @@ class _Base(msgspec.Struct, frozen=True):
     on_failure: Callable[[BaseException], None]
     metadata: MetadataCache
     turns: Turns
-    controller: ControllerChannel
+    controller: ControllerClient
     stalls: StallDetector
-    neighbours: Neighbours
+    broker_links: BrokerLinks
     replicas: Replicas
 
 
@@ -122,7 +128,7 @@ class _Replication(msgspec.Struct, frozen=True):
     """The parts that copy logs between brokers."""
 
     isr_updates: IsrUpdates
-    followers: FollowerLoops
+    followers: ReplicaFetcherManager
     fetch_server: FetchServer
     copy_server: CopyServer
     changes: ReplicaChanges
@@ -140,7 +146,9 @@ def _replication(
     )
     return _Replication(
         isr_updates=IsrUpdates(base.identity.node_id, replicas.outbox, base.controller, clock.monotonic),
-        followers=FollowerLoops(base.controller, base.neighbours.peer, clock, settings, base.on_failure),
+        followers=ReplicaFetcherManager(
+            base.controller, base.broker_links.peer, clock, settings, base.on_failure
+        ),
         fetch_server=FetchServer(replicas, clock, clock.wall_ms(), base.on_failure, replicas.note_presence),
         copy_server=CopyServer(replicas, base.on_failure),
         changes=ReplicaChanges(replicas, clock, publish, on_roles_changed),
@@ -156,7 +164,7 @@ class _Maintenance(msgspec.Struct, frozen=True):
     moves: LogMoves
 
 
-def _maintenance(base: _Base, followers: FollowerLoops) -> _Maintenance:
+def _maintenance(base: _Base, followers: ReplicaFetcherManager) -> _Maintenance:
     configuration = base.configuration
     durability = Durability(
         base.replicas,
@@ -183,7 +191,7 @@ def _maintenance(base: _Base, followers: FollowerLoops) -> _Maintenance:
     scrubber = LogScrubber(
         base.replicas,
         base.metadata,
-        base.neighbours.peer,
+        base.broker_links.peer,
         base.clock,
         ScrubberSettings.of(configuration),
         cleaner.retry,
@@ -239,10 +247,10 @@ def _membership(base: _Base, fetch_server: FetchServer) -> _Membership:
         base.controller,
         fetch_server,
         base.metadata,
-        base.neighbours.peer,
+        base.broker_links.peer,
     )
     contact = ContactWatch(
-        isolation, lifecycle, base.replicas, base.metadata, base.neighbours.peer, session_timeout
+        isolation, lifecycle, base.replicas, base.metadata, base.broker_links.peer, session_timeout
     )
     full_disks = FullDisks(
         base.directories, base.identity.log_dirs, base.replicas, configuration, lifecycle.nudge
@@ -280,7 +288,7 @@ def _coordination(base: _Base, isolation: Isolation, durability: Durability) -> 
         base.clock,
         base.metadata,
         base.replicas,
-        base.neighbours,
+        base.broker_links,
         base.controller,
         producer_ids,
         groups,
@@ -295,7 +303,7 @@ def _coordination(base: _Base, isolation: Isolation, durability: Durability) -> 
         base.replicas,
         groups,
         topics,
-        base.neighbours.peer,
+        base.broker_links.peer,
         durability.sync,
         base.on_failure,
     )
@@ -326,7 +334,7 @@ def _service(base: _Base, coordination: _Coordination, moves: LogMoves) -> _Serv
         log_directories=base.directories,
         log_moves=moves,
         stalls=base.stalls,
-        suspected_leaders=SuspectedLeaders(base.neighbours, base.metadata),
+        suspected_leaders=SuspectedLeaders(base.broker_links, base.metadata),
         internal_topics=coordination.internal_topics,
         share_coordination=coordination.sharing,
         groups=coordination.groups,
@@ -337,9 +345,9 @@ def _service(base: _Base, coordination: _Coordination, moves: LogMoves) -> _Serv
         quotas=ClientQuotas(configuration, base.turns, base.clock.monotonic),
         unsupported_clients=UnsupportedClients(base.clock.monotonic),
         on_storage_failure=base.on_failure,
-        shares=ShareDoor(base.neighbours.peer),
+        shares=ShareDoor(base.broker_links.peer),
     )
-    sessions = ClientSessions(
+    sessions = FetchSessionCache(
         configuration.number("max.incremental.fetch.session.cache.slots"), base.clock.wall_ms()
     )
     fetch = FetchHandler(context, sessions, configuration.number("fetch.max.bytes"))
@@ -392,9 +400,9 @@ class BrokerServer:
             on_failure=directories.states.unless_survived(on_failure),
             metadata=MetadataCache(),
             turns=turns,
-            controller=ControllerChannel(links.peers, clock.monotonic, turns, self._controller_replied),
+            controller=ControllerClient(links.peers, clock.monotonic, turns, self._controller_replied),
             stalls=StallDetector(STALL_THRESHOLD, STALL_COOLDOWN, self._stalled, time.thread_time),
-            neighbours=Neighbours(identity.node_id, make_peer, session_timeout, clock.monotonic),
+            broker_links=BrokerLinks(identity.node_id, make_peer, session_timeout, clock.monotonic),
             replicas=Replicas(identity.node_id, directories, configuration, outbox, self._fetcher_changed),
         )
         self._replication = _replication(base, self._publish, self._roles_changed)
@@ -418,7 +426,7 @@ class BrokerServer:
         self.groups = self._coordination.groups
         self.transactions = self._coordination.transactions
         self.loop_watch = LoopWatch(TICK_INTERVAL, self._tick)
-        self.high_watermarks = HighWatermarks(base.replicas, base.neighbours.peer)
+        self.high_watermarks = HighWatermarks(base.replicas, base.broker_links.peer)
         self.on_published: list[Callable[[MetadataDelta], None]] = [self.context.traffic.forget_deleted]
 
     def require_logins(self, authenticator: Authenticator) -> None:
@@ -447,8 +455,8 @@ class BrokerServer:
         own.handle(WRITE_DEAD_LETTERS, lambda _link, value: receive_dead_letters(self.context, value))
         self._coordination.sharing.register(own)
         for method, handler in own.calls.items():
-            handlers.handle(method, self._base.neighbours.registered_only(handler))
-        check = self._base.neighbours.check_registered
+            handlers.handle(method, self._base.broker_links.registered_only(handler))
+        check = self._base.broker_links.check_registered
         handlers.handle_channel(STREAM, partial(self._replication.fetch_server.stream, check))
         handlers.handle_notify(NUDGE, self._replication.fetch_server.nudge)
 
@@ -565,7 +573,7 @@ class BrokerServer:
         return 2 * sum(each.connected for each in controllers) <= len(controllers)
 
     def _is_linked_to(self, broker_id: int) -> bool:
-        peer = self._base.neighbours.peer(broker_id)
+        peer = self._base.broker_links.peer(broker_id)
         return peer is not None and peer.connected
 
     async def close(self) -> None:
@@ -577,7 +585,7 @@ class BrokerServer:
         self.groups.runtime.close()
         self.transactions.coordinator.close()
         self._coordination.sharing.close()
-        await self._base.neighbours.close()
+        await self._base.broker_links.close()
         if allows(self.metadata.image, Level.QUEUES):
             self._base.directories.prepare_summaries(self.replicas)
         await self._maintenance.durability.sync_for_stop()
@@ -601,7 +609,7 @@ class BrokerServer:
         self._directory_watch.metadata_changed(image)
         self._base.directories.states.insist(lambda: self._base.directories.memory.record(image))
         if image.brokers is not self.metadata.image.brokers:
-            self._base.neighbours.update_links(image)
+            self._base.broker_links.update_links(image)
             self._replication.fetch_server.forget_missing(image.brokers)
         self._replication.changes.take(image)
 
@@ -653,7 +661,7 @@ class BrokerServer:
         if self.replicas.outbox.unsynced:
             self._maintenance.durability.wake()
 
-    def _fetcher_changed(self, fetcher: LeaderFetcher) -> None:
+    def _fetcher_changed(self, fetcher: ReplicaFetcher) -> None:
         self._replication.followers.changed(fetcher)
 
     def _stalled(self, seconds: float) -> None:

@@ -9,22 +9,22 @@ import msgspec
 
 from kraft.process.clock import Clock
 from kraft.server.broker.access.rights import ClientRights
+from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.configuration import BrokerConfiguration
-from kraft.server.broker.coordination.groups import GroupCoordinator
 from kraft.server.broker.coordination.internal_topics import InternalTopics
-from kraft.server.broker.coordination.transaction_wiring import Transactions
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.log_moves import LogMoves
 from kraft.server.broker.disks.stalls import StallDetector
+from kraft.server.broker.groups.coordinator import GroupCoordinator
+from kraft.server.broker.metadata.cache import MetadataCache
+from kraft.server.broker.metadata.suspected_leaders import SuspectedLeaders
 from kraft.server.broker.monitoring.client_instances import ClientInstances
 from kraft.server.broker.monitoring.traffic import BrokerTraffic
 from kraft.server.broker.network.unsupported_clients import UnsupportedClients
-from kraft.server.broker.peers.controller_channel import ControllerChannel
-from kraft.server.broker.peers.metadata_cache import MetadataCache
-from kraft.server.broker.peers.suspected_leaders import SuspectedLeaders
 from kraft.server.broker.quotas.client_quotas import ClientQuotas
 from kraft.server.broker.shares.door import ShareDoor
 from kraft.server.broker.shares.shares import ShareCoordination
+from kraft.server.broker.transactions.wiring import Transactions
 from kraft.server.stepping.turns import Turns
 from replication.replicas import Replicas
 
@@ -40,7 +40,7 @@ class AdminContext(msgspec.Struct, frozen=True):
     clock: Clock
     configuration: BrokerConfiguration
     metadata: MetadataCache
-    controller: ControllerChannel
+    controller: ControllerClient
     turns: Turns
     rights: ClientRights
 

@@ -33,7 +33,7 @@ MEMBERSHIP_KEYS: Final = ("node.id", "broker.id", "process.roles", _VOTERS, _BOO
 _SET_SECRET: Final = "to the same 16 or more characters on all nodes"
 
 
-class NodeMembership(NamedTuple):
+class NodeRoles(NamedTuple):
     """A node's id and roles, and the controllers that its configuration names."""
 
     node_id: int
@@ -64,7 +64,7 @@ class NodeMembership(NamedTuple):
         return bool(self.controllers) and all(address.is_loopback for address in self.controllers)
 
 
-def read_membership(reader: SettingsReader) -> NodeMembership:
+def read_membership(reader: SettingsReader) -> NodeRoles:
     """Read the node's id, roles and controllers, and check that they agree."""
     roles = reader.take("process.roles", parse_roles) or frozenset(Role)
     voters = reader.take(_VOTERS, parse_voters) or ()
@@ -75,7 +75,7 @@ def read_membership(reader: SettingsReader) -> NodeMembership:
         servers = reader.take(_BOOTSTRAP, parse_servers)
     secrets = reader.given.keys() & {"cluster.secret", "cluster.secret.file"}
     for_kafka = all(reader.given[name].source is SettingSource.KAFKA_VARIABLE for name in secrets)
-    membership = NodeMembership(_node_id(reader), roles, voters, servers or (), for_kafka)
+    membership = NodeRoles(_node_id(reader), roles, voters, servers or (), for_kafka)
     if reader.valid(*MEMBERSHIP_KEYS) and (problem := _problem_with_voters(membership)):
         reader.refuse(_VOTERS, problem)
     return membership
@@ -91,7 +91,7 @@ def _node_id(reader: SettingsReader) -> int:
     return (broker_id or 0) if node_id is None else node_id
 
 
-def _problem_with_voters(membership: NodeMembership) -> str | None:
+def _problem_with_voters(membership: NodeRoles) -> str | None:
     if Role.CONTROLLER in membership.roles:
         if membership.voters and membership.voter_address is None:
             return f"controller {membership.node_id} is not listed. Add it, or set process.roles=broker"
@@ -104,7 +104,7 @@ def _problem_with_voters(membership: NodeMembership) -> str | None:
 
 def read_cluster(
     reader: SettingsReader,
-    membership: NodeMembership,
+    membership: NodeRoles,
     own: Address,
     local_secret: Callable[[], Secret],
     *,
@@ -133,9 +133,7 @@ def read_cluster(
     return ClusterConfig(voters, secret, cluster_id, membership.bootstrap_servers, previous)
 
 
-def _first_voters(
-    reader: SettingsReader, membership: NodeMembership, own: Address
-) -> tuple[VoterAddress, ...]:
+def _first_voters(reader: SettingsReader, membership: NodeRoles, own: Address) -> tuple[VoterAddress, ...]:
     """The configured voters. A controller that names no other controller is a quorum of one."""
     if Role.CONTROLLER not in membership.roles:
         return membership.voters
@@ -152,7 +150,7 @@ def _first_voters(
 
 def _default_secret(
     reader: SettingsReader,
-    membership: NodeMembership,
+    membership: NodeRoles,
     local_secret: Callable[[], Secret],
     *,
     is_secured: bool,

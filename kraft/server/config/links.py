@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from kraft.server.config.cluster import NodeMembership
+from kraft.server.config.cluster import NodeRoles
 from kraft.server.config.model import NetworkConfig
 from kraft.server.config.reader import SettingsReader
 from kraft.server.config.values import SecurityProtocol
@@ -43,7 +43,7 @@ def needs_login(reader: SettingsReader, network: NetworkConfig) -> bool:
     )
 
 
-def check_links(reader: SettingsReader, membership: NodeMembership, network: NetworkConfig) -> None:
+def check_links(reader: SettingsReader, membership: NodeRoles, network: NetworkConfig) -> None:
     """Refuse links that are weaker than the configuration asks for, and warn of all other weak links."""
     if _text(reader, _INTER_BROKER) not in {"", *SecurityProtocol.__members__}:
         reader.refuse(_INTER_BROKER, f"not a protocol. Use one of {', '.join(SecurityProtocol.__members__)}")
@@ -70,7 +70,7 @@ def check_links(reader: SettingsReader, membership: NodeMembership, network: Net
         )
 
 
-def _is_on_one_machine(membership: NodeMembership, network: NetworkConfig) -> bool:
+def _is_on_one_machine(membership: NodeRoles, network: NetworkConfig) -> bool:
     """Whether this is a local cluster with TLS for its clients. Its replication crosses no network."""
     has_tls = any(each.uses_tls for each in network.protocols.values())
     return has_tls and (membership.has_local_quorum or membership.is_whole_cluster)

@@ -93,7 +93,7 @@ class NodeConfig(msgspec.Struct, frozen=True):
     former_address: Address | None = None
     """The node listener that a member advertised before this start."""
     anchor: tuple[int, int] | None = None
-    """See `Membership.anchor`."""
+    """See `MembershipFile.anchor`."""
     requires_tls: bool = False
     """Whether every listener must have TLS, as in a cluster made with `--secure`."""
     process_of: int | None = None

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from itertools import combinations
 from typing import Final
 
-from kraft.server.config.cluster import MEMBERSHIP_KEYS, NodeMembership
+from kraft.server.config.cluster import MEMBERSHIP_KEYS, NodeRoles
 from kraft.server.config.model import NetworkConfig
 from kraft.server.config.reader import SettingsReader
 from kraft.server.config.setting import SettingSource
@@ -38,7 +38,7 @@ _Named = Mapping[str, Address]
 
 
 def read_network(
-    reader: SettingsReader, membership: NodeMembership, host_name: Callable[[], str], node_host: str = ""
+    reader: SettingsReader, membership: NodeRoles, host_name: Callable[[], str], node_host: str = ""
 ) -> NetworkConfig:
     """Read and check all listeners. `host_name` is advertised for listeners on all interfaces."""
     listeners = dict(reader.take("listeners", parse_listeners) or ())
@@ -113,7 +113,7 @@ def _read_protocols(reader: SettingsReader, clients: _Named, node_name: str) -> 
 
 
 def _relies_on_secret(
-    reader: SettingsReader, membership: NodeMembership, name: str, protocol: SecurityProtocol
+    reader: SettingsReader, membership: NodeRoles, name: str, protocol: SecurityProtocol
 ) -> bool:
     """Warn of a file with `cluster.secret` that names a secure controller listener, but sets up no security.
 
@@ -152,7 +152,7 @@ def _advertised(
 
 
 def _node_listener(
-    reader: SettingsReader, membership: NodeMembership, listeners: _Named, controller_names: list[str]
+    reader: SettingsReader, membership: NodeRoles, listeners: _Named, controller_names: list[str]
 ) -> ListenerAddress:
     name = next((name for name in listeners if name in controller_names), None)
     given = reader.take("node.listener", parse_address)
@@ -168,7 +168,7 @@ def _node_listener(
     return own
 
 
-def _default_node_port(membership: NodeMembership, listeners: _Named) -> int:
+def _default_node_port(membership: NodeRoles, listeners: _Named) -> int:
     if Role.CONTROLLER in membership.roles:
         return membership.voter_address.port if membership.voter_address else DEFAULT_NODE_PORT
     # Kafka's brokers have no such port, so their configs reserve none. A broker registers its port.
@@ -179,7 +179,7 @@ def _default_node_port(membership: NodeMembership, listeners: _Named) -> int:
 
 
 def _host_for_nodes(
-    reader: SettingsReader, membership: NodeMembership, advertised: _Named, protocol: SecurityProtocol
+    reader: SettingsReader, membership: NodeRoles, advertised: _Named, protocol: SecurityProtocol
 ) -> str:
     """The host of Kafka's inter-broker listener if the other nodes can reach it, else the machine's name.
 

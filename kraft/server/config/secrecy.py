@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kraft.process.secret_keys import is_secret_key, variable_of
+from kraft.credentials.secret_keys import is_secret_key, variable_of
 from kraft.server.config.reader import SettingsReader
 from kraft.server.config.setting import SettingSource
 from metadata.configs.foreign_keys import find_broker_key

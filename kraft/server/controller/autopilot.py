@@ -24,8 +24,8 @@ from kafkawire.private.call import Nothing
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.controller.private_calls import serve_private
-from kraft.server.controller.quorum_seats import QuorumSeats
 from kraft.server.controller.service import ControllerService
+from kraft.server.controller.voter_manager import VoterManager
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
@@ -45,14 +45,14 @@ class Autopilot:
     """One for each controller."""
 
     def __init__(
-        self, service: ControllerService, seats: QuorumSeats, config: ControllerConfig, clock: Clock
+        self, service: ControllerService, voters: VoterManager, config: ControllerConfig, clock: Clock
     ) -> None:
         self.rounds: Rounds | None = None
         """The rounds, while this controller is active and the autopilot has work."""
         self.begun = Counter[str]()
         """The actions that this process has begun, by their reason."""
         self._service = service
-        self._seats = seats
+        self._voters = voters
         self._config = config
         self._clock = clock
         self._memory: Memory | None = None
@@ -115,7 +115,7 @@ class Autopilot:
     def _new_rounds(self, memory: Memory) -> Rounds:
         from kraft.server.controller.autopilot_rounds import Rounds
 
-        return Rounds(self._service, self._seats, self._config, self._clock, self.begun, memory)
+        return Rounds(self._service, self._voters, self._config, self._clock, self.begun, memory)
 
     def _sizes_reported(self, link: Link, value: Any) -> CallResult:
         if not self._service.active:

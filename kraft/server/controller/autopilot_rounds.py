@@ -14,8 +14,8 @@ from kafkawire.private.autopilot import AutopilotStatus
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.controller.autopilot_journal import Journal
-from kraft.server.controller.quorum_seats import QuorumSeats
 from kraft.server.controller.service import ControllerService
+from kraft.server.controller.voter_manager import VoterManager
 from kraft.server.stepping.spread import spread
 from kraft.server.stepping.steps import Steps
 from kraft.server.transport.bug_log import BugLog
@@ -46,7 +46,7 @@ class Rounds:
     def __init__(
         self,
         service: ControllerService,
-        seats: QuorumSeats,
+        voters: VoterManager,
         config: ControllerConfig,
         clock: Clock,
         begun: Counter[str],
@@ -55,7 +55,7 @@ class Rounds:
         self.sizes: dict[int, ReplicaSizes] = {}
         self.plan = Plan()
         self._service = service
-        self._seats = seats
+        self._voters = voters
         self._config = config
         self._clock = clock
         self._term = service.leadership.term
@@ -119,9 +119,9 @@ class Rounds:
     async def _change_vote(self, change: VoteChange) -> None:
         try:
             if change.promotes:
-                await self._seats.add(change.node_id, timeout=VOTE_TIMEOUT)
+                await self._voters.add(change.node_id, timeout=VOTE_TIMEOUT)
             else:
-                await self._seats.remove(change.node_id, remember=False, timeout=VOTE_TIMEOUT)
+                await self._voters.remove(change.node_id, remember=False, timeout=VOTE_TIMEOUT)
         except KafkaError as error:
             if error.code is not ErrorCode.NOT_CONTROLLER:
                 self._journal.note_refused_vote(change, error.message)
@@ -130,7 +130,7 @@ class Rounds:
 
     def _situation(self, now: float) -> Situation:
         service, memory = self._service, self._memory
-        image, roster = service.image, self._seats.roster()
+        image, roster = service.image, self._voters.roster()
         settings = AutopilotSettings.of(image, self._config.static)
         return Situation(
             View(self._config, image),

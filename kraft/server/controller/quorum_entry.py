@@ -16,8 +16,8 @@ import msgspec
 from kafkawire.errors import KafkaError
 from kraft.process.events import Events
 from kraft.server.controller.quorum_links import TransportLinks
-from kraft.server.controller.quorum_seats import APPLY
 from kraft.server.controller.service import ControllerService
+from kraft.server.controller.voter_manager import APPLY
 from kraft.server.quorum.config import MAX_LEARNERS
 from kraft.server.quorum.driver import QuorumDriver
 from kraft.server.transport.client.client import MakePeer, Peer

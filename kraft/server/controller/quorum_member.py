@@ -19,10 +19,10 @@ from kraft.server.controller.quorum_description import QuorumDescriber
 from kraft.server.controller.quorum_entry import EntrySettings, QuorumEntry, Whereabouts
 from kraft.server.controller.quorum_journal import open_journal
 from kraft.server.controller.quorum_links import TransportLinks
-from kraft.server.controller.quorum_seats import QuorumSeats
 from kraft.server.controller.quorum_watch import QuorumSight, QuorumWatch
 from kraft.server.controller.service import ControllerService
 from kraft.server.controller.stranded_brokers import STRANDED, StrandedBrokers
+from kraft.server.controller.voter_manager import VoterManager
 from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.driver import QuorumDriver
 from kraft.server.quorum.identity import VotersChangedError, listed
@@ -86,8 +86,8 @@ class QuorumMember:
         self.service.attach(self.driver)
         self.service.observe(self._note_level)
         self._levels = ControllerLevels(self.service, lambda: self.driver.voters.ids)
-        self.seats = QuorumSeats(self.driver, self.service, now, is_standalone=setup.entry.is_standalone)
-        self.autopilot = Autopilot(self.service, self.seats, controller, clock)
+        self.voters = VoterManager(self.driver, self.service, now, is_standalone=setup.entry.is_standalone)
+        self.autopilot = Autopilot(self.service, self.voters, controller, clock)
         self._entry = QuorumEntry(setup.entry, self.driver, self.service, self.links, make_peer, now)
         self._describer = QuorumDescriber(
             self.driver, self.service, clock, lambda: self.voter_addresses, setup.listener_name
@@ -133,7 +133,7 @@ class QuorumMember:
         self._levels.register(handlers)
         self.endpoints.register(handlers)
         handlers.handle_notify(STRANDED, self._stranded.told)
-        self.seats.register(handlers)
+        self.voters.register(handlers)
         self.autopilot.register(handlers)
         handlers.handle(QUORUM_VOTERS, self._list_controllers)
         handlers.handle(WHEREABOUTS, lambda _link, _value: CallResult(to_wire(self.whereabouts())))
@@ -160,7 +160,7 @@ class QuorumMember:
             self._voters_changed()
             async with asyncio.TaskGroup() as group:
                 group.create_task(self.service.run())
-                group.create_task(self.seats.run())
+                group.create_task(self.voters.run())
                 group.create_task(self.autopilot.run())
                 group.create_task(self._entry.run())
         finally:
@@ -236,7 +236,7 @@ class QuorumMember:
 
     def describe_quorum(self) -> QuorumDescription:
         """See `metadata.calls.DESCRIBE_QUORUM`."""
-        roster = self.seats.roster()
+        roster = self.voters.roster()
         is_changing = roster is not None and roster.is_changing
         return msgspec.structs.replace(self._describer.describe(), is_changing=is_changing)
 

@@ -12,11 +12,11 @@ from collections.abc import Callable, Collection
 from datetime import UTC, datetime
 from typing import Final, Protocol, TypeVar
 
-from kraft.process.certificate_folder import CertificateFolder, CertificateFolderError
-from kraft.process.certificates import Validity
+from kraft.credentials.certificate_folder import CertificateFolder, CertificateFolderError
+from kraft.credentials.certificates import Validity
+from kraft.credentials.shared_authority import Authority, Progress, SharedAuthority, Version
 from kraft.process.clock import Clock
 from kraft.process.events import Events
-from kraft.process.shared_authority import Authority, Progress, SharedAuthority, Version
 from kraft.server.config import Address, NodeConfig
 from kraft.server.joining.errors import JoinError
 from kraft.server.joining.exchange import Comparison, Standing

@@ -7,15 +7,15 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from kraft.credentials.shared_authority import Version
 from kraft.process.clock import SystemClock
-from kraft.process.shared_authority import Version
 from kraft.server.broker.broker import BrokerServer
 from kraft.server.config import Address, NodeConfig
 from kraft.server.controller.quorum_member import QuorumMember
 from kraft.server.joining.calls import ask, respond
 from kraft.server.joining.certificate_keeper import CertificateKeeper
 from kraft.server.joining.exchange import AUTHORITY_PATH, Answer, Comparison, Deferred, Question, Standing
-from kraft.server.joining.membership import Membership
+from kraft.server.joining.membership import MembershipFile
 from kraft.server.joining.tokens import JoinToken
 from kraft.server.transport.errors import PeerUnavailable
 from kraft.server.transport.handshake import mac
@@ -27,7 +27,7 @@ ANSWER_TIMEOUT: Final = 5.0
 
 
 def keep_certificates(
-    config: NodeConfig, stored: Membership, member: QuorumMember, broker: BrokerServer, server: NodeServer
+    config: NodeConfig, stored: MembershipFile, member: QuorumMember, broker: BrokerServer, server: NodeServer
 ) -> Coroutine[Any, Any, None]:
     """Add the route for other members, and return the keeper's work."""
     # A node with only the links' secret is no member, and a former member lacks the present secret.
@@ -52,7 +52,7 @@ class _Members:
     def __init__(
         self,
         config: NodeConfig,
-        stored: Membership,
+        stored: MembershipFile,
         token: JoinToken,
         member: QuorumMember,
         broker: BrokerServer,

@@ -24,7 +24,7 @@ from kraft.server.joining.errors import JoinError
 from kraft.server.joining.exchange import Application, Granted, fingerprints
 from kraft.server.joining.former_cluster import check_nobody_calls
 from kraft.server.joining.former_data import check_may_found, owner_of
-from kraft.server.joining.membership import ClusterSecrets, Membership, read_membership, write_membership
+from kraft.server.joining.membership import ClusterSecrets, MembershipFile, read_membership, write_membership
 from kraft.server.joining.own_host import choose_host, is_guess, present_host
 from kraft.server.joining.settings import SECRET_KEYS, member_config
 from kraft.server.joining.tokens import (
@@ -104,7 +104,7 @@ def _check_flags(flags: StartFlags) -> None:
         )
 
 
-def _awaited_host(stored: Membership) -> str:
+def _awaited_host(stored: MembershipFile) -> str:
     """The host of a member without `--host`. Waits while the machine has no network, as before DHCP."""
     events, host = Events("join"), present_host(stored.host, stored.others)
     if not stored.has_served:  # the first start goes on
@@ -123,7 +123,7 @@ def _awaited_host(stored: Membership) -> str:
     return host
 
 
-def _config_of(start: Start, stored: Membership, host: str) -> NodeConfig:
+def _config_of(start: Start, stored: MembershipFile, host: str) -> NodeConfig:
     config = member_config(start, replace(stored, host=host))
     if config.node_id != stored.node_id:
         raise start.mistake("node.id", f"{start.directory} belongs to node {stored.node_id}. Remove the key")
@@ -149,7 +149,7 @@ def _other_cluster(directory: str, cluster_id: str, token: JoinToken) -> JoinErr
     )
 
 
-def _restart(start: Start, stored: Membership) -> Membership:
+def _restart(start: Start, stored: MembershipFile) -> MembershipFile:
     """A member needs no token. A token that can be read must fit the data, and adds its addresses."""
     flags, directory = start.flags, start.directory
     if flags.init and not stored.is_founder and not start.has_token:
@@ -178,7 +178,7 @@ def _restart(start: Start, stored: Membership) -> Membership:
 # -- the first start ------------------------------------------------------------------------------
 
 
-def _first_start(start: Start) -> Membership:
+def _first_start(start: Start) -> MembershipFile:
     token = _token_of(start)
     if token is not None and start.flags.secure and not token.is_secure:
         raise JoinError("--secure: the join token is of a cluster without security. Remove the flag.")
@@ -189,7 +189,7 @@ def _first_start(start: Start) -> Membership:
     )
     owner = owner_of(start.log_dirs, start.directory)
     given_id = start.node_id
-    draft = Membership(
+    draft = MembershipFile(
         node_id=given_id if given_id is not None else owner.node_id if owner else FIRST_ID,
         cluster_id=token.cluster_id if token else owner.cluster_id if owner else new_cluster_id(),
         secrets=own,
@@ -232,7 +232,9 @@ def _check_owner(
         raise start.mistake("cluster.id", f"the cluster has the id {known.cluster_id}. Remove the key")
 
 
-def _found(start: Start, config: NodeConfig, draft: Membership, owner: MetaProperties | None) -> Membership:
+def _found(
+    start: Start, config: NodeConfig, draft: MembershipFile, owner: MetaProperties | None
+) -> MembershipFile:
     if owner is None and SECRET_KEYS.isdisjoint(start.given):  # nodes with that secret may wait already
         asyncio.run(check_nobody_calls(config.network.node_listener))
     cluster_id = config.cluster.cluster_id or draft.cluster_id
@@ -250,7 +252,7 @@ def _found(start: Start, config: NodeConfig, draft: Membership, owner: MetaPrope
     return membership
 
 
-def _join(start: Start, draft: Membership, token: JoinToken, granted: Granted) -> Membership:
+def _join(start: Start, draft: MembershipFile, token: JoinToken, granted: Granted) -> MembershipFile:
     authority = granted.authority
     if token.is_secure != (authority is not None) or (
         authority is not None and token.authority not in {"", *fingerprints(authority.trusted)}

@@ -26,7 +26,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
 from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
-from kraft.process.shared_authority import Authority, Version
+from kraft.credentials.shared_authority import Authority, Version
 from kraft.server.config import Address
 from kraft.server.joining.membership import ClusterSecrets
 from kraft.server.joining.tokens import JoinToken

@@ -17,17 +17,17 @@ from msgspec.structs import replace
 
 from kafkawire.access.scram_keys import DIGESTS, MIN_ITERATIONS, SALT_BYTES, derive_keys
 from kafkawire.errors import KafkaError
+from kraft.credentials.private_files import PRIVATE, replace_file
 from kraft.process.events import Events
-from kraft.process.private_files import PRIVATE, replace_file
 from kraft.process.readiness import NodeAddresses
 from kraft.server.broker.broker import BrokerServer
-from kraft.server.broker.peers.lifecycle import BrokerSupersededError
+from kraft.server.broker.cluster.lifecycle import BrokerSupersededError
 from kraft.server.config import Address, NodeConfig
 from kraft.server.controller.quorum_member import QuorumMember
-from kraft.server.joining.door import Door
+from kraft.server.joining.admission import JoinAdmission
 from kraft.server.joining.errors import JoinError
 from kraft.server.joining.exchange import JOIN_PATH, Granted
-from kraft.server.joining.membership import Membership, read_membership, write_membership
+from kraft.server.joining.membership import MembershipFile, read_membership, write_membership
 from kraft.server.joining.secure_layout import ADMIN, MECHANISMS, SecureLayout
 from kraft.server.joining.tokens import MAX_ADDRESSES, TOKEN_FILE, JoinToken, naming
 from kraft.server.security.join_audit import JoinAudit
@@ -72,8 +72,10 @@ class Keeper:
         self._events = Events("join")
         own = config.network.advertised_node_listener
         audit = JoinAudit(broker.context.rights.audit, config.network.node_listener_name)
-        door = Door(own, broker.controller, self._current_token, self._grant, server.failures.add, audit)
-        server.routes.add("POST", JOIN_PATH, door.handle, PROBES)  # the exchange has its own encryption
+        admission = JoinAdmission(
+            own, broker.controller, self._current_token, self._grant, server.failures.add, audit
+        )
+        server.routes.add("POST", JOIN_PATH, admission.handle, PROBES)  # the exchange has its own encryption
         broker.lifecycle.on_unregistered = self._stop_if_removed
         broker.lifecycle.removal_advice = (
             f"node {config.node_id} was removed from the cluster. To add this machine again, empty "
@@ -82,7 +84,7 @@ class Keeper:
         )
 
     @property
-    def membership(self) -> Membership:
+    def membership(self) -> MembershipFile:
         return self._stored
 
     def broker_started(self, addresses: NodeAddresses) -> None:

@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from kraft.process.private_files import replace_file
+from kraft.credentials.private_files import replace_file
 from kraft.server.config import Address
 from kraft.server.config.start import MEMBERSHIP_FILE
 from kraft.server.joining.errors import JoinError
@@ -41,7 +41,7 @@ class ClusterSecrets(msgspec.Struct, frozen=True):
         return mac(self.token_key, "token", current.salt, self.link_secret.encode())
 
 
-class Membership(msgspec.Struct, frozen=True):
+class MembershipFile(msgspec.Struct, frozen=True):
     """A node's place in its cluster."""
 
     node_id: int
@@ -64,12 +64,12 @@ class Membership(msgspec.Struct, frozen=True):
     """
 
 
-def read_membership(directory: str) -> Membership | None:
+def read_membership(directory: str) -> MembershipFile | None:
     """The stored membership, or None. Raises JoinError."""
     path = Path(directory, MEMBERSHIP_FILE)
     try:
         with path.open("rb") as file:
-            return msgspec.json.decode(file.read(_MAX_FILE_BYTES), type=Membership)
+            return msgspec.json.decode(file.read(_MAX_FILE_BYTES), type=MembershipFile)
     except (FileNotFoundError, NotADirectoryError):
         return None
     except OSError as error:
@@ -81,7 +81,7 @@ def read_membership(directory: str) -> Membership | None:
         ) from None
 
 
-def write_membership(directory: str, membership: Membership) -> None:
+def write_membership(directory: str, membership: MembershipFile) -> None:
     """Replace the file, which only its owner may read. Raises OSError."""
     text = msgspec.json.format(msgspec.json.encode(membership)).decode()
     replace_file(Path(directory, MEMBERSHIP_FILE), text + "\n")

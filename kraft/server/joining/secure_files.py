@@ -13,23 +13,23 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Final
 
-from kraft.process.certificate_folder import (
+from kraft.credentials.certificate_folder import (
     CERTIFICATE_DAYS,
     CertificateFolder,
     CertificateFolderError,
     StoredCertificate,
 )
-from kraft.process.certificates import CLOCK_SKEW, LOOPBACK, Validity, is_issued_by, normal_hosts
-from kraft.process.client_forms import ClientLogin
-from kraft.process.events import Events
-from kraft.process.initial_users import (
+from kraft.credentials.certificates import CLOCK_SKEW, LOOPBACK, Validity, is_issued_by, normal_hosts
+from kraft.credentials.client_forms import ClientLogin
+from kraft.credentials.initial_users import (
     INITIAL_USERS,
     initial_user,
     parse_initial_users,
     write_initial_users,
 )
-from kraft.process.private_files import replace_file
-from kraft.process.shared_authority import Authority, SharedAuthority
+from kraft.credentials.private_files import replace_file
+from kraft.credentials.shared_authority import Authority, SharedAuthority
+from kraft.process.events import Events
 from kraft.server.config import NodeConfig
 from kraft.server.joining.errors import JoinError
 from kraft.server.joining.exchange import fingerprints

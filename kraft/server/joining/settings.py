@@ -16,7 +16,7 @@ from kraft.server.config.values import (
     parse_listeners,
     parse_voters,
 )
-from kraft.server.joining.membership import Membership
+from kraft.server.joining.membership import MembershipFile
 from kraft.server.joining.secure_layout import ADMIN, MECHANISMS, SecureLayout
 
 VOTERS: Final = "controller.quorum.voters"
@@ -34,7 +34,7 @@ _OF_ADMIN: Final = {"super.users": ";", "sasl.enabled.mechanisms": ","}
 _NO_VOTERS: Final = "Remove the key, in a running cluster after `kraft features upgrade kraft.version`"
 
 
-def member_config(start: Start, membership: Membership) -> NodeConfig:
+def member_config(start: Start, membership: MembershipFile) -> NodeConfig:
     """The configuration of a member at `membership.host`. Raises ConfigError."""
     roles = set(parse_items(start.text("process.roles")))
     if roles and roles != {each.value for each in Role}:
@@ -80,7 +80,7 @@ def _omitted_defaults(start: Start, own: Mapping[str, str], *, are_kept: bool) -
             yield f"{key} replaces the default. Add {omitted} to the value if the user {ADMIN} is in use."
 
 
-def _identity(start: Start, membership: Membership) -> dict[str, str]:
+def _identity(start: Start, membership: MembershipFile) -> dict[str, str]:
     own = {"node.id": str(membership.node_id), "cluster.id": membership.cluster_id}
     if SECRET_KEYS.isdisjoint(start.given):
         own["cluster.secret"] = membership.secrets.link_secret
@@ -93,7 +93,7 @@ def _identity(start: Start, membership: Membership) -> dict[str, str]:
     return own
 
 
-def _listeners(start: Start, membership: Membership) -> dict[str, str]:
+def _listeners(start: Start, membership: MembershipFile) -> dict[str, str]:
     port = start.flags.port or DEFAULT_KAFKA_PORT
     node_port = port + 1
     clients = Address(membership.host, port)
@@ -112,7 +112,7 @@ def _listeners(start: Start, membership: Membership) -> dict[str, str]:
     return own
 
 
-def _single_voter(start: Start, membership: Membership) -> VoterAddress | None:
+def _single_voter(start: Start, membership: MembershipFile) -> VoterAddress | None:
     """The entry of a single node's file, which may stay when the node founds a cluster."""
     try:
         voters = parse_voters(start.text(VOTERS))

@@ -28,7 +28,7 @@ from kraft.process.complaints import FAILURE
 from kraft.process.events import Events
 from kraft.process.parent_exit import die_with_parent
 from kraft.process.readiness import NodeAddresses, parse_ready_line
-from kraft.server.broker.peers.metadata_cache import MetadataCache
+from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.config import Address, ConfigError, NodeConfig
 from kraft.server.ports import local_address
 from kraft.server.processes.layout import further_configs

@@ -37,8 +37,8 @@ from kraft.server.quorum.raft.elections import PASSED, Elections
 from kraft.server.quorum.raft.guarded import GuardedTransport
 from kraft.server.quorum.raft.heartbeats import QuorumHeartbeats
 from kraft.server.quorum.raft.histories import Histories, own_commitment
-from kraft.server.quorum.raft.membership import PLAIN, Envelope, Membership
 from kraft.server.quorum.raft.messages import MalformedMessageError, parse, parse_commitment
+from kraft.server.quorum.raft.peers import PLAIN, Envelope, RaftPeers
 from kraft.server.quorum.raft.raft import Raft
 from kraft.server.quorum.raft.reception import Incoming, Reception
 from kraft.server.quorum.status import Counters, QuorumStatus, VoterStatus, reachable_leader
@@ -130,9 +130,9 @@ class QuorumDriver:
         self._heartbeats = QuorumHeartbeats(
             config, raft, journal, transport, elections, reception, self._clock()
         )
-        self._membership = Membership(config, raft, members, identity, elections, reception, links)
+        self._peers = RaftPeers(config, raft, members, identity, elections, reception, links)
         self._histories = Histories(raft, journal, members, identity)
-        self._changes = VoterChanges(config, raft, journal, members, self._membership, self._notices.append)
+        self._changes = VoterChanges(config, raft, journal, members, self._peers, self._notices.append)
 
     # The MetadataLog interface.
 
@@ -221,9 +221,9 @@ class QuorumDriver:
 
     def _regroup(self) -> None:
         if self._is_started:
-            self._handle(self._membership.regroup)
+            self._handle(self._peers.regroup)
         else:
-            self._membership.regroup()
+            self._peers.regroup()
 
     def add_voter(self, node_id: int, directory_id: UUID, done: ChangeDone) -> None:
         """Promote a learner. `done` gets a KafkaError (see `change_rules`), or None after the commit."""
@@ -383,8 +383,8 @@ class QuorumDriver:
         itself = VoterStatus.of(self.own, self._journal.last_index + 1, now, now, is_live=True)
         voters, learners = ([itself], []) if self.is_voter else ([], [itself])
         if raft.is_leader:
-            voters += self._membership.voter_statuses(now)
-            learners += self._membership.learner_statuses(now)
+            voters += self._peers.voter_statuses(now)
+            learners += self._peers.learner_statuses(now)
         return QuorumStatus(
             node_id=own,
             leader_id=reachable_leader(self._leadership.leader_id, own, self._links.connected()),
@@ -431,7 +431,7 @@ class QuorumDriver:
         is_blank = self._journal.last_index == 1 and not self._compaction.installs
         try:
             parsed = parse(message)
-            is_admitted = self._membership.admit(peer, envelope, parsed["type"], now, is_blank=is_blank)
+            is_admitted = self._peers.admit(peer, envelope, parsed["type"], now, is_blank=is_blank)
         except MalformedMessageError:
             self.counters.malformed_messages += 1
             self._links.disconnect(peer)
@@ -471,7 +471,7 @@ class QuorumDriver:
         raft, members = self._raft, self._members
         if self.identity.voters is not members.voters or now >= members.next_expiry:
             members.expire(now)
-            self._membership.regroup()
+            self._peers.regroup()
         stalled = self._disk_stalled(now)
         if stalled and raft.is_leader and not members.is_alone:
             raft.step_down(now + self._config.election_timeout_max)

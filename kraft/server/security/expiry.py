@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final
 
-from kraft.process.certificate_expiry import WARNING_PERIOD
+from kraft.credentials.certificate_expiry import WARNING_PERIOD
 from kraft.process.events import Events
 
 if TYPE_CHECKING:

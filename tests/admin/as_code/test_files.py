@@ -17,7 +17,7 @@ from kraft.admin.operations.as_code.exporting import document_of
 from kraft.admin.operations.as_code.files import read_inventory
 from kraft.admin.operations.as_code.resources import Inventory, Kind, Resource
 from kraft.admin.operations.errors import OperationError
-from kraft.process.secret_keys import is_secret_key
+from kraft.credentials.secret_keys import is_secret_key
 from metadata.configs.foreign_keys import foreign_keys
 from metadata.configs.keys import BROKER_KEYS
 from tests.admin.frame.screen import seated

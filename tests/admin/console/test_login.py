@@ -24,8 +24,8 @@ from kraft.admin.console.state import ConsoleOptions
 from kraft.admin.operations.access.users import UserCredential, delete_credential, set_credential
 from kraft.admin.operations.records.producing import RecordDraft, produce_records
 from kraft.admin.operations.topics.changes import create_topic
+from kraft.credentials.certificates import LOOPBACK, Validity, issue_node, make_authority
 from kraft.launch.local_cluster import HOST, plan_cluster
-from kraft.process.certificates import LOOPBACK, Validity, issue_node, make_authority
 from kraft.server.transport.client.connector import AbortableConnector
 from tests.admin.console.calling import ApiClient, basic, client_of, console_of, next_line
 from tests.admin.secured import PASSWORD, SecuredCluster

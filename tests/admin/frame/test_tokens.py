@@ -12,8 +12,8 @@ import pytest
 from aiohttp import web
 
 from kraft.admin.operations.tokens import ENDPOINT, TOKEN_COMMAND, TOKEN_FILE
+from kraft.credentials.certificates import LOOPBACK, Validity, issue_node, make_authority
 from kraft.launch.local_cluster import HOST
-from kraft.process.certificates import LOOPBACK, Validity, issue_node, make_authority
 from tests.admin.support import PATIENCE
 
 pytestmark = pytest.mark.cluster

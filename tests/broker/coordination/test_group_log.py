@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from coordinator.group.happenings import Expiry, JoinReason, MemberHappening
-from kraft.server.broker.coordination.group_log import (
+from kraft.server.broker.groups.group_log import (
     LINES_OF_A_KIND,
     LINES_OF_ALL_GROUPS,
     LONGEST_TEXT,

@@ -23,8 +23,8 @@ from coordinator.group.commands import (
 )
 from coordinator.group.config import GroupConfig
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.server.broker.coordination.groups import GroupCoordinator
 from kraft.server.broker.coordination.runtime import RuntimeWorld
+from kraft.server.broker.groups.coordinator import GroupCoordinator
 from logstore.config import LogConfig
 from metadata.delta import MetadataDelta
 from metadata.image import CONSUMER_OFFSETS, MetadataImage

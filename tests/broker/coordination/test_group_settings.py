@@ -6,7 +6,7 @@ import pytest
 
 from kafkawire.errors import KafkaError
 from kraft.server.broker.configuration import BrokerConfiguration
-from kraft.server.broker.coordination.group_wiring import GroupTimings, group_config
+from kraft.server.broker.groups.wiring import GroupTimings, group_config
 from metadata.configs.keys import broker_key, validate_group_configs
 from metadata.configs.types import parse_value
 from metadata.image import MetadataImage

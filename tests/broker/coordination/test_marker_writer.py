@@ -13,7 +13,7 @@ from coordinator.transaction.marker_queue import Marker
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType
 from kraft.process.clock import Clock
-from kraft.server.broker.coordination.transaction_markers import MarkerWriter
+from kraft.server.broker.transactions.markers import MarkerWriter
 from metadata.image import CONSUMER_OFFSETS
 from replication.replicas import Replicas
 

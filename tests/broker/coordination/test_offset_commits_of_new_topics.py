@@ -20,8 +20,8 @@ from kafkawire.headers import RequestHeader
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.groups import offset_commit
 from kraft.server.broker.handlers.groups.offset_commit import OffsetCommitHandler
+from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.broker.peers.metadata_cache import MetadataCache
 from kraft.server.stepping.turns import Turns
 from metadata.image import MetadataImage, PartitionImage, TopicImage, TopicsImage
 

@@ -19,10 +19,10 @@ from coordinator.group.shard import GroupShard
 from kafkawire.errors import KafkaError
 from kraft.process.clock import SystemClock
 from kraft.server.broker.configuration import BrokerConfiguration
-from kraft.server.broker.coordination.group_wiring import group_coordinator
 from kraft.server.broker.disks.log_directories import LogDirectories
-from kraft.server.broker.peers.metadata_cache import MetadataCache
-from kraft.server.broker.peers.replica_changes import ReplicaChanges
+from kraft.server.broker.groups.wiring import group_coordinator
+from kraft.server.broker.metadata.cache import MetadataCache
+from kraft.server.broker.replication.replica_changes import ReplicaChanges
 from logstore.disk.memory import MemoryFile, MemoryStorage
 from metadata.delta import MetadataDelta
 from metadata.image import CONSUMER_OFFSETS, MetadataImage, PartitionImage, TopicImage, TopicsImage

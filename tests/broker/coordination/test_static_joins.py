@@ -10,8 +10,8 @@ import pytest
 
 from coordinator.group.config import GroupConfig
 from kafkawire.protocol.groups.join_group import JoinGroupRequest
-from kraft.server.broker.coordination.groups import GroupCoordinator
 from kraft.server.broker.coordination.runtime import RuntimeWorld
+from kraft.server.broker.groups.coordinator import GroupCoordinator
 from kraft.server.broker.handlers.groups.join_group import JoinGroupHandler
 from kraft.server.broker.network.session import ClientSession
 

@@ -21,7 +21,7 @@ from coordinator.transaction.states import TransactionStatus
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType
 from kraft.server.broker.coordination.runtime import RuntimeWorld
-from kraft.server.broker.coordination.transactions import TransactionCoordinator
+from kraft.server.broker.transactions.coordinator import TransactionCoordinator
 from metadata.image import TRANSACTION_STATE
 
 PLACE = ("orders", 0)

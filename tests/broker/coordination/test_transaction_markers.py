@@ -13,7 +13,7 @@ from coordinator.transaction.marker_queue import MAX_PARTITIONS, NO_LEADER, Mark
 from kafkawire.aliases import PartitionName
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType
-from kraft.server.broker.coordination.marker_delivery import MAX_CALLS, MarkerSender
+from kraft.server.broker.transactions.marker_delivery import MAX_CALLS, MarkerSender
 
 INDEX = 4
 

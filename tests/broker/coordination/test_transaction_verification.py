@@ -15,8 +15,8 @@ from coordinator.transaction.commands import AddPartitions, VerifyPartitions
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import build_batch
-from kraft.server.broker.coordination.transaction_verification import VERIFY, TransactionVerification
-from kraft.server.broker.peers.metadata_cache import MetadataCache
+from kraft.server.broker.metadata.cache import MetadataCache
+from kraft.server.broker.transactions.verification import VERIFY, TransactionVerification
 from kraft.server.transport import DEFAULT_LIMITS, CallResult, NodeServer, Peer
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
@@ -227,9 +227,9 @@ async def test_thousands_of_verifications_do_not_close_the_link() -> None:
     server.handlers.handle("ping", lambda *_: CallResult(None))
     peer = Peer(1, "cluster", b"secret", 2, ("127.0.0.1", await server.start("127.0.0.1", 0)), on_up=up.set)
     peer.start()
-    neighbours = cast(Any, SimpleNamespace(peer=lambda _: peer))
+    broker_links = cast(Any, SimpleNamespace(peer=lambda _: peer))
     verification = TransactionVerification(
-        1, cast(Any, Coordinator()), neighbours, cast(Any, None), lambda _: 2, MetadataCache()
+        1, cast(Any, Coordinator()), broker_links, cast(Any, None), lambda _: 2, MetadataCache()
     )
     check = verification.begin(led_partition("orders"), TransactionOwner(7, 0))
     assert check is not None

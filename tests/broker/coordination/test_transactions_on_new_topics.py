@@ -15,7 +15,7 @@ from kafkawire.errors import ErrorCode
 from kafkawire.messages import request_class
 from kraft.server.broker.handlers.transactions import add_partitions_to_txn
 from kraft.server.broker.handlers.transactions.add_partitions_to_txn import AddPartitionsToTxnHandler
-from kraft.server.broker.peers.metadata_cache import MetadataCache
+from kraft.server.broker.metadata.cache import MetadataCache
 from metadata.image import EMPTY_IMAGE, MetadataImage, PartitionImage, TopicImage, TopicsImage
 
 NEW = TopicImage("new", UUID(int=1), (PartitionImage((1,), (1,), 1, 1, 1),))

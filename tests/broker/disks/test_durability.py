@@ -30,7 +30,7 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError
 from logstore.steps import run
-from replication.fetches.fetcher import LeaderFetcher
+from replication.fetches.fetcher import ReplicaFetcher
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
@@ -66,7 +66,7 @@ class Hosted:
         del self.partitions[partition.key]
         self._directories.delete(partition.log)
 
-    def synced(self, ends: dict[LocalReplica, int], now: float) -> list[LeaderFetcher]:
+    def synced(self, ends: dict[LocalReplica, int], now: float) -> list[ReplicaFetcher]:
         for partition, end in ends.items():
             if self.by_key(partition.key) is partition:
                 partition.synced(end, now)

@@ -11,13 +11,13 @@ from chaos.cluster.machines.failing_disks import DISKS, FailingStorage
 from kafkawire.batches.header import headers
 from kafkawire.records import build_batch
 from kraft.process.clock import SystemClock
+from kraft.server.broker.cluster.registration import BrokerAddresses, BrokerIdentity, online_ids, registration
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.disks.directory_states import DirectoryStates
 from kraft.server.broker.disks.directory_watch import DirectoryWatch
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.log_moves import LogMoves
 from kraft.server.broker.disks.log_names import parent_of
-from kraft.server.broker.peers.registration import BrokerAddresses, BrokerIdentity, online_ids, registration
 from logstore.steps import run
 from metadata.controller.commands.all_commands import BrokerHeartbeat, LogDirsReport
 from metadata.controller.decision import ControllerConfig

@@ -19,8 +19,8 @@ from kraft.process.events import HumanFormatter, JsonFormatter
 from kraft.server.broker.access.grants import MAX_GRANTS
 from kraft.server.broker.access.rights import ClientRights
 from kraft.server.broker.configuration import BrokerConfiguration
+from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.network.session import ClientSession
-from kraft.server.broker.peers.metadata_cache import MetadataCache
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.audit import MAX_SUMMARIES, PERIOD, Action, AuditLog, Caller, Category
 from metadata.configs.acl_keys import STANDARD_AUTHORIZER

@@ -19,8 +19,8 @@ import pytest
 from kafkawire.access.acls import CLUSTER_NAME, AclOperation, ResourceType
 from kafkawire.apis import ApiKey
 from kafkawire.messages import request_class
-from kraft.process.certificates import Validity, issue_client, issue_node, make_authority
-from kraft.process.initial_users import initial_user, write_initial_users
+from kraft.credentials.certificates import Validity, issue_client, issue_node, make_authority
+from kraft.credentials.initial_users import initial_user, write_initial_users
 from kraft.server.security import http_logins
 from metadata.configs.acl_keys import STANDARD_AUTHORIZER
 from tests.security.sasl.logins import SHA_256, TIMEOUT, RunningNode, node_config, running

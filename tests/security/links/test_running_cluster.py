@@ -19,9 +19,9 @@ from kraft.admin.operations.access.acl_selection import AclSelection
 from kraft.admin.operations.access.acls import create_acls
 from kraft.admin.operations.access.users import UserCredential, set_credential
 from kraft.admin.operations.target import Target
+from kraft.credentials.certificates import Validity, issue_node, make_authority
 from kraft.launch.children import ManagedProcess, concurrently, reserve_port
 from kraft.launch.local_cluster import HOST
-from kraft.process.certificates import Validity, issue_node, make_authority
 from tests.docs.snippets import ROOT
 from tests.forked_nodes import FORKS
 from tests.security.links.test_http_logins import basic

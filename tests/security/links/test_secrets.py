@@ -15,9 +15,9 @@ from cli.configs import ConfigsOptions, check, show
 from kafkawire.apis import ApiKey
 from kafkawire.messages import request_class
 from kraft.client.cluster import ClusterClient
+from kraft.credentials.certificates import Validity, issue_node, make_authority
+from kraft.credentials.secret_keys import is_secret_key, variable_of
 from kraft.launch.local_cluster import HOST, LocalCluster, plan_cluster
-from kraft.process.certificates import Validity, issue_node, make_authority
-from kraft.process.secret_keys import is_secret_key, variable_of
 from kraft.server.config import build_config
 from kraft.server.config.sources import from_assignments, from_environment
 from kraft.server.security.tls.node_tls import NodeTls

@@ -13,7 +13,7 @@ import pytest
 
 from cli.app import app
 from cli.format import parse_credential
-from kraft.process.initial_users import INITIAL_USERS, initial_user, parse_initial_users
+from kraft.credentials.initial_users import INITIAL_USERS, initial_user, parse_initial_users
 from kraft.process.usage import invoke
 from kraft.server.data_directories import FormatError
 from tests.security.sasl.logins import SETTINGS, SHA_256, SHA_512, RefusedError, node_config, running

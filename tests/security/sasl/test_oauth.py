@@ -22,7 +22,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from kafkawire.errors import ErrorCode
-from kraft.process.certificates import LOOPBACK, Validity, issue_node, make_authority
+from kraft.credentials.certificates import LOOPBACK, Validity, issue_node, make_authority
 from kraft.process.clock import SystemClock
 from kraft.server.config import Secret
 from kraft.server.config.sasl_model import KeySource, ListenerSasl, OAuthConfig, SaslConfig

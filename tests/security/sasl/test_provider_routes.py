@@ -18,8 +18,8 @@ from kraft.admin.operations.tokens import ENDPOINT, with_token_function
 from kraft.client.errors import SecurityError
 from kraft.client.security.proxies import proxy_for
 from kraft.client.security.tls import load_identity
+from kraft.credentials.certificates import issue_node
 from kraft.launch.local_cluster import HOST, reserve_port
-from kraft.process.certificates import issue_node
 from kraft.server.config.sasl_model import KeySource
 from kraft.server.security.sasl.steps import Identity
 from tests.security.sasl.logins import TIMEOUT

@@ -14,8 +14,8 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from kraft.client.security.tls import client_context, load_identity
+from kraft.credentials.certificates import Identity, Validity, issue_client, issue_node, make_authority
 from kraft.launch.local_cluster import HOST, reserve_port
-from kraft.process.certificates import Identity, Validity, issue_client, issue_node, make_authority
 from kraft.server.config import NodeConfig, build_config
 from kraft.server.config.setting import Setting
 

@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 from kraft.client.security.stores import key_store_as_pem, trust_store_as_pem
-from kraft.process.certificates import Identity, Validity, issue_node, make_authority
+from kraft.credentials.certificates import Identity, Validity, issue_node, make_authority
 from kraft.sdk.settings import cluster_options, parse_settings
 from kraft.server.config.values import SecurityProtocol
 from kraft.server.security.tls import node_tls

@@ -16,9 +16,9 @@ from msgspec.structs import replace
 
 from kafkawire.apis import ApiKey
 from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
+from kraft.credentials.certificates import Validity
 from kraft.launch.local_cluster import HOST, reserve_port
 from kraft.process import line_budget
-from kraft.process.certificates import Validity
 from kraft.server.node import NodeFailureError
 from kraft.server.security.open_listeners import warn_if_reachable, without_login
 from kraft.server.security.tls import clients

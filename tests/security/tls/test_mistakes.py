@@ -10,7 +10,7 @@ import pytest
 
 from cli.configs import ConfigsOptions, check
 from kraft.client.security.tls import handshake_failure
-from kraft.process.certificates import Identity, Validity
+from kraft.credentials.certificates import Identity, Validity
 from kraft.server.security.tls.hosts import is_for_host
 from kraft.server.security.tls.node_tls import NodeTls
 from tests.security.tls.conftest import Log

@@ -19,7 +19,7 @@ from kraft.admin.operations.queues.figures import QueueDetails
 from kraft.admin.operations.reassignment.status import PartitionMove
 from kraft.admin.operations.transactions.hanging import DEFAULT_AGE_MS, PartitionTransaction
 from kraft.client.cluster import CachedTopic
-from kraft.process.certificate_expiry import WARNING_PERIOD
+from kraft.credentials.certificate_expiry import WARNING_PERIOD
 
 Severity = Literal["critical", "warning", "note"]
 """Critical: clients fail. Warning: the cluster is degraded. Note: a risk that does no harm at present."""

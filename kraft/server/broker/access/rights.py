@@ -8,9 +8,9 @@ from kafkawire.access.acls import AclOperation, ResourceType
 from kafkawire.apis import SERVED_APIS
 from kafkawire.codec.primitives import TopicRef
 from kafkawire.errors import ErrorCode
+from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.network.dispatch import Request
 from kraft.server.broker.network.session import ClientSession
-from kraft.server.broker.peers.metadata_cache import MetadataCache
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.audit import Action, Caller
 from metadata.image import TopicsImage

@@ -13,10 +13,10 @@ from collections.abc import Iterable, Iterator
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.events import Events
+from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.coordination.internal_topics import Wanted, wanted_topics
-from kraft.server.broker.peers.controller_channel import ControllerChannel
-from kraft.server.broker.peers.metadata_cache import MetadataCache
+from kraft.server.broker.metadata.cache import MetadataCache
 from metadata.autopilot.settings import GROWN_REPLICAS, is_enabled
 from metadata.controller.commands.all_commands import (
     AlterConfigsResource,
@@ -54,7 +54,7 @@ class InternalTopicGrowth:
         node_id: int,
         configuration: BrokerConfiguration,
         metadata: MetadataCache,
-        controller: ControllerChannel,
+        controller: ControllerClient,
     ) -> None:
         self._node_id = node_id
         self._metadata = metadata

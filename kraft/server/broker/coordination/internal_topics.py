@@ -7,9 +7,9 @@ import asyncio
 import msgspec
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.configuration import BrokerConfiguration
-from kraft.server.broker.peers.controller_channel import ControllerChannel
-from kraft.server.broker.peers.metadata_cache import MetadataCache
+from kraft.server.broker.metadata.cache import MetadataCache
 from metadata.configs.topic_keys import MIN_SEGMENT_BYTES
 from metadata.controller.commands.all_commands import ConfigEntry, CreateTopics, CreateTopicsReply, NewTopic
 from metadata.controller.topics.topics import INTERNAL_TOPIC_CONFIGS
@@ -52,7 +52,7 @@ class InternalTopics:
     """Creates internal topics. Concurrent callers share one creation."""
 
     def __init__(
-        self, configuration: BrokerConfiguration, metadata: MetadataCache, controller: ControllerChannel
+        self, configuration: BrokerConfiguration, metadata: MetadataCache, controller: ControllerClient
     ) -> None:
         self._configuration = configuration
         self._metadata = metadata

@@ -24,7 +24,7 @@ from kraft.server.stepping.pace import in_turns
 from kraft.server.stepping.spread import spread
 from logstore.disk.storage import StorageError
 from logstore.segments.deletion import ExpiredFile
-from replication.fetches.fetcher import LeaderFetcher
+from replication.fetches.fetcher import ReplicaFetcher
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
@@ -67,7 +67,7 @@ class Durability:
         clock: Clock,
         stalls: StallDetector,
         settings: DurabilitySettings,
-        on_synced: Callable[[LeaderFetcher], None],
+        on_synced: Callable[[ReplicaFetcher], None],
         on_failure: Callable[[BaseException], None],
     ) -> None:
         self._replicas = replicas

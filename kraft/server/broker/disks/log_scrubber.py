@@ -21,8 +21,8 @@ from kafkawire.errors import KafkaError
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.configuration import BrokerConfiguration
-from kraft.server.broker.peers.metadata_cache import MetadataCache
-from kraft.server.broker.peers.replica_copies import COPY, CopyReply, CopyRequest
+from kraft.server.broker.metadata.cache import MetadataCache
+from kraft.server.broker.replication.replica_copies import COPY, CopyReply, CopyRequest
 from kraft.server.stepping.budgets import LOGS_PER_INTERVAL, LOGS_PER_STEP
 from kraft.server.stepping.spread import spread
 from kraft.server.transport.client.client import Peer

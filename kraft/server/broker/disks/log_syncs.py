@@ -18,7 +18,7 @@ from kraft.server.broker.disks.stalls import DiskWork, StallDetector
 from kraft.server.stepping.disk_threads import in_disk_thread
 from logstore.disk.storage import Syncable
 from logstore.segments.segment_files import FileSync
-from replication.fetches.fetcher import LeaderFetcher
+from replication.fetches.fetcher import ReplicaFetcher
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
@@ -37,7 +37,7 @@ class LogSyncs:
         directories: LogDirectories,
         clock: Clock,
         stalls: StallDetector,
-        on_synced: Callable[[LeaderFetcher], None],
+        on_synced: Callable[[ReplicaFetcher], None],
         on_failure: Callable[[BaseException], None],
     ) -> None:
         self._replicas = replicas

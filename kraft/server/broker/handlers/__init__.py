@@ -6,7 +6,6 @@ from collections.abc import Mapping
 
 from kafkawire.apis import ApiKey
 from kraft.server.broker.context import BrokerContext
-from kraft.server.broker.coordination.producer_ids import ProducerIds
 from kraft.server.broker.handlers import (
     cluster,
     configs,
@@ -20,6 +19,7 @@ from kraft.server.broker.handlers import (
 )
 from kraft.server.broker.handlers.records.fetch import FetchHandler
 from kraft.server.broker.network.dispatch import FrameHandler, MessageHandler
+from kraft.server.broker.transactions.producer_ids import ProducerIds
 
 
 def frame_handlers(context: BrokerContext, fetch: FetchHandler) -> Mapping[ApiKey, FrameHandler]:

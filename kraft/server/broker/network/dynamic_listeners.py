@@ -15,8 +15,8 @@ from typing import Final, NamedTuple
 from kraft.process.bind_errors import bind_failure
 from kraft.process.events import Events
 from kraft.server.broker.configuration import BrokerConfiguration
+from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.network.listener import BACKLOG, Listeners
-from kraft.server.broker.peers.metadata_cache import MetadataCache
 from kraft.server.config.values import (
     Address,
     SecurityProtocol,

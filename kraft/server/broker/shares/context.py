@@ -9,9 +9,9 @@ import msgspec
 
 from kraft.process.clock import Clock
 from kraft.server.broker.configuration import BrokerConfiguration
-from kraft.server.broker.coordination.groups import GroupCoordinator
 from kraft.server.broker.coordination.internal_topics import InternalTopics
-from kraft.server.broker.peers.metadata_cache import MetadataCache
+from kraft.server.broker.groups.coordinator import GroupCoordinator
+from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.transport.client.client import Peer
 from replication.partition import LocalReplica
 from replication.replicas import Replicas

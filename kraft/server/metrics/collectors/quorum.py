@@ -84,10 +84,10 @@ class ObserverCollector:
         self._fetch_rate = RecentRatio()
 
     async def __call__(self, out: Exposition) -> None:
-        channel, offset = self._broker.controller, self._broker.metadata.image.offset
+        controller, offset = self._broker.controller, self._broker.metadata.image.offset
         is_reached = any(
-            peer.connected and peer.peer_id == channel.leader_id for peer in channel.peers.values()
+            peer.connected and peer.peer_id == controller.leader_id for peer in controller.peers.values()
         )
         out.add(NodeMetrics.RAFT_STATE, 1, "observer")
-        out.add(NodeMetrics.RAFT_LEADER, channel.leader_id if is_reached else -1)
+        out.add(NodeMetrics.RAFT_LEADER, controller.leader_id if is_reached else -1)
         out.add(NodeMetrics.RAFT_FETCH_RATE, self._fetch_rate.per_second(offset, time.monotonic()))

@@ -12,7 +12,7 @@ from kraft.server.quorum.commands import encode_voters_entry
 from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.members import Members
 from kraft.server.quorum.raft import guard
-from kraft.server.quorum.raft.membership import Membership
+from kraft.server.quorum.raft.peers import RaftPeers
 from kraft.server.quorum.raft.raft import Raft
 from kraft.server.quorum.storage.journal import Journal
 from kraft.server.quorum.voter_set import VoterSet
@@ -41,14 +41,14 @@ class VoterChanges:
         raft: Raft,
         journal: Journal,
         members: Members,
-        membership: Membership,
+        peers: RaftPeers,
         later: Callable[[Callable[[], None]], None],
     ) -> None:
         self._config = config
         self._raft = raft
         self._journal = journal
         self._members = members
-        self._membership = membership
+        self._peers = peers
         self._later = later
         self._requested: list[tuple[Rule, ChangeDone]] = []
         self._pending: list[_Pending] = []
@@ -79,7 +79,7 @@ class VoterChanges:
                 "An election or another change of the voters is under way. Try again.",
             )
         is_new = now - self.leads_since < self._config.live_within
-        voters = rule(Situation(self._members.voters, self._membership.live(now), is_new))
+        voters = rule(Situation(self._members.voters, self._peers.live(now), is_new))
         if voters.get(own) is not None:
             return voters
         # pysyncobj's leader always counts itself, so its successor must remove it.
@@ -100,7 +100,7 @@ class VoterChanges:
 
     def _append(self, voters: VoterSet) -> int:
         index = self._raft.append([encode_voters_entry(voters)])
-        self._membership.regroup()
+        self._peers.regroup()
         self._raft.send_entries()
         return index
 
@@ -108,7 +108,7 @@ class VoterChanges:
         """Store the address of a voter that has moved, once the voter has replied there (KAFKA-20661)."""
         if self._raft.is_leader and self._may_change():
             for member in self._members.moved:
-                if self._membership.is_reached(member.node_id):
+                if self._peers.is_reached(member.node_id):
                     self._append(self._members.voters.with_voter(member))
                     return
 

@@ -6,9 +6,9 @@ import contextlib
 
 import pytest
 
+from kraft.credentials.initial_users import initial_user, write_initial_users
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import HOST, LocalCluster, plan_cluster
-from kraft.process.initial_users import initial_user, write_initial_users
 from tests.admin.commands.clients.scenes import fill_topic, open_transaction
 from tests.admin.records.stored import has_records, transactions_ended
 from tests.admin.support import PATIENCE, only_kraft

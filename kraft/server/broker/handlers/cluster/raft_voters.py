@@ -16,8 +16,8 @@ from kafkawire.protocol.cluster.unregister_controller import (
     UnregisterControllerRequest,
     UnregisterControllerResponse,
 )
+from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.network.dispatch import Request
-from kraft.server.broker.peers.controller_channel import ControllerChannel
 from metadata.calls import ADD_VOTER, REMOVE_VOTER, UNREGISTER_CONTROLLER, VoterChange
 from metadata.serde import to_wire
 
@@ -34,7 +34,7 @@ _ALREADY_SO: Final = (ErrorCode.DUPLICATE_VOTER, ErrorCode.VOTER_NOT_FOUND)
 class RaftVoterHandlers:
     """Handles the three requests."""
 
-    def __init__(self, controller: ControllerChannel, cluster_id: str) -> None:
+    def __init__(self, controller: ControllerClient, cluster_id: str) -> None:
         self._controller = controller
         self._cluster_id = cluster_id
 

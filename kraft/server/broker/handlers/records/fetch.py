@@ -34,8 +34,8 @@ from kraft.server.broker.handlers.records.fetch_sessions import (
     CLOSING_EPOCH,
     OPENING_EPOCH,
     SESSIONLESS,
-    ClientSession,
-    ClientSessions,
+    FetchSession,
+    FetchSessionCache,
     WantedPartitions,
     by_partition,
 )
@@ -80,7 +80,7 @@ def _max_wait(fetch: FetchRequest) -> float:
 class FetchHandler:
     """Handles Fetch requests."""
 
-    def __init__(self, context: BrokerContext, sessions: ClientSessions, max_bytes: int) -> None:
+    def __init__(self, context: BrokerContext, sessions: FetchSessionCache, max_bytes: int) -> None:
         self._context = context
         self._sessions = sessions
         self._rights = context.rights if context.rights.enabled else None
@@ -128,7 +128,7 @@ class FetchHandler:
         return self._handle_few(request, fetch, session, as_sent)
 
     def _handle_few(
-        self, request: Request, fetch: FetchRequest, session: ClientSession, as_sent: Hashable
+        self, request: Request, fetch: FetchRequest, session: FetchSession, as_sent: Hashable
     ) -> Sequence[ResponsePart] | None:
         """Handle a fetch of few partitions: join a crowd, respond at once, or wait as the head of a crowd."""
         connection, wanted = request.connection, session.wanted()
@@ -176,7 +176,7 @@ class FetchHandler:
         crowd: Crowd,
         request: Request,
         fetch: FetchRequest,
-        session: ClientSession,
+        session: FetchSession,
         wanted: Sequence[FetchPartition],
     ) -> bool:
         """Add a fetch to its crowd, unless the client needs results or a wait of its own."""
@@ -192,7 +192,7 @@ class FetchHandler:
             crowd.head.rest(rest)
         return True
 
-    def _may_read(self, request: Request, session: ClientSession, wanted: Sequence[FetchPartition]) -> bool:
+    def _may_read(self, request: Request, session: FetchSession, wanted: Sequence[FetchPartition]) -> bool:
         if (rights := self._rights) is not None:
             for part in wanted:
                 if refusal(rights, request, part, session.names.get(part.topic)) is not None:
@@ -248,7 +248,7 @@ class FetchHandler:
 
     def _open(
         self, request: Request, fetch: FetchRequest, wanted: WantedPartitions | None = None
-    ) -> ClientSession:
+    ) -> FetchSession:
         """The request's session. A throttled fetch opens none: a first response must list each partition."""
         if not request.connection.session.fetch_limit and fetch.session_epoch == OPENING_EPOCH:
             fetch = fetch._replace(session_epoch=CLOSING_EPOCH)
@@ -283,7 +283,7 @@ class FetchHandler:
         connection: ClientConnection,
         header: RequestHeader,
         fetch: FetchRequest,
-        session: ClientSession,
+        session: FetchSession,
         wanted: Sequence[FetchPartition],
     ) -> FetchResults:
         """Create the request's empty results."""
@@ -352,7 +352,7 @@ class _DelayedFetch:
         handler: FetchHandler,
         request: Request,
         fetch: FetchRequest,
-        session: ClientSession,
+        session: FetchSession,
         fetched: FetchResults,
     ) -> None:
         self._handler = handler

@@ -20,7 +20,7 @@ import msgspec
 from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult, encode_fetch_response
 from kafkawire.frequent.fetch_response import readdress
 from kraft.server.broker.handlers.records.fetch_rests import Rest
-from kraft.server.broker.handlers.records.fetch_sessions import ClientSession
+from kraft.server.broker.handlers.records.fetch_sessions import FetchSession
 from kraft.server.broker.handlers.records.fetched import FetchResults
 from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.dispatch import Request
@@ -41,7 +41,7 @@ class JoinedFetch(msgspec.Struct, frozen=True):
 
     request: Request
     fetch: FetchRequest
-    session: ClientSession
+    session: FetchSession
     wanted: Sequence[FetchPartition]
     slot: ResponseSlot
     deadline: float
@@ -53,7 +53,7 @@ class Crowd:
     __slots__ = ("fetch", "head", "joined", "keys", "session", "wanted")
 
     def __init__(
-        self, keys: Sequence[Hashable], head: Head, fetch: FetchRequest, session: ClientSession
+        self, keys: Sequence[Hashable], head: Head, fetch: FetchRequest, session: FetchSession
     ) -> None:
         self.keys = keys
         self.head = head
@@ -102,7 +102,7 @@ class SharedResponse:
         self._parts: Sequence[ResponsePart] = ()
 
     def copy(
-        self, correlation_id: int, session: ClientSession, wanted: Sequence[FetchPartition]
+        self, correlation_id: int, session: FetchSession, wanted: Sequence[FetchPartition]
     ) -> list[ResponsePart]:
         """The response to one fetch. Only fetches without a cached session share their `wanted`."""
         if wanted is not self._wanted:

@@ -41,7 +41,7 @@ def by_partition(parts: Sequence[FetchPartition]) -> WantedPartitions:
     return {(part.topic, part.partition): part for part in parts}
 
 
-class ClientSession:
+class FetchSession:
     """A consumer's partitions and their last reported state. With id 0 the session is not cached."""
 
     def __init__(self, fetch: FetchRequest, wanted: WantedPartitions) -> None:
@@ -53,7 +53,7 @@ class ClientSession:
         self.owner = ""
         """The principal that opened the session. Its responses would show other principals hidden topics."""
         self.listed_size = _NOT_LISTED
-        """The size under which `ClientSessions` lists this session as evictable."""
+        """The size under which `FetchSessionCache` lists this session as evictable."""
         self.topic_ids = fetch.topic_ids
         """Whether the client uses topic ids, which must not change within a session."""
         self._wanted = wanted
@@ -117,7 +117,7 @@ def _is_cacheable(fetch: FetchRequest) -> bool:
     return max(map(len, map(attrgetter("topic"), fetch.partitions)), default=0) <= MAX_NAME_LENGTH
 
 
-class ClientSessions:
+class FetchSessionCache:
     """The sessions of one broker. Ids start at `first_id`, which differs between starts to avoid reuse."""
 
     def __init__(self, max_sessions: int, first_id: int, max_partitions: int = MAX_CACHED_PARTITIONS) -> None:
@@ -125,7 +125,7 @@ class ClientSessions:
         self._room = max_partitions
         """Partitions that may still be cached."""
         self._next_id = max(1, first_id % (2**31 - 1))
-        self._sessions: dict[int, ClientSession] = {}
+        self._sessions: dict[int, FetchSession] = {}
         self._by_size: list[tuple[int, int]] = []
         """(partitions, id) of the sessions that are old enough to be evicted by larger sessions."""
 
@@ -134,7 +134,7 @@ class ClientSessions:
 
     def open(
         self, fetch: FetchRequest, now: float, wanted: WantedPartitions | None = None, owner: str = ""
-    ) -> ClientSession:
+    ) -> FetchSession:
         """The session that a request opens, continues or leaves; `now` in monotonic seconds.
 
         `wanted` is `by_partition` of a long request, which the caller has built in steps. `owner` is the
@@ -148,7 +148,7 @@ class ClientSessions:
         if fetch.session_epoch in (OPENING_EPOCH, CLOSING_EPOCH):
             if session is not None:
                 self._drop(fetch.session_id)
-            opened = ClientSession(fetch, wanted or by_partition(fetch.partitions))
+            opened = FetchSession(fetch, wanted or by_partition(fetch.partitions))
             opened.owner = owner
             if (
                 fetch.session_epoch == OPENING_EPOCH
@@ -173,7 +173,7 @@ class ClientSessions:
             raise KafkaError(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
         if not session.size:
             self._drop(fetch.session_id)
-            return ClientSession(fetch, {})
+            return FetchSession(fetch, {})
         session.last_used = now
         # The order of the dictionary is the order of use.
         self._sessions[fetch.session_id] = self._sessions.pop(fetch.session_id)
@@ -210,12 +210,12 @@ class ClientSessions:
             self._room += session.size
             self._unlist(session)
 
-    def _unlist(self, session: ClientSession) -> None:
+    def _unlist(self, session: FetchSession) -> None:
         if session.listed_size != _NOT_LISTED:
             del self._by_size[bisect_left(self._by_size, (session.listed_size, session.session_id))]
             session.listed_size = _NOT_LISTED
 
-    def _keep(self, session: ClientSession, now: float) -> None:
+    def _keep(self, session: FetchSession, now: float) -> None:
         """Assign an id to the session, and cache it."""
         session.session_id = self._next_id
         self._next_id = 1 if self._next_id == 2**31 - 1 else self._next_id + 1

@@ -37,7 +37,6 @@ from kafkawire.produce import (
 )
 from kafkawire.versions.transactions import produce_adds_partitions
 from kraft.server.broker.context import BrokerContext
-from kraft.server.broker.coordination.transaction_verification import PartitionCheck, TransactionVerification
 from kraft.server.broker.handlers.records.awaited_produce import AwaitedProduce
 from kraft.server.broker.handlers.records.batch_appender import BatchAppender, Uncommitted, is_wanted
 from kraft.server.broker.handlers.records.leader_hints import LeaderHint, endpoints_of_hints, hints_in_steps
@@ -47,6 +46,7 @@ from kraft.server.broker.network.dispatch import Request, close_after
 from kraft.server.broker.network.flow_control import Pause
 from kraft.server.broker.network.outgoing import ResponsePart
 from kraft.server.broker.network.response_slot import ResponseSlot
+from kraft.server.broker.transactions.verification import PartitionCheck, TransactionVerification
 from kraft.server.stepping.budgets import PASS_BUDGET, PRODUCED_PARTITIONS_PER_STEP
 from kraft.server.stepping.steps import Steps, clear_in_steps, in_chunks
 from logstore.preparation import LongPreparation

@@ -6,10 +6,10 @@ from collections.abc import Mapping
 
 from kafkawire.apis import ApiKey
 from kraft.server.broker.context import BrokerContext
-from kraft.server.broker.coordination.producer_ids import ProducerIds
 from kraft.server.broker.handlers.at_first_use import AtFirstUse
 from kraft.server.broker.handlers.transactions.init_producer_id import InitProducerIdHandler
 from kraft.server.broker.network.dispatch import MessageHandler
+from kraft.server.broker.transactions.producer_ids import ProducerIds
 
 
 def message_handlers(context: BrokerContext, producer_ids: ProducerIds) -> Mapping[ApiKey, MessageHandler]:

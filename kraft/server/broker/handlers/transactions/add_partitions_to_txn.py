@@ -18,8 +18,8 @@ from kafkawire.protocol.transactions.add_partitions_to_txn import (
 )
 from kafkawire.versions.transactions import known_code
 from kraft.server.broker.context import BrokerContext
-from kraft.server.broker.coordination.transaction_verification import METADATA_TIMEOUT
 from kraft.server.broker.network.dispatch import Request
+from kraft.server.broker.transactions.verification import METADATA_TIMEOUT
 from metadata.image import INTERNAL_TOPICS, MetadataImage
 
 

@@ -16,8 +16,8 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.transactions.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
 from kafkawire.versions.transactions import known_code
 from kraft.server.broker.context import BrokerContext
-from kraft.server.broker.coordination.producer_ids import ProducerIds
 from kraft.server.broker.network.dispatch import Eventually, Request
+from kraft.server.broker.transactions.producer_ids import ProducerIds
 
 _NO_PRODUCER: Final = TransactionOwner(NO_PRODUCER_ID, NO_EPOCH)
 

@@ -1,7 +1,7 @@
 """WriteTxnMarkers (key 27): ends transactions in partitions that this broker leads. Versions 1-2.
 
 Admin clients send this request to abort a hanging transaction (KIP-664). Brokers exchange markers through
-`kraft.server.broker.coordination.transaction_markers`.
+`kraft.server.broker.transactions.markers`.
 """
 
 from __future__ import annotations

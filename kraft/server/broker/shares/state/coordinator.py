@@ -14,9 +14,9 @@ from typing import Any, Final, TypeAlias
 from coordinator.share_state.formats import key_of, topic_of
 from coordinator.share_state.shard import PackedState, ShareStateConfig, ShareStateShard
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.server.broker.coordination.group_wiring import led_partitions
 from kraft.server.broker.coordination.host import resolve
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeWorld
+from kraft.server.broker.groups.wiring import led_partitions
 from kraft.server.broker.shares.context import ShareContext
 from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.transport.messages import CallResult

@@ -1,0 +1,100 @@
+"""Watches a broker's contact with its cluster, and steps aside when the broker cannot do its job.
+
+A broker that is cut off (`isolation`) refuses its replicated partitions itself. A broker that only other
+brokers cannot reach is relieved by the controller, to which all brokers report their broken links. Either way
+the broker logs one line and fails `/health`. Without replicated partitions nobody could take over, and the
+broker goes on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from math import inf
+from typing import Final
+
+from kraft.process.events import Events
+from kraft.server.broker.cluster.isolation import Isolation
+from kraft.server.broker.cluster.lifecycle import BrokerLifecycle
+from kraft.server.broker.metadata.cache import MetadataCache
+from kraft.server.system.loop_watch import LONG_STALL
+from kraft.server.transport.client.client import Peer
+from kraft.server.transport.limits import DEFAULT_LIMITS
+from metadata.image import MetadataImage
+from metadata.machines import count_machines, machines_of
+from replication.replicas import Replicas
+
+REDIAL: Final = 1.0
+"""Least seconds for which a link is down before it is reported. A link that was only reset is back sooner."""
+
+
+class ContactWatch:
+    """Call `tick` several times a second."""
+
+    def __init__(
+        self,
+        isolation: Isolation,
+        lifecycle: BrokerLifecycle,
+        replicas: Replicas,
+        metadata: MetadataCache,
+        peer_of: Callable[[int], Peer | None],
+        session_timeout: float,
+    ) -> None:
+        self._isolation = isolation
+        self._lifecycle = lifecycle
+        self._replicas = replicas
+        self._metadata = metadata
+        self._peer_of = peer_of
+        # A paused broker loses its links after `dead_after`, and still has the rest of its session.
+        self._report_after = max(REDIAL, session_timeout - DEFAULT_LIMITS.dead_after)
+        self._down_for: dict[int, float] = {}
+        """Running time without a link, by the other broker's epoch."""
+        self._ticked_at = -inf
+        self._replicates: tuple[int, bool] = (-1, False)
+        """Whether the image at an offset has a replicated partition."""
+        self.is_aside = False
+        self._events = Events("broker")
+
+    def tick(self, now: float) -> None:
+        """Report broken links, and step aside or return."""
+        elapsed, self._ticked_at = now - self._ticked_at, now
+        ran = elapsed if elapsed < LONG_STALL else 0.0  # a pause of this process is no silence of others
+        image = self._metadata.image
+        is_alone = len(image.brokers) == 1 and self._replicas.local_id in image.brokers
+        if is_alone and not self.is_aside and not self._down_for:
+            return  # the only broker has no links to watch, and is its own majority
+        self._report_links(image, ran)
+        cut_off = self._isolation.cut_off_because(now, ran)
+        reason = cut_off or self._unreachable_because(image)
+        is_aside = reason is not None and self._has_replicated_partitions(image)
+        self._replicas.set_cut_off(is_aside and cut_off is not None)
+        if is_aside and not self.is_aside:
+            self._events.warning("broker.stepped_aside", reason=reason)
+        elif self.is_aside and not is_aside:
+            self._events.info("broker.returned")
+        self.is_aside = is_aside
+
+    def _report_links(self, image: MetadataImage, ran: float) -> None:
+        self._down_for = {
+            broker.epoch: self._down_for.get(broker.epoch, 0.0) + ran
+            for broker_id, broker in image.brokers.items()
+            if (peer := self._peer_of(broker_id)) is not None and not peer.connected
+        }
+        unreachable = tuple(epoch for epoch, down in self._down_for.items() if down >= self._report_after)
+        if unreachable != self._lifecycle.unreachable:
+            self._lifecycle.unreachable = unreachable
+            self._lifecycle.nudge()
+
+    def _unreachable_because(self, image: MetadataImage) -> str | None:
+        others = self._lifecycle.unreachable_from
+        own = image.brokers.get(self._replicas.local_id)
+        if not others or own is None:
+            return None
+        if 2 * len(machines_of(image.brokers, others)) <= count_machines(image.active_brokers()):
+            return None
+        address = f"{own.node_endpoint.host}:{own.node_endpoint.port}"
+        return f"brokers {', '.join(map(str, others))} cannot reach this broker at {address}"
+
+    def _has_replicated_partitions(self, image: MetadataImage) -> bool:
+        if self._replicates[0] != image.offset:
+            self._replicates = image.offset, any(topic.is_replicated for topic in image.topics)
+        return self._replicates[1]

@@ -1,0 +1,130 @@
+"""Decides whether a broker is cut off from its cluster.
+
+A broker serves while the active controller replies. Without that controller the broker asks the other
+brokers. It goes on serving if a majority of the brokers are in contact, and none knows it as fenced: then
+the controllers are down, and nobody has replaced it. Otherwise other brokers probably lead its partitions,
+and it cannot learn of that. It then sends clients away.
+
+A group coordinator stops earlier, as soon as the last contact is too old. If it kept confirming heartbeats,
+its successor would expire the members and give their partitions to other members.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from math import inf
+from typing import Any, Final
+
+from kafkawire.errors import KafkaError
+from kraft.server.broker.cluster.broker_links import PING
+from kraft.server.broker.cluster.controller_client import ControllerClient
+from kraft.server.broker.configuration import BrokerConfiguration
+from kraft.server.broker.metadata.cache import MetadataCache
+from kraft.server.broker.replication.fetch_server import FetchServer
+from kraft.server.transport.client.client import Peer
+from kraft.server.transport.errors import PeerError
+from kraft.server.transport.messages import CallResult
+from kraft.server.transport.server.link import Link
+from metadata.machines import machine_of
+
+# Shares of the timeout. Heartbeats are at most half a timeout apart.
+_ASK_AFTER: Final = 1 / 2
+_BELIEVE_FENCED_AFTER: Final = 2 / 3
+_WAIT_FOR_ANSWERS: Final = 1 / 4
+_ASK_AGAIN_AFTER: Final = 1 / 12
+
+
+def isolation_timeout(configuration: BrokerConfiguration) -> float:
+    """Seconds without contact after which a broker counts as isolated."""
+    return configuration.seconds("broker.session.timeout.ms")
+
+
+class Isolation:
+    """Compares the last contact with `timeout`. Times are monotonic seconds."""
+
+    def __init__(
+        self,
+        local_id: int,
+        timeout: float,
+        controller: ControllerClient,
+        fetches: FetchServer,
+        metadata: MetadataCache,
+        peer_of: Callable[[int], Peer | None],
+    ) -> None:
+        self._local_id = local_id
+        self._timeout = timeout
+        self._controller = controller
+        self._fetches = fetches
+        self._metadata = metadata
+        self._peer_of = peer_of
+        self._answered_at: dict[int, float] = {}
+        self._replaced_at = -inf
+        """When a broker last knew this broker as fenced."""
+        self._silence = 0.0
+        """Seconds without contact in which this process ran."""
+        self._controller_silence = 0.0
+        self._in_doubt = asyncio.Event()
+
+    def is_isolated(self, now: float) -> bool:
+        """Whether another broker may have taken over. True also right after a pause of this process."""
+        return self._is_replaced() or self._contact_at(now) < now - self._timeout
+
+    def cut_off_because(self, now: float, ran: float) -> str | None:
+        """The reason why the broker is cut off, or None. The process ran `ran` seconds since the last call.
+
+        A pause of this process is no silence of the others: their replies may wait to be read.
+        """
+        self._controller_silence = min(self._controller_silence + ran, now - self._controller.replied_at)
+        if self._controller_silence > self._timeout * _ASK_AFTER:
+            self._in_doubt.set()
+        self._silence = min(self._silence + ran, now - self._contact_at(now))
+        if self._is_replaced():
+            return "no controller replies, and other brokers know this broker as fenced"
+        if self._silence >= self._timeout:
+            return "neither a controller nor a majority of the brokers reply"
+        return None
+
+    def _is_replaced(self) -> bool:
+        return self._replaced_at > self._controller.replied_at + self._timeout * _BELIEVE_FENCED_AFTER
+
+    def _contact_at(self, now: float) -> float:
+        """The time of the last contact with the active controller, or with a majority of the brokers."""
+        replied_at = self._controller.replied_at
+        if now - replied_at <= self._timeout * _ASK_AFTER:
+            return replied_at
+        image, fetched_at = self._metadata.image, self._fetches.fetched_at
+        latest = {machine_of(image.brokers, self._local_id): now}  # the brokers of a machine count once
+        for each, broker in image.brokers.items():
+            if broker.active:
+                heard_at = max(self._answered_at.get(each, -inf), fetched_at.get(each, -inf))
+                latest[broker.machine] = max(latest.get(broker.machine, -inf), heard_at)
+        latest_first = sorted(latest.values(), reverse=True)
+        return max(replied_at, latest_first[len(latest_first) // 2])
+
+    async def run(self, monotonic: Callable[[], float]) -> None:
+        """Ask the other brokers while no controller replies, until cancelled."""
+        while True:
+            await self._in_doubt.wait()
+            await asyncio.gather(*(self._ask(each, monotonic()) for each in self._metadata.image.brokers))
+            await asyncio.sleep(self._timeout * _ASK_AGAIN_AFTER)
+            self._in_doubt.clear()
+
+    async def _ask(self, broker_id: int, now: float) -> None:
+        peer = self._peer_of(broker_id)
+        if peer is None:
+            return
+        try:
+            reply = await peer.call(PING, None, timeout=self._timeout * _WAIT_FOR_ANSWERS)
+        except (PeerError, KafkaError):
+            return
+        self._answered_at[broker_id] = now
+        match reply.value:
+            case {"fenced_at": int(offset)} if offset >= self._metadata.image.offset:
+                self._replaced_at = max(self._replaced_at, now)
+
+    def answer(self, link: Link, _value: Any) -> CallResult:
+        """Handle `PING`. A caller that is fenced or unregistered gets the offset of these metadata."""
+        image = self._metadata.image
+        caller = image.brokers.get(link.peer_id)
+        return CallResult({"fenced_at": image.offset} if caller is None or caller.fenced else None)

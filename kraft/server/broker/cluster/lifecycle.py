@@ -1,0 +1,250 @@
+"""A broker's lifecycle at the controller: registered, fenced, serving, shutting down.
+
+Each process registers as a new incarnation and gets a broker epoch. Heartbeats with that epoch renew its
+session. The controller unfences the broker once it has caught up with the metadata.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+
+import msgspec
+from msgspec.structs import replace
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kraft.process.clock import Clock
+from kraft.process.events import Events
+from kraft.server.broker.cluster.controller_client import ControllerClient
+from metadata.calls import COPIED
+from metadata.controller.commands.all_commands import (
+    BrokerHeartbeat,
+    BrokerHeartbeatReply,
+    LogDirsReport,
+    RegisterBroker,
+    RegisterBrokerReply,
+    ShortenedLog,
+)
+from metadata.disk_use import DiskUse
+from replication.leaderless import LeaderlessReplicas
+
+_RETRY_BACKOFF = 0.05
+_REJOIN_KEY = "broker.rejoin.epoch"
+"""The controller names this key only to a removed broker. Its error codes have other causes too."""
+
+LEAVING_INTERVAL = 0.05
+"""Seconds between the heartbeats of a broker that shuts down."""
+HEARTBEATS_PER_SESSION = 3
+"""Heartbeat attempts per session timeout. The controller may be paused while another controller is active."""
+
+
+class HeartbeatSettings(msgspec.Struct, frozen=True):
+    """Seconds: broker.heartbeat.interval.ms, and how long one heartbeat may take."""
+
+    interval: float
+    timeout: float
+
+
+def heartbeat_settings(interval: float, session_timeout: float) -> HeartbeatSettings:
+    """Fit the heartbeats into a session, which is shorter by default than Kafka's."""
+    return HeartbeatSettings(min(interval, session_timeout / 2), session_timeout / HEARTBEATS_PER_SESSION)
+
+
+class BrokerSupersededError(Exception):
+    """The broker must stop: another process has its id, it was unregistered, or the quorum was recovered."""
+
+
+class CopiedNodeError(BrokerSupersededError):
+    """The node is a clone, and its original runs. Its files must not be used again."""
+
+
+_CONTROLLER_ERRORS = frozenset({ErrorCode.REQUEST_TIMED_OUT, ErrorCode.UNKNOWN_SERVER_ERROR})
+"""Errors of the controller itself. The broker retries them, although clients would not."""
+
+
+class BrokerLifecycle:
+    """Registers and sends heartbeats.
+
+    `metadata_offset` returns the applied metadata offset; `limps` returns whether the disk has stalled
+    recently.
+    """
+
+    def __init__(
+        self,
+        broker_id: int,
+        controller: ControllerClient,
+        settings: HeartbeatSettings,
+        metadata_offset: Callable[[], int],
+        limps: Callable[[], bool],
+        leaderless: LeaderlessReplicas,
+        clock: Clock,
+    ) -> None:
+        self._broker_id = broker_id
+        self._controller = controller
+        self._settings = settings
+        self._metadata_offset = metadata_offset
+        self._limps = limps
+        self._leaderless = leaderless
+        self._clock = clock
+        self._is_older_copy = False
+        self._wants_shutdown = False
+        self._wake = asyncio.Event()
+        self._may_stop = asyncio.Event()
+        self.unfenced = asyncio.Event()
+        self.shortened_logs: tuple[ShortenedLog, ...] = ()
+        self.unknown_leader_epoch = -1
+        """Sent with each heartbeat; see `BrokerHeartbeat`."""
+        self.unreachable: tuple[int, ...] = ()
+        """Sent with each heartbeat; see `BrokerHeartbeat`."""
+        self.disk_use: Callable[[], tuple[DiskUse, ...]] = tuple
+        """Called for each heartbeat."""
+        self.unreachable_from: tuple[int, ...] = ()
+        """From the last reply; see `BrokerHeartbeatReply`."""
+        self._log_dirs_report: LogDirsReport | None = None
+        self.on_unregistered: Callable[[], None] = lambda: None
+        """Called each time that the controller refuses an unregistered broker. May raise to stop the node."""
+        self.removal_advice = ""
+        """What an unregistered broker says in place of the controller's advice, if anything."""
+        self._events = Events("broker")
+
+    async def register(self, registration: RegisterBroker) -> int:
+        """Register with the active controller, retrying forever; returns the broker epoch.
+
+        Raises CopiedNodeError, and KafkaError for a permanent error, such as a wrong cluster id.
+        """
+        waits_for: ErrorCode | None = None
+        while True:
+            registration = replace(registration, wall_ms=self._clock.wall_ms())
+            try:
+                reply = await self._controller.call(registration, self._settings.timeout)
+            except KafkaError as error:
+                if (error.message or "").startswith(COPIED):
+                    raise CopiedNodeError(error.message) from None
+                if unregistered := error.code is ErrorCode.BROKER_ID_NOT_REGISTERED:
+                    self.on_unregistered()
+                if waits_for is not error.code:
+                    waits_for = error.code
+                    self._log_or_raise(error)
+                takes_long = unregistered or error.code is ErrorCode.INVALID_TIMESTAMP
+                await asyncio.sleep(self._settings.interval if takes_long else _RETRY_BACKOFF)
+                continue
+            assert isinstance(reply, RegisterBrokerReply)
+            self._controller.broker_epoch = reply.broker_epoch
+            self._events.info("broker.registered", epoch=reply.broker_epoch)
+            if reply.missing_log_dirs:
+                self._events.warning(
+                    "broker.log_dirs_missing",
+                    directories=reply.missing_log_dirs,
+                    reason="a log directory of the previous start is empty or not in log.dirs, "
+                    "so its replicas start empty",
+                    advice="Unless you replaced or removed a disk, check log.dirs and the mounts.",
+                )
+            self._is_older_copy = reply.is_older_copy
+            if reply.is_older_copy:
+                self._events.warning(
+                    "broker.older_copy",
+                    reason="the log directories are from a stop before the broker's last start, "
+                    "so their logs may lack records",
+                )
+            return reply.broker_epoch
+
+    def _log_or_raise(self, error: KafkaError) -> None:
+        """Log a retriable error in one line, or raise a permanent error."""
+        if error.code is ErrorCode.DUPLICATE_BROKER_REGISTRATION:
+            self._events.info("broker.waits_for_old_session", reason=error.message)
+        elif error.code is ErrorCode.BROKER_ID_NOT_REGISTERED:
+            # The process stays up: it may be a controller too, which the quorum needs.
+            self._events.error("broker.unregistered", reason=self._reason(error))
+        elif error.code is ErrorCode.INVALID_TIMESTAMP:
+            self._events.error("broker.waits_for_clock", reason=error.message)
+        elif error.code in _CONTROLLER_ERRORS or error.code.retriable:
+            self._events.warning("broker.waits_for_controller", reason=error.message or error.code.name)
+        else:
+            raise error
+
+    def _reason(self, error: KafkaError) -> str | None:
+        is_removed = _REJOIN_KEY in (error.message or "")
+        return self.removal_advice if is_removed and self.removal_advice else error.message
+
+    def nudge(self) -> None:
+        """Send a heartbeat now, because the broker's state or the active controller has changed."""
+        self._wake.set()
+
+    def report_log_dirs(self, report: LogDirsReport | None) -> None:
+        """Send this report with each heartbeat, beginning now."""
+        self._log_dirs_report = report
+        if report is not None:
+            self.nudge()
+
+    async def run(self) -> None:
+        """Send heartbeats until cancelled. Raises BrokerSupersededError."""
+        while True:
+            self._wake.clear()
+            try:
+                await self._send_heartbeat()
+            except KafkaError as error:
+                if error.code in (ErrorCode.STALE_BROKER_EPOCH, ErrorCode.BROKER_ID_NOT_REGISTERED):
+                    raise BrokerSupersededError(
+                        f"broker {self._broker_id} has lost its registration: {self._reason(error)}"
+                    ) from error
+                self._events.warning("heartbeat.failed", reason=error.message or error.code.name)
+                await asyncio.sleep(_RETRY_BACKOFF)
+                continue
+            if self._leaderless.has_due_reports:
+                continue
+            timer = asyncio.get_running_loop().call_later(self._settings.interval, self._wake.set)
+            try:
+                await self._wake.wait()
+            finally:
+                timer.cancel()
+
+    async def _send_heartbeat(self) -> None:
+        log_ends = self._leaderless.take_reports(self._clock.monotonic())
+        heartbeat = BrokerHeartbeat(
+            self._broker_id,
+            self._controller.broker_epoch,
+            self._metadata_offset(),
+            want_shutdown=self._wants_shutdown,
+            limps=self._limps(),
+            unknown_leader_epoch=self.unknown_leader_epoch,
+            shortened_logs=self.shortened_logs,
+            unreachable=self.unreachable,
+            disks=self.disk_use(),
+            log_dirs_report=self._log_dirs_report,
+            log_ends=log_ends,
+            is_older_copy=self._is_older_copy and bool(log_ends),
+            wall_ms=self._clock.wall_ms(),
+        )
+        reply = await self._controller.call(heartbeat, self._settings.timeout)
+        assert isinstance(reply, BrokerHeartbeatReply)
+        self.unreachable_from = reply.unreachable_from
+        if reply.should_shutdown:
+            self._may_stop.set()
+        if reply.is_fenced == self.unfenced.is_set():
+            self._events.info("broker.fenced" if reply.is_fenced else "broker.unfenced")
+        if reply.is_fenced:
+            self.unfenced.clear()
+        else:
+            self.shortened_logs = ()
+            self.unfenced.set()
+
+    async def leave(self, timeout: float, is_abandoned: Callable[[], bool] = bool) -> bool:
+        """Request a controlled shutdown. Returns whether the leaderships moved within `timeout` seconds.
+
+        The wait ends early once the broker `is_abandoned`: nobody is left to take over.
+        """
+        self._wants_shutdown = True
+        self._settings = replace(self._settings, interval=min(self._settings.interval, LEAVING_INTERVAL))
+        self.nudge()
+        now = asyncio.get_running_loop().time
+        began = now()
+        while not self._may_stop.is_set():
+            waited = now() - began
+            if waited >= timeout or (waited >= LEAVING_INTERVAL and is_abandoned()):
+                self._events.warning("broker.left_uncontrolled", waited=round(min(waited, timeout), 2))
+                return False
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(LEAVING_INTERVAL):
+                    await self._may_stop.wait()
+        return True

@@ -1,0 +1,189 @@
+"""The group coordinator of one broker: routes each group's requests to its shard."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
+
+from coordinator.decision import ShardDecision, TransactionMarker
+from coordinator.group.commands import Heartbeat, ListedGroup
+from coordinator.group.config import GroupConfig
+from coordinator.group.consumer.commands import ConsumerHeartbeat, ConsumerHeartbeatReply
+from coordinator.group.consumer.config import TimingOf
+from coordinator.group.shard import GroupShard
+from coordinator.group.topics import KnownTopics
+from coordinator.placement import partition_of
+from kafkawire.errors import ErrorCode, KafkaError
+from kraft.server.broker.coordination.listing import listing
+from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeWorld
+from kraft.server.broker.groups.group_log import GroupLog
+from metadata.delta import MetadataDelta
+from metadata.image import CONSUMER_OFFSETS, TopicsImage
+
+if TYPE_CHECKING:
+    from metadata.configs.share_settings import ShareSettings
+
+R = TypeVar("R")
+
+
+_NO_PARTITION: Final = -1
+
+
+class ShareService(Protocol):
+    """The work on share groups that involves the share coordinator; see `ShareGroupService`."""
+
+    async def delete(self, group_id: str) -> None: ...
+
+    def work_off(self, group_id: str) -> object: ...
+
+
+class GroupCoordinator:
+    """Coordinates groups.
+
+    `partition_count` returns the size of `__consumer_offsets`, 0 before its creation. `timing` has the times
+    of KIP-848 groups. `every_topic` returns all known topics; `topics` are the published topics.
+    """
+
+    def __init__(
+        self,
+        config: GroupConfig,
+        world: RuntimeWorld,
+        partition_count: Callable[[], int],
+        new_id: Callable[[], str],
+        timing: TimingOf | None = None,
+        every_topic: Callable[[], TopicsImage] = TopicsImage,
+    ) -> None:
+        self.config = config
+        log = GroupLog(world.clock)
+        self.runtime = CoordinatorRuntime(CONSUMER_OFFSETS, self._make_shard, world, self, log.write)
+        self._partition_count = partition_count
+        self._new_id = new_id
+        self._timing = timing
+        self.topics = KnownTopics(every_topic)
+        self._deleted_meanwhile: dict[int, set[str]] = {}
+        self._shards: dict[int, GroupShard] = {}
+        self.group_version: Callable[[], int] = lambda: 1
+        """Returns the cluster's level of `group.version`."""
+        self.share_settings: Callable[[str], ShareSettings] | None = None
+        self.share_service: Callable[[], ShareService] | None = None
+
+    def _make_shard(self, index: int, epoch: int) -> GroupShard:
+        del epoch
+        self._deleted_meanwhile.pop(index, None)
+        room = partial(self.runtime.room, index)
+        return GroupShard(
+            self.config, self._new_id, self.topics, room, self._timing, self._held, self.share_settings
+        )
+
+    def _held(self) -> int:
+        return sum(shard.classic.held.size for shard in self._shards.values())
+
+    def partition_of(self, group_id: str) -> int:
+        """The partition whose leader coordinates the group; -1 while there is no such topic."""
+        count = self._partition_count()
+        return partition_of(group_id, count) if count else _NO_PARTITION
+
+    def submit(
+        self, group_id: str, decide: Callable[[GroupShard, float, int], ShardDecision[R]]
+    ) -> asyncio.Future[R]:
+        """Run a command on the group's shard; see `CoordinatorRuntime.submit`."""
+        return self.runtime.submit(self.partition_of(group_id), decide)
+
+    def observe(self, group_id: str, read: Callable[[GroupShard, float, int], R]) -> asyncio.Future[R]:
+        """Read from the group's shard; see `CoordinatorRuntime.observe`."""
+        return self.runtime.observe(self.partition_of(group_id), read)
+
+    def heartbeat(self, command: Heartbeat) -> ErrorCode | asyncio.Future[ErrorCode]:
+        """See `GroupShard.heartbeat`, and `CoordinatorRuntime.peek`."""
+        index = self.partition_of(command.group_id)
+        self.runtime.check_contact(index)
+        return self.runtime.peek(index, GroupShard.heartbeat, command)
+
+    def check_consumer_protocol(self) -> None:
+        """Raise KafkaError(UNSUPPORTED_VERSION) if KIP-848 is turned off."""
+        if not self.config.consumer.enabled:
+            raise KafkaError(
+                ErrorCode.UNSUPPORTED_VERSION,
+                "group.coordinator.rebalance.protocols turns KIP-848 off. Use the classic protocol.",
+            )
+        if not self.group_version():
+            raise KafkaError(
+                ErrorCode.UNSUPPORTED_VERSION, "group.version 0 turns KIP-848 off. Use the classic protocol."
+            )
+
+    def consumer_heartbeat(self, command: ConsumerHeartbeat) -> asyncio.Future[ConsumerHeartbeatReply]:
+        """Handle a KIP-848 heartbeat.
+
+        The member stays alive even while `__consumer_offsets` lacks in-sync replicas.
+        """
+        self.check_consumer_protocol()
+        index = self.partition_of(command.group_id)
+        self.runtime.check_contact(index)
+        return self.runtime.submit(
+            index,
+            lambda shard, *now: shard.consumer_heartbeat(command, *now),
+            lambda shard, *now: shard.consumer_heartbeat_unwritten(command, *now),
+        )
+
+    def complete(self, index: int, marker: TransactionMarker) -> asyncio.Future[None]:
+        """End a transaction that commits offsets in partition `index`; see `CoordinatorRuntime.complete`."""
+        return self.runtime.complete(index, marker)
+
+    async def list(self, states: Collection[str], kinds: Collection[str]) -> list[ListedGroup]:
+        """The groups that this broker coordinates. Raises KafkaError(COORDINATOR_LOAD_IN_PROGRESS)."""
+        wanted_states = {each.lower() for each in states}
+        wanted_kinds = {each.lower() for each in kinds}
+        return await listing(
+            self.runtime, lambda shard, *now: shard.listed(wanted_states, wanted_kinds, *now)
+        )
+
+    async def delete(self, group_id: str) -> None:
+        """Delete a group without members. Raises KafkaError as `GroupShard.delete`."""
+        shard = self.runtime.shard(self.partition_of(group_id))
+        if shard is not None and shard.is_share(group_id) and self.share_service is not None:
+            await self.share_service().delete(group_id)
+            return
+        while not await self.submit(group_id, lambda shard, *now: shard.delete(group_id, *now)):
+            pass
+
+    # -- metadata and shards ----------------------------------------------------------------------
+
+    def metadata_changed(self, delta: MetadataDelta) -> None:
+        """Apply a metadata change.
+
+        Groups recheck their topics at the next heartbeat, and all local shards remove offsets of deleted
+        topics.
+        """
+        self.topics.changed(delta)
+        topics = {topic.name for topic in delta.deleted_topics}
+        if not topics:
+            return
+
+        def forget(shard: GroupShard, *_: Any) -> None:
+            shard.topics_deleted(topics)
+
+        for index in self.runtime.indices():
+            if _is_loading(self.runtime.observe(index, forget)):
+                self._deleted_meanwhile.setdefault(index, set()).update(topics)
+
+    def loaded(self, index: int, shard: GroupShard) -> None:
+        """See `ShardObserver`. Also removes the offsets of topics that were deleted during the load."""
+        self._shards[index] = shard
+        shard.topics_deleted(self._deleted_meanwhile.pop(index, set()))
+
+    def unloaded(self, index: int) -> None:
+        """See `ShardObserver`."""
+        self._shards.pop(index, None)
+
+    def committed(self, index: int, reply: Any) -> None:
+        """See `ShardObserver`. The reply is the id of a share group that waits for the share coordinator."""
+        del index
+        if isinstance(reply, str) and self.share_service is not None:
+            self.share_service().work_off(reply)
+
+
+def _is_loading(observed: asyncio.Future[None]) -> bool:
+    error = observed.exception() if observed.done() else None
+    return isinstance(error, KafkaError) and error.code is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS

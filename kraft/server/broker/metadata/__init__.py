@@ -1,0 +1,1 @@
+"""The metadata that a broker follows, caches and shows to its clients."""

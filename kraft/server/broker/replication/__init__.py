@@ -1,0 +1,1 @@
+"""The shell around `replication`: applies roles, fetches from leaders, serves followers, and updates ISRs."""

@@ -1,0 +1,245 @@
+"""The two ends of a fetch stream, on a channel between brokers; see `replication.fetches.streams`.
+
+A small exchange runs inside the callback that has read it: without a task, a future or a timer of its own.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import deque
+from collections.abc import Awaitable, Callable
+from math import inf
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kraft.process.clock import Clock
+from kraft.server.stepping.budgets import BACKGROUND_TURN
+from kraft.server.transport.client.client import Peer
+from kraft.server.transport.errors import PeerTimeout, ProtocolError
+from kraft.server.transport.server.channel import ServedChannel
+from kraft.server.transport.server.link import Link
+from logstore.disk.storage import StorageError
+from logstore.steps import LogSteps
+from replication.fetches.fetch_messages import (
+    MAX_REPLIES,
+    StreamFetch,
+    decode_fetch,
+    decode_reply,
+    encode_fetch,
+    encode_reply,
+)
+from replication.fetches.fetcher import ReplicaFetcher
+from replication.fetches.streams import ReplyStream
+
+STREAM = "replica.stream"
+
+_SHORTEST_TIMER = 0.001
+"""Seconds. uvloop rounds timers to milliseconds, and would run a shorter timer in every pass."""
+
+
+async def apply_in_turns(steps: LogSteps[None], clock: Clock) -> None:
+    """Run the steps of a reply. `in_turns` would make every partition costlier."""
+    turn_ends = clock.monotonic() + BACKGROUND_TURN
+    for _ in steps:
+        if clock.monotonic() >= turn_ends:
+            await asyncio.sleep(0)
+            turn_ends = clock.monotonic() + BACKGROUND_TURN
+
+
+class StreamSender:
+    """Serves one follower's stream; a `ChannelReceiver`.
+
+    `admit` is called for each fetch with the link and the time, and may raise KafkaError.
+    """
+
+    def __init__(
+        self,
+        channel: ServedChannel,
+        stream: ReplyStream,
+        clock: Clock,
+        admit: Callable[[Link, float], None],
+        on_storage_failure: Callable[[BaseException], None],
+    ) -> None:
+        self._channel = channel
+        self._follower_id = channel.link.peer_id
+        self._stream = stream
+        self._monotonic = clock.monotonic
+        self._admit = admit
+        self._on_storage_failure = on_storage_failure
+        self._loop = asyncio.get_running_loop()
+        self._is_scheduled = False
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_at = inf
+
+    def received(self, data: memoryview) -> None:
+        """Take a fetch, and reply if a reply is due. Raises KafkaError, StorageError."""
+        request = decode_fetch(data)
+        if request.replica_id != self._follower_id:
+            raise KafkaError(ErrorCode.INVALID_REQUEST, "a replica fetch in another node's name")
+        now = self._monotonic()
+        self._admit(self._channel.link, now)
+        was_scheduled, self._is_scheduled = self._is_scheduled, True  # `_reply` follows anyway
+        try:
+            self._stream.receive(request, now).wake = self._wake
+        finally:
+            self._is_scheduled = was_scheduled
+        self._reply(now)
+
+    def resume(self) -> None:
+        """Go on after the socket was full."""
+        self._reply(self._monotonic())
+
+    def closed(self) -> None:
+        """Stop replying. The session stays until the follower starts the next one."""
+        if self._timer is not None:
+            self._timer.cancel()
+        if self._stream.session is not None:
+            self._stream.session.wake = None
+
+    def _wake(self) -> None:
+        # All appends of this pass of the loop share one reply.
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            self._loop.call_soon(self._woken)
+
+    def _woken(self) -> None:
+        self._is_scheduled = False
+        self._reply_or_fail(self._monotonic())
+
+    def _reply_or_fail(self, now: float) -> None:
+        try:
+            self._reply(now)
+        except Exception as error:  # noqa: BLE001 - the root of a callback; the channel classifies the error
+            self._channel.fail(error)
+
+    def _reply(self, now: float) -> None:
+        """Send at most one reply, and arrange the next attempt. Records are read at the socket's pace."""
+        channel, stream = self._channel, self._stream
+        if channel.is_busy or channel.receiver is None:
+            return
+        try:
+            collected = stream.next_reply(now)
+            if collected is not None:
+                channel.send(encode_reply(collected[0]), collected[1])
+        except StorageError as error:
+            self._on_storage_failure(error)
+            raise
+        wake_at = stream.wake_at
+        if wake_at <= now:
+            self._wake()
+        elif wake_at < self._timer_at:  # a timer that is too early stays, and is set again when it fires
+            if self._timer is not None:
+                self._timer.cancel()
+            self._timer_at = wake_at
+            self._timer = self._loop.call_later(wake_at - now, self._timer_fired)
+
+    def _timer_fired(self) -> None:
+        now = max(self._monotonic(), self._timer_at)  # uvloop's timers fire up to a millisecond early
+        self._timer, self._timer_at = None, inf
+        self._reply_or_fail(now)
+
+
+class StreamReceiver:
+    """Copies from one leader over a stream.
+
+    Small replies are applied and answered as they arrive. All other work goes to the task of `run`, which
+    sleeps on `wake`. `next_fetch` builds a fetch. `compare` compares the logs that a fetch names for the
+    first time, and returns the fetch to send.
+    """
+
+    def __init__(
+        self,
+        fetcher: ReplicaFetcher,
+        wake: asyncio.Event,
+        clock: Clock,
+        next_fetch: Callable[[float], StreamFetch],
+        compare: Callable[[StreamFetch], Awaitable[StreamFetch]],
+    ) -> None:
+        self._fetcher = fetcher
+        self._wake = wake
+        self._clock = clock
+        self._next_fetch = next_fetch
+        self._compare = compare
+        self._is_idle = False
+        """Whether the task has nothing to do. Otherwise replies queue, and so keep their order."""
+        self._replies: deque[LogSteps[None]] = deque()
+        self._uncompared: StreamFetch | None = None
+        self._failure: Exception | None = None
+        self._unanswered_since = inf
+        """The time of the first fetch since the last reply."""
+
+    async def run(self, peer: Peer, timeout: float) -> None:
+        """Copy until the stream fails. Raises PeerError, KafkaError, StorageError."""
+        self._channel = peer.open_channel(STREAM, self._received, self._failed)
+        try:
+            while self._failure is None:
+                if self._uncompared is not None:
+                    request, self._uncompared = await self._compare(self._uncompared), None
+                    self._send(request, self._clock.monotonic())
+                elif self._replies:
+                    await apply_in_turns(self._replies.popleft(), self._clock)
+                    self._fetch(self._clock.monotonic())
+                    if self._replies:
+                        await asyncio.sleep(0)
+                elif self._fetcher.has_changes and self._fetcher.may_fetch:
+                    self._fetch(self._clock.monotonic())
+                    await asyncio.sleep(0)
+                else:
+                    await self._sleep(timeout)
+            raise self._failure
+        finally:
+            self._is_idle = False
+            self._channel.close()
+
+    async def _sleep(self, timeout: float) -> None:
+        """Wait for work. Raises PeerTimeout if a fetch has been without a reply for `timeout` seconds."""
+        now = self._clock.monotonic()
+        if now - self._unanswered_since >= timeout:
+            if not self._channel.has_progressed():
+                raise PeerTimeout(f"node {self._fetcher.leader_id} did not answer a fetch within {timeout} s")
+            self._unanswered_since = now
+        self._wake.clear()
+        self._is_idle = True
+        left = max(min(self._unanswered_since, now) + timeout - now, _SHORTEST_TIMER)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(left if self._fetcher.partitions else None):
+                await self._wake.wait()
+        self._is_idle = False
+
+    def _received(self, data: memoryview) -> None:
+        now = self._clock.monotonic()
+        self._unanswered_since = inf
+        try:
+            steps = self._fetcher.apply_steps(*decode_reply(data), now)
+            if self._is_idle and next(steps, steps) is steps:  # no slow work
+                self._fetch(now)
+            elif len(self._replies) < MAX_REPLIES:
+                self._replies.append(steps)
+                self._hand_over()
+            else:
+                self._failed(ProtocolError(f"more than {MAX_REPLIES} replies in flight"))
+        except Exception as error:  # noqa: BLE001 - `run` raises it
+            self._failed(error)
+
+    def _failed(self, error: Exception) -> None:
+        self._failure = self._failure or error
+        self._hand_over()
+
+    def _hand_over(self) -> None:
+        self._is_idle = False
+        self._wake.set()
+
+    def _fetch(self, now: float) -> None:
+        fetcher = self._fetcher
+        if not fetcher.partitions and not fetcher.has_changes:
+            return
+        request = self._next_fetch(now)
+        if fetcher.uncompared:  # only logs of an earlier process
+            self._uncompared = request
+            self._hand_over()
+        else:
+            self._send(request, now)
+
+    def _send(self, request: StreamFetch, now: float) -> None:
+        self._channel.send(encode_fetch(request))
+        self._unanswered_since = min(self._unanswered_since, now)

@@ -1,0 +1,1 @@
+"""The transaction coordinator's shell, around `coordinator.transaction`; markers and producer ids."""

@@ -1,0 +1,261 @@
+"""The transaction coordinator of one broker: runs the shards and sends markers.
+
+Once a Prepare record is committed, this broker or the next coordinator resends markers until every partition
+has its marker. Delivery does not depend on a waiting client: after a disconnect or a commit timeout, `_watch`
+finds the prepared transaction.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, Final, TypeVar
+
+from msgspec.structs import replace
+
+from coordinator.decision import TransactionOwner
+from coordinator.placement import partition_of
+from coordinator.transaction.commands import (
+    AddPartitions,
+    Decided,
+    EndTransaction,
+    InitProducer,
+    Listed,
+    ListFilter,
+    ProducerIdNeeded,
+    TransactionSettings,
+    VerifyPartitions,
+)
+from coordinator.transaction.marker_queue import LeaderOf
+from coordinator.transaction.shard import TransactionShard
+from coordinator.transaction.states import TransactionMetadata
+from kafkawire.errors import ErrorCode, KafkaError
+from kraft.server.broker.coordination.listing import listing
+from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeWorld
+from kraft.server.broker.transactions.marker_delivery import CatchUp, MarkerSender, SendMarkers
+from metadata.image import TRANSACTION_STATE
+
+WATCH_INTERVAL: Final = 0.5
+"""Seconds between checks for prepared transactions whose markers are not queued."""
+
+COMPLETION_TIMEOUT: Final = 0.1
+"""Seconds that a new transaction waits for the previous transaction's markers.
+
+Markers take a few milliseconds, while a client would back off for twenty or more after
+CONCURRENT_TRANSACTIONS.
+"""
+
+NextProducerId = Callable[[], Awaitable[int]]
+"""Returns an unused producer id; raises KafkaError if no controller allocates any."""
+
+R = TypeVar("R")
+
+
+class TransactionCoordinator:
+    """Coordinates transactions. Call `reconcile` after each role change, and keep `run` running.
+
+    `partition_count` is the size of `__transaction_state`, 0 before its creation. Methods for handlers raise
+    the KafkaError of `TransactionShard`, NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS or
+    COORDINATOR_NOT_AVAILABLE.
+    """
+
+    def __init__(
+        self,
+        settings: TransactionSettings,
+        world: RuntimeWorld,
+        partition_count: Callable[[], int],
+        next_producer_id: NextProducerId,
+        leader_of: LeaderOf,
+        send: SendMarkers,
+        catch_up: CatchUp,
+    ) -> None:
+        self._partition_count = partition_count
+        self._next_producer_id = next_producer_id
+        self._shards: dict[int, TransactionShard] = {}
+        self._had_shards = asyncio.Event()
+        self._endings: dict[tuple[int, str], asyncio.Event] = {}
+        self._markers = MarkerSender(leader_of, send, self._complete, catch_up)
+        self.runtime: CoordinatorRuntime[TransactionShard] = CoordinatorRuntime(
+            TRANSACTION_STATE,
+            lambda index, epoch: TransactionShard(settings, epoch, partial(self.runtime.room, index)),
+            world,
+            self,
+        )
+
+    # -- for handlers -----------------------------------------------------------------------------
+
+    def partition_for(self, transactional_id: str) -> int:
+        """The partition of `__transaction_state` that holds the id."""
+        count = self._partition_count()
+        if not count:
+            raise KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
+        return partition_of(transactional_id, count)
+
+    async def init_producer(self, command: InitProducer) -> TransactionOwner:
+        """Assign an exclusive producer id and epoch.
+
+        Raises CONCURRENT_TRANSACTIONS while an old transaction ends.
+        """
+        index = self.partition_for(command.transactional_id)
+        reply = await self._begin(index, command)
+        if isinstance(reply, ProducerIdNeeded):
+            spare = await self._spare()
+            reply = await self._begin(
+                index, InitProducer(command.transactional_id, command.timeout_ms, command.expected, spare)
+            )
+        if isinstance(reply, TransactionOwner):
+            return reply
+        raise KafkaError(ErrorCode.CONCURRENT_TRANSACTIONS)
+
+    async def _spare(self) -> int:
+        try:
+            return await self._next_producer_id()
+        except KafkaError as error:
+            if error.code.retriable:
+                raise
+            raise KafkaError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, error.message) from error
+
+    def _begin(
+        self, index: int, command: InitProducer
+    ) -> asyncio.Future[TransactionOwner | Decided | ProducerIdNeeded]:
+        future = self.runtime.submit(index, lambda shard, _, now_ms: shard.init_producer(command, now_ms))
+        return self._delivering(index, future)
+
+    async def add_partitions(self, command: AddPartitions) -> None:
+        """Add partitions. CONCURRENT_TRANSACTIONS if the previous transaction outlasts COMPLETION_TIMEOUT."""
+        index = self.partition_for(command.transactional_id)
+        until = asyncio.get_running_loop().time() + COMPLETION_TIMEOUT
+        while True:
+            try:
+                return await self.runtime.submit(
+                    index, lambda shard, now, now_ms: shard.add_partitions(command, now, now_ms)
+                )
+            except KafkaError as error:
+                if error.code is not ErrorCode.CONCURRENT_TRANSACTIONS:
+                    raise
+                if not await self._await_completion(index, command.transactional_id, until):
+                    raise
+
+    async def _await_completion(self, index: int, transactional_id: str, until: float) -> bool:
+        """Wait for the previous transaction until the deadline; return whether a retry is useful."""
+        shard = self._shards.get(index)
+        if shard is None or not shard.is_ending(transactional_id):
+            return True
+        ended = self._endings.setdefault((index, transactional_id), asyncio.Event())
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout_at(until):
+                return await ended.wait()
+        return False
+
+    async def verify(self, command: VerifyPartitions) -> tuple[ErrorCode, ...]:
+        """Check that the partitions are part of the transaction (KIP-890)."""
+        index = self.partition_for(command.transactional_id)
+        return await self.runtime.observe(index, lambda shard, _, __: shard.verify(command))
+
+    async def end(self, command: EndTransaction) -> TransactionOwner:
+        """Commit or abort.
+
+        Returns the next producer id and epoch once Prepare is committed; markers follow.
+        """
+        index = self.partition_for(command.transactional_id)
+        reply = await self._end(index, command)
+        if isinstance(reply, ProducerIdNeeded):
+            reply = await self._end(index, replace(command, spare_producer_id=await self._spare()))
+        assert isinstance(reply, Decided | TransactionOwner), "a spare producer id was supplied"
+        return reply.successor if isinstance(reply, Decided) else reply
+
+    def _end(
+        self, index: int, command: EndTransaction
+    ) -> asyncio.Future[Decided | TransactionOwner | ProducerIdNeeded]:
+        future = self.runtime.submit(index, lambda shard, _, now_ms: shard.end(command, now_ms))
+        return self._delivering(index, future)
+
+    async def describe(self, transactional_id: str) -> TransactionMetadata:
+        """Describe one transactional id."""
+        index = self.partition_for(transactional_id)
+        return await self.runtime.observe(index, lambda shard, _, __: shard.describe(transactional_id))
+
+    async def listing(self, wanted: ListFilter) -> list[Listed]:
+        """The transactional ids in every partition that this broker coordinates."""
+        return await listing(self.runtime, lambda shard, _, now_ms: list(shard.listing(wanted, now_ms)))
+
+    # -- markers ----------------------------------------------------------------------------------
+
+    def _delivering(self, index: int, future: asyncio.Future[R]) -> asyncio.Future[R]:
+        """Send the markers of the decision in `future`, even if its client has left."""
+        outcome: asyncio.Future[R] = asyncio.get_running_loop().create_future()
+
+        def settled(done: asyncio.Future[R]) -> None:
+            error = done.exception()
+            if error is None and isinstance(done.result(), Decided):
+                self.committed(index, done.result())
+            if outcome.done():
+                return
+            if error is None:
+                outcome.set_result(done.result())
+            else:
+                outcome.set_exception(error)
+
+        future.add_done_callback(settled)
+        return outcome
+
+    def _complete(self, index: int, decided: Decided) -> None:
+        """Complete a transaction whose markers are written. If the write fails, `_watch` retries."""
+        self.runtime.submit(index, lambda shard, _, now_ms: shard.complete(decided, now_ms))
+        if (ended := self._endings.pop((index, decided.transactional_id), None)) is not None:
+            ended.set()
+
+    def loaded(self, index: int, shard: TransactionShard) -> None:
+        """See `ShardObserver`. Prepared transactions arrive through `committed`."""
+        self._shards[index] = shard
+        self._had_shards.set()
+
+    def unloaded(self, index: int) -> None:
+        """See `ShardObserver`."""
+        self._shards.pop(index, None)
+        self._markers.forget(index)
+        for key in [each for each in self._endings if each[0] == index]:
+            self._endings.pop(key).set()
+
+    def committed(self, index: int, reply: Any) -> None:
+        """Send the markers of a prepared transaction, unless it is already complete (see `ShardObserver`).
+
+        A late marker could end the next transaction.
+        """
+        assert isinstance(reply, Decided)
+        shard = self._shards.get(index)
+        if shard is not None and shard.is_undelivered(reply):
+            self._markers.deliver(index, reply)
+
+    async def _watch(self) -> None:
+        while True:
+            await self._had_shards.wait()
+            await asyncio.sleep(WATCH_INTERVAL)
+            for index, shard in tuple(self._shards.items()):
+                if shard.undelivered():
+                    future = self.runtime.observe(index, lambda each, _, __: each.undelivered())
+                    future.add_done_callback(partial(self._deliver_again, index))
+
+    def _deliver_again(self, index: int, future: asyncio.Future[list[Decided]]) -> None:
+        if future.exception() is None:
+            for decided in future.result():
+                self.committed(index, decided)
+
+    # -- lifecycle --------------------------------------------------------------------------------
+
+    def reconcile(self) -> None:
+        """Load and unload shards after role changes."""
+        self.runtime.reconcile()
+
+    async def run(self) -> None:
+        """Coordinate, until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self.runtime.run())
+            group.create_task(self._markers.run())
+            group.create_task(self._watch())
+
+    def close(self) -> None:
+        """Unload all shards at shutdown."""
+        self.runtime.close()

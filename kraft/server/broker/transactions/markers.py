@@ -1,0 +1,221 @@
+"""Carries transaction markers from coordinators into leaders' logs (Kafka's WriteTxnMarkers).
+
+A call is a list of [producer id, epoch, kind, coordinator epoch, [[topic, [partition]]], bumped]. The reply
+has one list of error codes per marker, in partition order.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import Any, Final
+
+from coordinator.decision import TransactionMarker, TransactionOwner
+from coordinator.transaction.formats import by_topic
+from coordinator.transaction.marker_queue import Marker
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.records import ControlType, build_control_batch
+from kraft.process.clock import Clock
+from kraft.server.broker.cluster.broker_links import BrokerLinks
+from kraft.server.broker.transactions.transactional_offsets import TransactionalOffsets
+from kraft.server.transport.errors import PeerError
+from kraft.server.transport.messages import CallResult
+from kraft.server.transport.server.link import Link
+from logstore.disk.storage import StorageError, StorageFullError
+from logstore.log import Origin
+from logstore.preparation import LongPreparation
+from metadata.image import CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE
+from replication.leader import LeaderRole
+from replication.partition import LocalReplica
+from replication.replicas import Replicas
+
+WRITE_MARKERS: Final = "transactions.write_markers"
+
+COMMIT_TIMEOUT: Final = 5.0
+"""Seconds to wait for a marker to reach all in-sync replicas before it is resent."""
+CALL_TIMEOUT: Final = 2 * COMMIT_TIMEOUT
+MARKERS_AT_ONCE: Final = 50
+"""Markers that one call appends in one pass of the event loop."""
+
+
+_NOT_READY: Final = frozenset(
+    {
+        ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
+        ErrorCode.COORDINATOR_NOT_AVAILABLE,
+        ErrorCode.NOT_COORDINATOR,
+    }
+)
+"""Group coordinator errors that are translated: a marker's sender only knows partition leaders."""
+
+
+class AwaitedCommit:
+    """A batch that waits for the in-sync replicas; an `Acknowledgement`."""
+
+    __slots__ = ("code",)
+
+    def __init__(self) -> None:
+        self.code: asyncio.Future[ErrorCode] = asyncio.get_running_loop().create_future()
+
+    def acknowledged(self, partition: LocalReplica, error: ErrorCode) -> None:  # noqa: ARG002 - see the protocol
+        if not self.code.done():
+            self.code.set_result(error)
+
+
+class MarkerWriter:
+    """Writes markers into the partitions that this broker leads.
+
+    Markers for `__consumer_offsets` go through the group coordinator, which holds the pending offsets.
+    """
+
+    def __init__(
+        self,
+        replicas: Replicas,
+        offsets: TransactionalOffsets,
+        clock: Clock,
+        on_storage_failure: Callable[[BaseException], None],
+    ) -> None:
+        self._replicas = replicas
+        self._offsets = offsets
+        self._clock = clock
+        self._on_storage_failure = on_storage_failure
+
+    async def handle(self, _: Link, value: Any) -> CallResult:
+        """Answer WRITE_MARKERS."""
+        results = await self.write([_decode(each) for each in value])
+        return CallResult([[int(code) for code in codes] for codes in results])
+
+    async def write(self, markers: Sequence[Marker]) -> list[list[ErrorCode]]:
+        """Write the markers, and wait until each is committed or rejected."""
+        # Append all markers before waiting, so that followers fetch them together.
+        pending: list[list[asyncio.Future[ErrorCode]]] = [[] for _ in markers]
+        written = 0
+        for marker, codes in zip(markers, pending, strict=True):
+            for topic, index in marker.partitions:
+                codes.append(self._write(marker, topic, index))
+                written += 1
+                if written % MARKERS_AT_ONCE == 0:
+                    await asyncio.sleep(0)
+        return [[await code for code in codes] for codes in pending]
+
+    def _write(self, marker: Marker, topic: str, index: int) -> asyncio.Future[ErrorCode]:
+        is_duplicate = marker.bumped and self._is_duplicate(marker, topic, index)
+        written = AwaitedCommit()
+        try:
+            partition = self._find(topic, index)
+            if topic == CONSUMER_OFFSETS and not is_duplicate:
+                return _code_of(self._offsets.complete(index, _for_offsets(marker)))
+            end = partition.log.end_offset if is_duplicate else self._append(partition, marker)
+        except KafkaError as error:
+            written.code.set_result(error.code)
+        except StorageFullError:  # the coordinator sends the marker again
+            written.code.set_result(ErrorCode.KAFKA_STORAGE_ERROR)
+        except StorageError as failure:
+            self._on_storage_failure(failure)
+            written.code.set_result(ErrorCode.KAFKA_STORAGE_ERROR)
+        else:
+            if partition.await_commit(end, self._clock.monotonic() + COMMIT_TIMEOUT, written):
+                written.code.set_result(ErrorCode.NONE)
+        return written.code
+
+    def _find(self, topic: str, index: int) -> LocalReplica:
+        """The partition to write to.
+
+        `__transaction_state` and `__share_group_state` are rejected: only their coordinators append there.
+        """
+        if topic in (TRANSACTION_STATE, SHARE_GROUP_STATE):
+            raise KafkaError(ErrorCode.INVALID_TOPIC_EXCEPTION)
+        return self._replicas.find(topic, index)
+
+    def _is_duplicate(self, marker: Marker, topic: str, index: int) -> bool:
+        """Whether an epoch-bumping marker is a duplicate, which could end the next transaction (KIP-890).
+
+        A duplicate is acknowledged when the existing log is committed.
+        """
+        partition = self._replicas.get(topic, index)
+        if partition is None or not isinstance(partition.role, LeaderRole):
+            return False
+        state = partition.log.producers.get(marker.producer.producer_id)
+        return state is not None and state.epoch == marker.producer.producer_epoch
+
+    def _append(self, partition: LocalReplica, marker: Marker) -> int:
+        now_ms = self._clock.wall_ms()
+        batch = build_control_batch(
+            marker.kind,
+            timestamp=now_ms,
+            producer_id=marker.producer.producer_id,
+            producer_epoch=marker.producer.producer_epoch,
+            coordinator_epoch=marker.coordinator_epoch,
+        )
+        appended = partition.append(batch, -1, self._clock.monotonic(), now_ms, Origin.COORDINATOR)
+        assert not isinstance(appended, LongPreparation), "only the batches of clients are prepared"
+        return appended.last_offset + 1
+
+
+class MarkerClient:
+    """Sends markers to any broker, including the local broker; see `SendMarkers`."""
+
+    def __init__(self, local_id: int, writer: MarkerWriter, broker_links: BrokerLinks) -> None:
+        self._local_id = local_id
+        self._writer = writer
+        self._broker_links = broker_links
+
+    async def send(self, broker: int, markers: Sequence[Marker]) -> Sequence[Sequence[ErrorCode]]:
+        """Return one list of codes per marker.
+
+        Raises KafkaError NETWORK_EXCEPTION, or the other broker's error.
+        """
+        if broker == self._local_id:
+            return await self._writer.write(markers)
+        peer = self._broker_links.peer(broker)
+        if peer is None:
+            raise KafkaError(ErrorCode.NETWORK_EXCEPTION, f"broker {broker} is not registered")
+        try:
+            reply = await peer.call(WRITE_MARKERS, [_encode(each) for each in markers], timeout=CALL_TIMEOUT)
+        except PeerError as error:
+            raise KafkaError(ErrorCode.NETWORK_EXCEPTION, str(error)) from error
+        return [[ErrorCode(code) for code in codes] for codes in reply.value]
+
+
+def _encode(marker: Marker) -> list[Any]:
+    return [
+        marker.producer.producer_id,
+        marker.producer.producer_epoch,
+        int(marker.kind),
+        marker.coordinator_epoch,
+        [[topic, indexes] for topic, indexes in by_topic(marker.partitions).items()],
+        marker.bumped,
+    ]
+
+
+def _decode(value: Any) -> Marker:
+    producer_id, epoch, kind, coordinator_epoch, topics, bumped = value
+    partitions = tuple((topic, index) for topic, indexes in topics for index in indexes)
+    return Marker(
+        TransactionOwner(producer_id, epoch), ControlType(kind), coordinator_epoch, partitions, bumped
+    )
+
+
+def _for_offsets(marker: Marker) -> TransactionMarker:
+    producer = marker.producer
+    return TransactionMarker(
+        marker.kind, producer.producer_id, producer.producer_epoch, marker.coordinator_epoch
+    )
+
+
+def _code_of(future: asyncio.Future[None]) -> asyncio.Future[ErrorCode]:
+    code: asyncio.Future[ErrorCode] = asyncio.get_running_loop().create_future()
+
+    def settled(done: asyncio.Future[None]) -> None:
+        error = done.exception()
+        if code.done():
+            return
+        if error is None:
+            code.set_result(ErrorCode.NONE)
+        elif isinstance(error, KafkaError):
+            not_ready = error.code in _NOT_READY
+            code.set_result(ErrorCode.NOT_LEADER_OR_FOLLOWER if not_ready else error.code)
+        else:
+            code.set_exception(error)
+
+    future.add_done_callback(settled)
+    return code

@@ -1,0 +1,98 @@
+"""Transactions, wired to one broker."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import msgspec
+
+from coordinator.transaction.commands import TransactionSettings
+from coordinator.transaction.marker_queue import NO_LEADER
+from kafkawire.aliases import PartitionName
+from kraft.process.clock import Clock
+from kraft.server.broker.cluster.broker_links import BrokerLinks
+from kraft.server.broker.cluster.controller_client import ControllerClient
+from kraft.server.broker.configuration import BrokerConfiguration
+from kraft.server.broker.coordination.runtime import RuntimeWorld
+from kraft.server.broker.groups.wiring import led_partitions
+from kraft.server.broker.metadata.barrier import MetadataBarrier
+from kraft.server.broker.metadata.cache import MetadataCache
+from kraft.server.broker.transactions.coordinator import TransactionCoordinator
+from kraft.server.broker.transactions.markers import WRITE_MARKERS, MarkerClient, MarkerWriter
+from kraft.server.broker.transactions.producer_ids import ProducerIds
+from kraft.server.broker.transactions.transactional_offsets import TransactionalOffsets
+from kraft.server.broker.transactions.verification import VERIFY, TransactionVerification
+from kraft.server.transport.server.handlers import Handlers
+from metadata.image import TRANSACTION_STATE
+from replication.replicas import Replicas
+
+
+class TransactionWorld(msgspec.Struct, frozen=True):
+    """The parts of a broker that transactions depend on."""
+
+    node_id: int
+    configuration: BrokerConfiguration
+    clock: Clock
+    metadata: MetadataCache
+    replicas: Replicas
+    broker_links: BrokerLinks
+    controller: ControllerClient
+    producer_ids: ProducerIds
+    offsets: TransactionalOffsets
+    on_failure: Callable[[BaseException], None]
+
+
+class Transactions:
+    """The transaction components of one broker."""
+
+    def __init__(self, world: TransactionWorld) -> None:
+        self._metadata = world.metadata
+        self.markers = MarkerWriter(world.replicas, world.offsets, world.clock, world.on_failure)
+        client = MarkerClient(world.node_id, self.markers, world.broker_links)
+        self.coordinator = TransactionCoordinator(
+            transaction_settings(world.configuration),
+            RuntimeWorld(
+                world.clock, lambda: led_partitions(world.replicas, TRANSACTION_STATE), world.on_failure
+            ),
+            self._partition_count,
+            world.producer_ids.next,
+            self._leader_of,
+            client.send,
+            MetadataBarrier(world.node_id, world.metadata, world.controller).catch_up,
+        )
+        self.verification = TransactionVerification(
+            world.node_id,
+            self.coordinator,
+            world.broker_links,
+            world.replicas,
+            self._leader_of,
+            world.metadata,
+        )
+
+    def register(self, handlers: Handlers) -> None:
+        """Register the handlers of other brokers' calls."""
+        handlers.handle(WRITE_MARKERS, self.markers.handle)
+        handlers.handle(VERIFY, self.verification.handle)
+
+    def _partition_count(self) -> int:
+        topic = self._metadata.image.topics.get(TRANSACTION_STATE)
+        return 0 if topic is None else len(topic.partitions)
+
+    def _leader_of(self, partition: PartitionName) -> int | None:
+        name, index = partition
+        topic = self._metadata.image.topics.get(name)
+        if topic is None or index >= len(topic.partitions):
+            return None
+        found = topic.partitions[index]
+        return found.leader if found.has_leader else NO_LEADER
+
+
+def transaction_settings(configuration: BrokerConfiguration) -> TransactionSettings:
+    """Read the transaction coordinator's settings from the node's configuration."""
+    return TransactionSettings(
+        max_timeout_ms=configuration.number("transaction.max.timeout.ms"),
+        expiration_ms=configuration.number("transactional.id.expiration.ms"),
+        expiration_interval=configuration.seconds(
+            "transaction.remove.expired.transaction.cleanup.interval.ms"
+        ),
+    )
