@@ -14,11 +14,12 @@ from kraft.admin.operations.target import Target
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import ClusterPlan, NodePlan
 from tests.admin.secured import SecuredCluster, secured_cluster
-from tests.admin.support import APACHE, KRAFT, PATIENCE, CommandRunner, isolate, settled
+from tests.admin.support import APACHE, KRAFT, CommandRunner, isolate, settled
 from tests.forked_nodes import forked_cluster
 from tests.sdk.servers.apache import BROKER_SETTINGS, ApacheKafka
 from tests.sdk.servers.apache_cluster import BROKER_IDS, STEADY_SETTINGS, running_cluster
 from tests.sdk.servers.entering import entered, shared
+from tests.waiting import PATIENCE
 
 
 @contextlib.asynccontextmanager

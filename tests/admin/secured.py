@@ -19,9 +19,9 @@ from kraft.admin.operations.access.users import UserCredential, set_credential
 from kraft.admin.operations.target import Target
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import HOST, ClusterPlan, LocalCluster, NodePlan
-from tests.admin.support import PATIENCE
 from tests.forked_nodes import forked_cluster
 from tests.sdk.servers.apache import BROKER_SETTINGS
+from tests.waiting import PATIENCE
 
 ISSUER = "https://login.example.org"
 PASSWORD = "hush: ü,=1"

@@ -4,26 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import json
-import math
 import shlex
-from collections.abc import Awaitable, Callable
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import pytest
 from typer.testing import CliRunner
 
 from cli.app import app
-from kraft.admin.operations.requests import repeat_until
 from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.coordinators import Coordinator, CoordinatorType
 from tests.sdk.servers.apache_cluster import BROKER_IDS
-
-T = TypeVar("T")
-
-PATIENCE = 60.0
-"""Seconds after which a condition counts as never met."""
+from tests.waiting import PATIENCE, until
 
 KRAFT = pytest.param("kraft", marks=pytest.mark.cluster)
 APACHE = pytest.param("apache", marks=pytest.mark.apache)
@@ -68,18 +60,6 @@ class CommandRunner:
 
     async def run_json(self, *arguments: object, **options: Any) -> Any:
         return await asyncio.to_thread(self.json, *arguments, **options)
-
-
-def eventually(condition: Callable[[], T]) -> T:
-    """Call `condition` until its result is true, and return the result."""
-    with ThreadPoolExecutor(1) as thread:  # the caller and the condition may each run an event loop
-        return thread.submit(asyncio.run, until(lambda: asyncio.to_thread(condition))).result()
-
-
-async def until(condition: Callable[[], Awaitable[T]]) -> T:
-    """Await `condition` until its result is true, and return the result."""
-    async with asyncio.timeout(PATIENCE):
-        return await repeat_until(condition, bool, math.inf)
 
 
 async def settled(address: str) -> None:

@@ -21,8 +21,8 @@ from kraft.process.complaints import complaint
 from kraft.process.events import Events, HumanFormatter, JsonFormatter
 from kraft.process.usage import invoke
 from tests.admin.commands.clients.scenes import fill_topic, join_classic, open_transaction
-from tests.admin.support import PATIENCE, until
 from tests.admin.top.seat import top
+from tests.waiting import PATIENCE, until
 
 MARKUP = '[/][red]<b>{0}%s:a:"'
 ODD = f"{MARKUP}\x1b]0;title\x07\x1b[8m\x9b2J\r\x7f\x85\u2028\u202e\\\nforged"

@@ -16,8 +16,9 @@ import pytest
 from kraft.launch.local_cluster import HOST, plan_cluster
 from kraft.server.security.expiry import MAX_WARNINGS, ExpiryWarnings
 from kraft.server.security.tls.contexts import CertificateInUse
-from tests.admin.support import CommandRunner, isolate, until
+from tests.admin.support import CommandRunner, isolate
 from tests.forked_nodes import forked_cluster
+from tests.waiting import until
 
 cli = CommandRunner()
 NOW = datetime(2030, 1, 1, tzinfo=UTC)

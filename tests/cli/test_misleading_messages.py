@@ -11,13 +11,14 @@ from typer.testing import CliRunner
 
 from cli.app import app
 from kafkawire.errors import KafkaError
-from kraft.client.cluster import Backoff, ClusterClient, ClusterOptions
+from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.connections import DisconnectedError
 from kraft.process.usage import invoke
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import AuthenticationError
 from kraft.server.transport.server.server import NodeServer
+from tests.waiting import until
 
 
 @pytest.mark.parametrize("cluster_id", ["configured", "derived from the other secret"])
@@ -29,8 +30,7 @@ async def test_a_broker_with_a_wrong_secret_says_why_it_finds_no_controller(clus
         peer = Peer(1, cluster_id, b"b" * 32, 101, ("127.0.0.1", port))
         peer.start()
         stack.push_async_callback(peer.close)
-        while not isinstance(peer.last_error, AuthenticationError):
-            await Backoff().pause()
+        await until(lambda: peer.last_error, lambda error: isinstance(error, AuthenticationError))
         channel = ControllerClient({101: peer}, asyncio.get_running_loop().time)
         with pytest.raises(KafkaError, match=rf"controller 101 at 127.0.0.1:{port} .* same cluster\.secret"):
             await channel.describe_quorum(0)

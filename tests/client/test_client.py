@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -19,6 +18,7 @@ from kraft.client.consumer import EARLIEST, LATEST, Consumer, ConsumerOptions, T
 from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
 from kraft.client.producing.partitioning import murmur2, partition_for_key
+from tests.waiting import until
 
 TOPIC = "t"
 SMALL = ProducerOptions(batch_size=200, linger=0.0)
@@ -115,11 +115,7 @@ async def test_what_no_retry_heals_fails_the_delivery_and_all_behind_it(fake: An
 
 async def until_identified(producer: IdempotentProducer) -> None:
     """Wait for the producer id, which on a busy machine may take longer than the test's delivery timeout."""
-    async with asyncio.timeout(10):
-        while True:
-            with suppress(KafkaError):
-                await producer.identity()
-                return
+    await until(producer.identity, lambda _: True, despite=(KafkaError,))
 
 
 async def test_no_success_in_time_is_a_failure(fake: Any) -> None:

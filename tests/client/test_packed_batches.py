@@ -15,6 +15,7 @@ from kafkawire.records import build_batch
 from kraft.client.cluster import ClusterClient
 from kraft.client.consumer import EARLIEST, Consumer, ConsumerOptions, TopicPartition
 from kraft.client.consuming.offset_lookup import Found
+from tests.waiting import until
 
 FIRST, SECOND = TopicPartition("t", 0), TopicPartition("t", 1)
 SIZE = 50_000
@@ -54,8 +55,7 @@ async def first_key(consumer: Consumer, partition: TopicPartition) -> bytes | No
 async def test_the_packed_batches_of_a_replaced_leader_are_dropped(fake: Any, consumer: Consumer) -> None:
     fake.partitions[1].batches = [build_batch([(0, b"new", b"")], leader_epoch=1)]
     fake.move(1, leader=1)
-    while consumer.cluster.known_leader(*SECOND).epoch == 0:
-        await consumer.cluster.refresh()
+    await until(consumer.cluster.refresh, lambda _: consumer.cluster.known_leader(*SECOND).epoch != 0)
     consumer.fetcher.start()
     assert not consumer.fetcher._tracked[SECOND].packed
     assert await first_key(consumer, SECOND) == b"new"

@@ -26,7 +26,7 @@ from kraft.client.consumer import EARLIEST, LATEST, Consumer, TopicPartition
 from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
-from kraft.testing.observer import Observer
+from tests.waiting import PatientObserver
 
 TIMEOUT = 40.0
 """Seconds that anything may take before a test gives up on it."""
@@ -34,11 +34,11 @@ TIMEOUT = 40.0
 _names = itertools.count(1)
 
 
-class World(Observer):
+class World(PatientObserver):
     """A running cluster, controllers 101, … and brokers 1, …, and a client that watches it."""
 
     def __init__(self, nodes: LocalCluster, client: ClusterClient) -> None:
-        super().__init__(client, TIMEOUT)
+        super().__init__(client)
         self.nodes = nodes
         self.faults = DemoFaults(nodes, lambda _: None)
         self.controllers = [node.node_id for node in nodes.plan.nodes if node.votes]

@@ -11,24 +11,23 @@ from typer.testing import CliRunner
 
 from cli.app import app
 from kraft.client.admin import Admin
-from kraft.client.cluster import Backoff, ClusterClient
+from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import plan_cluster
 from tests.forked_nodes import forked_cluster
+from tests.waiting import until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("processes")]
 
 
 async def until_shown(bootstrap: str, status: int, *texts: str) -> None:
-    loop = asyncio.get_running_loop()
-    deadline = loop.time() + 30
-    while True:
-        result = await asyncio.to_thread(
-            CliRunner().invoke, app, ["cluster", "--bootstrap-server", bootstrap]
-        )
-        if result.exit_code == status and all(text in result.output for text in texts):
-            return
-        assert loop.time() < deadline, result.output
-        await Backoff().pause()
+    def show() -> tuple[int, str]:
+        result = CliRunner().invoke(app, ["cluster", "--bootstrap-server", bootstrap])
+        return result.exit_code, result.output
+
+    await until(
+        lambda: asyncio.to_thread(show),
+        lambda seen: seen[0] == status and all(text in seen[1] for text in texts),
+    )
 
 
 async def test_dead_nodes_are_named_with_and_without_a_quorum(tmp_path: Path) -> None:

@@ -21,6 +21,7 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 from coordinator.placement import partition_of
 from kafkawire import messages
 from kafkawire.apis import ApiKey
+from tests.waiting import eventually
 
 pytestmark = [
     pytest.mark.xdist_group("cluster"),
@@ -57,8 +58,9 @@ class Copying:
         self._tasks = [asyncio.create_task(self._keep(name)) for name in COPIERS]
 
     async def _keep(self, name: str) -> None:
-        while await self._run(name) != 0:
-            pass
+        status = None
+        while status != 0:
+            status = await self._run(name)
 
     async def _run(self, name: str) -> int:
         process = await asyncio.create_subprocess_exec(
@@ -178,7 +180,7 @@ def fill(bootstrap: str, topic: str) -> None:
     assert producer.flush(TIMEOUT) == 0
 
 
-def committed_values(bootstrap: str, topic: str, seconds: float) -> list[list[int]]:
+def committed_values(bootstrap: str, topic: str) -> list[list[int]]:
     """The values of each partition, in order, as a consumer of committed records sees them."""
     consumer = Consumer(
         {
@@ -192,14 +194,16 @@ def committed_values(bootstrap: str, topic: str, seconds: float) -> list[list[in
     consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in range(PARTITIONS)])
     found: list[list[int]] = [[] for _ in range(PARTITIONS)]
     ended: set[int] = set()
-    deadline = time.monotonic() + seconds
-    while len(ended) < PARTITIONS:
-        assert time.monotonic() < deadline, "the copy cannot be read to its end"
+
+    def read_on() -> set[int]:
         for message in consumer.consume(1000, 1.0):
             if message.error() is None:
                 found[message.partition()].append(int(message.value()))
             else:
                 ended.add(message.partition())
+        return ended
+
+    eventually(read_on, lambda ended: len(ended) == PARTITIONS)
     consumer.close()
     return found
 
@@ -256,7 +260,7 @@ async def test_a_copy_in_transactions_survives_kills_exactly_once(world: Any) ->
             await copying.finish()
     finally:
         await copying.close()
-    values = await asyncio.to_thread(committed_values, world.bootstrap, target, TIMEOUT)
+    values = await asyncio.to_thread(committed_values, world.bootstrap, target)
     for partition, copied in enumerate(values):
         assert copied == list(range(partition, RECORDS, PARTITIONS)), (killed, copying.failures)
     assert len(killed) == KILLS

@@ -13,10 +13,10 @@ import pytest
 from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import plan_cluster
 from kraft.server.quorum.storage.synced_mark import MARK_FILE
-from tests.admin.support import PATIENCE, until
 from tests.cluster.test_cluster_rot import fill, segments
 from tests.cluster.test_full_disks import PATIENT, SETTINGS, SmallWorld
 from tests.forked_nodes import forked_cluster
+from tests.waiting import PATIENCE, until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.asyncio]
 

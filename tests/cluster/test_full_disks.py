@@ -21,10 +21,11 @@ from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.launch.local_cluster import plan_cluster
 from kraft.server.broker.disks.ballast import BALLAST
 from kraft.server.broker.disks.reserve import FIRST_BALLAST
-from tests.admin.support import PATIENCE, CommandRunner, isolate, until
+from tests.admin.support import CommandRunner, isolate
 from tests.cluster.conftest import World
 from tests.forked_nodes import forked_cluster
 from tests.small_disks import SmallDisk, small_disk
+from tests.waiting import PATIENCE, until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.asyncio]
 

@@ -21,7 +21,7 @@ from chaos.harness.nemeses.disks import NoSpace
 from chaos.harness.run import Run
 from chaos.harness.verdict import verdict_lines
 from chaos.judge.anomalies import check
-from kraft.client.cluster import Backoff
+from tests.waiting import until
 
 pytestmark = [pytest.mark.long, pytest.mark.xdist_group("processes")]
 
@@ -240,10 +240,7 @@ async def test_a_run_that_is_interrupted_again_and_again_ends_none_the_less(tmp_
         stderr=asyncio.subprocess.STDOUT,
         env={**os.environ, "TMPDIR": str(scratch)},
     )
-    backoff = Backoff()
-    async with asyncio.timeout(60):
-        while not processes_in(scratch):
-            await backoff.pause()
+    await until(lambda: processes_in(scratch))
     ended = asyncio.create_task(finished(process))
     numbers = itertools.cycle([signal.SIGINT, signal.SIGTERM])
     while not ended.done() and not any(out.iterdir()):

@@ -7,7 +7,7 @@ from kafkawire.errors import ErrorCode
 from kafkawire.frequent.group_traffic import HeartbeatRequest
 from kafkawire.protocol.groups.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from kraft.client.cluster import ClusterClient
-from kraft.testing.observer import Observer
+from tests.waiting import PatientObserver
 
 pytestmark = pytest.mark.xdist_group("kit")
 
@@ -29,5 +29,5 @@ async def test_an_isolated_coordinator_sends_members_away(kafka) -> None:
             return all(each.error_code == ErrorCode.NOT_COORDINATOR for each in responses)
 
         coordinator.cut(*kafka.controllers, *(each for each in kafka.brokers if each is not coordinator))
-        await Observer(client, 20).until(refuses_both_protocols)
+        await PatientObserver(client).until(refuses_both_protocols)
         assert await refuses_both_protocols()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import time
 from collections.abc import AsyncIterator, Sequence
 from typing import Any
 
@@ -25,6 +24,7 @@ from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import LocalCluster, NodePlan, kraft_program, plan_cluster
 from tests.cluster.conftest import TIMEOUT, World
 from tests.node.test_internal_topics import ask
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.xdist_group("racks"), pytest.mark.asyncio(loop_scope="module")]
 
@@ -171,14 +171,16 @@ async def test_librdkafka_reads_in_its_rack_and_outlives_the_follower(racks: Wor
 
     def next_value(source: int) -> Any:
         """The next record's value, once the statistics show the consumer at `source`."""
-        message, deadline = None, time.monotonic() + TIMEOUT
+        messages = []
         sources.clear()
-        while message is None or source not in sources:
-            assert time.monotonic() < deadline, sources[-3:]
-            message = (
-                polled if (polled := consumer.poll(0.05)) is not None and not polled.error() else message
-            )
-        return message.value()
+
+        def poll() -> list[int]:
+            if (message := consumer.poll(0.05)) is not None and not message.error():
+                messages.append(message)
+            return sources
+
+        eventually(poll, lambda seen: messages and source in seen)
+        return messages[-1].value()
 
     settings: dict[str, Any] = {
         "client.rack": "rack-2",

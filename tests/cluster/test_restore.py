@@ -17,8 +17,8 @@ from kraft.client.cluster import ClusterClient
 from kraft.client.producer import IdempotentProducer
 from kraft.launch.children import StartError
 from kraft.launch.local_cluster import ClusterPlan, LocalCluster, plan_cluster
-from kraft.testing.observer import Observer
 from tests.forked_nodes import forked_cluster
+from tests.waiting import PatientObserver
 
 pytestmark = [
     pytest.mark.xdist_group("cluster"),
@@ -34,7 +34,7 @@ SETTINGS = {"min.insync.replicas": "2", "default.replication.factor": "2"}
 async def in_sync(plan: ClusterPlan) -> None:
     """Wait until every follower has fetched from the leader of its own cluster."""
     async with ClusterClient(plan.bootstrap) as client:
-        await Observer(client, TIMEOUT).until_in_sync()
+        await PatientObserver(client).until_in_sync()
 
 
 async def back_up(nodes: LocalCluster, target: Path, topic: str) -> None:

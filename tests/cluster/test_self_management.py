@@ -11,39 +11,29 @@ from typing import Any
 import pytest
 
 from kraft.client.cluster import ClusterClient
-from kraft.testing.observer import Observer
 from tests.cluster.conftest import Load, read_all
 from tests.joining.nodes import Machine, ask, kraft, machines
 from tests.small_disks import small_disk
+from tests.waiting import PatientObserver
 
 TOPIC = "orders"
 PARTITIONS = 5
 DISK_BYTES = 160 << 20
-PATIENCE = 120.0
 
 
-class Operator(Observer):
+class Operator(PatientObserver):
     """Runs commands, and waits for what they show."""
 
     def __init__(self, client: ClusterClient, bootstrap: str) -> None:
-        super().__init__(client, PATIENCE)
+        super().__init__(client)
         self.bootstrap = bootstrap
 
     async def run(self, line: str) -> None:
         await kraft(*line.split(), "-b", self.bootstrap)
 
     async def until_shown(self, line: str, holds: Callable[[Any], bool]) -> Any:
-        shown = None
-
-        async def found() -> Any:
-            nonlocal shown
-            shown = await ask(*line.split(), "-b", self.bootstrap)
-            return shown if shown and holds(shown) else None
-
-        try:
-            return await self.until(found)
-        except TimeoutError:
-            pytest.fail(f"`kraft {line}` still shows {shown}")
+        words = [*line.split(), "-b", self.bootstrap]
+        return await self.until(lambda: ask(*words), lambda shown: shown and holds(shown))
 
     async def until_at_rest(self, holders: set[int], voters: int) -> None:
         """Wait until exactly `holders` have replicas, three of each partition, and `voters` of them vote.

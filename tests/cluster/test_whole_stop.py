@@ -16,8 +16,8 @@ from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import ClusterPlan, NodePlan
 from kraft.server.broker.disks.closed_logs import CLOSED_LOGS
 from kraft.server.node import LEAVE_TIMEOUT
-from tests.admin.support import until
 from tests.forked_nodes import forked_cluster
+from tests.waiting import until
 
 pytestmark = [
     pytest.mark.cluster,

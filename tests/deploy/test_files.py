@@ -28,6 +28,7 @@ from kraft.server.joining.membership import ClusterSecrets, MembershipFile
 from kraft.server.joining.secure_files import SecureFiles
 from kraft.server.joining.settings import member_config
 from tests.deploy.probes import OWN, PATIENT, TIMEOUT, until_ready
+from tests.waiting import until
 
 ROOT = Path(__file__).resolve().parents[2]
 KRAFT = (sys.executable, "-m", "kraft")
@@ -198,13 +199,12 @@ async def test_the_compose_cluster_has_a_listener_for_the_host(machine: Machine)
             asyncio.timeout(TIMEOUT),
             ClusterClient(f"127.0.0.1:{listener[NODES[0]]}", PATIENT) as client,
         ):
-            while len(brokers := (await client.metadata([])).brokers) < 3:
-                pass
+            brokers = (await until(lambda: client.metadata([]), lambda seen: len(seen.brokers) >= 3)).brokers
         assert {each.port for each in brokers} == set(listener.values())
     _, _, *check = replaced(SERVICES[NODES[0]]["healthcheck"]["test"], {"9093": ports[NODES[0]]})
-    async with asyncio.timeout(TIMEOUT):
-        while await (await asyncio.create_subprocess_exec(sys.executable, *check)).wait():
-            pass
+    await until(
+        lambda: asyncio.to_thread(subprocess.call, [sys.executable, *check]), lambda status: status == 0
+    )
 
 
 @pytest.mark.cluster

@@ -9,11 +9,11 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from kraft.client.cluster import ClusterClient
-from kraft.testing.observer import Observer
 from kraft.testing.real.cleaning import clean
 from kraft.testing.real.cluster import TopicName
 from kraft.testing.real.layout import config_texts
 from kraft.testing.real.stored_values import stored_values
+from tests.waiting import PatientObserver
 
 
 class UnharmedBroker:
@@ -44,10 +44,10 @@ class ApacheCluster:
     def leader(self, topic: str) -> UnharmedBroker:
         return UnharmedBroker()
 
-    def _run(self, work: Callable[[Observer], Awaitable[None]]) -> None:
+    def _run(self, work: Callable[[PatientObserver], Awaitable[None]]) -> None:
         async def connected() -> None:
             async with ClusterClient(self.bootstrap_servers) as client:
-                observer = Observer(client, 60)
+                observer = PatientObserver(client)
                 await observer.until(lambda: observer.all_report_in_sync([1]))
                 await work(observer)
 

@@ -24,11 +24,12 @@ from kraft.launch.local_cluster import HOST, ClusterPlan, NodePlan, plan_cluster
 from tests.admin.commands.clients.scenes import fill_topic, join_classic, open_transaction
 from tests.admin.queues.scenes import fail_one_task
 from tests.admin.records.registry import SubjectRegistry, avro_record, serving_registry
-from tests.admin.support import PATIENCE, settled, until
+from tests.admin.support import settled
 from tests.joining.nodes import Machine
 from tests.own_nodes import OwnNodes
 from tests.sdk.servers.apache import BROKER_SETTINGS
 from tests.sdk.servers.apache_cluster import STEADY_SETTINGS
+from tests.waiting import PATIENCE, until
 
 _SETTINGS = (
     BROKER_SETTINGS

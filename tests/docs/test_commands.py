@@ -21,7 +21,7 @@ from cli.frame.execution import DEGRADED, INTERRUPTED, UNAVAILABLE
 from cli.terminal.streams import Terminal
 from kraft.launch.children import reserve_port
 from tests.admin.frame.keyboard import on_terminal
-from tests.admin.support import PATIENCE, isolate
+from tests.admin.support import isolate
 from tests.cli.dev_process import dev_cluster
 from tests.docs import command_reference
 from tests.docs.command_lines import (
@@ -36,6 +36,7 @@ from tests.docs.snippets import ROOT
 from tests.docs.stage import PREPARATIONS, Stage, new_stage
 from tests.quorum.survivor import survivor_flags
 from tests.sdk.servers.entering import entered
+from tests.waiting import PATIENCE
 
 COMMANDS = all_commands()
 ADDRESS = re.compile(r"[A-Za-z0-9][\w.-]*:\d{4,5}\b|\w+://\S+|/mnt/disk\d")

@@ -24,16 +24,16 @@ from msgspec.structs import replace
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import ClusterPlan, LocalCluster, plan_cluster
-from kraft.testing.observer import Observer
 from kraft.version import __version__
 from tests.forked_nodes import FORKS
 from tests.formats import managed_sample, queue_sample, sample_cluster, secured_sample, stored_state
+from tests.waiting import PatientObserver
 
 
 async def _wait_for_one_broker(bootstrap: str) -> None:
     """Wait until only broker 1 is in sync, so that the killed broker cannot be elected."""
     async with ClusterClient(bootstrap) as client:
-        observer = Observer(client, 30)
+        observer = PatientObserver(client)
 
         async def alone() -> bool:
             return all(each.isr == (1,) for each in (await observer.topic("codecs")).partitions)
@@ -70,7 +70,7 @@ async def _return_alone(plan: ClusterPlan, secret: str) -> None:
             async def is_outdated() -> bool:
                 return any(logs.glob("*.old-stray")) and any(logs.glob("moved-0/*.topic-id"))
 
-            await Observer(client, 30).until(is_outdated)
+            await PatientObserver(client).until(is_outdated)
         cluster.processes[2].kill_now()
         await cluster.processes[2].wait()
         await cluster.stop()

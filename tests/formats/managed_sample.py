@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 
 from kraft.client.cluster import ClusterClient
-from tests.admin.support import PATIENCE, until
 from tests.formats import sample_cluster, stored_state
 from tests.joining.nodes import Machine, ask, kraft, machines
+from tests.waiting import PATIENCE, until
 
 FOLDER = "founder"
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 from pathlib import Path
 
 import kraft
-from tests.admin.support import PATIENCE
 from tests.joining.nodes import ask, machines
+from tests.waiting import PATIENCE
 
 FOLDER = "queueing"
 FLAGS = ("--init", "--processes", "2")

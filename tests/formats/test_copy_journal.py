@@ -18,8 +18,8 @@ from kraft.admin.operations.target import Target
 from kraft.client.cluster import CachedTopic
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import ClusterPlan, NodePlan
-from tests.admin.support import PATIENCE
 from tests.own_nodes import OwnNodes
+from tests.waiting import PATIENCE
 
 SAMPLE = Path(__file__).with_name("copy-journal-1.jsonl")
 TOPICS = [CachedTopic(name, False, (), topic_id=name.encode() * 16) for name in "ab"]

@@ -10,7 +10,7 @@ import asyncio
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
@@ -22,6 +22,7 @@ from kafkawire.errors import ErrorCode
 from kafkawire.messages import decode_response, encode_request, request_class
 from kraft.launch.local_cluster import plan_cluster
 from tests.forked_nodes import forked_cluster
+from tests.waiting import eventually
 
 TIMEOUT = 30.0
 PARTITIONS = 4
@@ -112,14 +113,6 @@ def produce(bootstrap: str, topic: str, count: int) -> None:
     assert producer.flush(TIMEOUT) == 0
 
 
-def wait_for(true: Callable[[], bool]) -> float:
-    """Call `true`, which blocks in a poll, until it holds. Returns the elapsed seconds."""
-    started = time.monotonic()
-    while not true():
-        assert time.monotonic() - started < TIMEOUT, "it did not become so in time"
-    return time.monotonic() - started
-
-
 def share(*members: Member) -> list[set[tuple[str, int]]]:
     """Poll until the partitions are evenly assigned; return the assignment."""
     shares: list[set[tuple[str, int]]] = []
@@ -129,7 +122,7 @@ def share(*members: Member) -> list[set[tuple[str, int]]]:
         total = sum(map(len, shares))
         return total == PARTITIONS == len(set().union(*shares)) and len({len(each) for each in shares}) == 1
 
-    wait_for(even)
+    eventually(even)
     return shares
 
 
@@ -137,12 +130,12 @@ def test_members_share_and_leave(bootstrap: str, stack: ExitStack) -> None:
     create(bootstrap, "shared")
     produce(bootstrap, "shared", 40)
     first = Member(bootstrap, "shared", stack)
-    wait_for(lambda: bool(first.owned()) and len(first.seen) == 40)
+    eventually(lambda: bool(first.owned()) and len(first.seen) == 40)
     first.consumer.commit(asynchronous=False)
     second = Member(bootstrap, "shared", stack)
     share(first, second)
     produce(bootstrap, "shared", 40)
-    wait_for(lambda: bool(first.owned() and second.owned()) and len(first.seen) + len(second.seen) == 80)
+    eventually(lambda: bool(first.owned() and second.owned()) and len(first.seen) + len(second.seen) == 80)
     first.consumer.commit(asynchronous=False)
     second.consumer.commit(asynchronous=False)
     second.close()
@@ -158,13 +151,14 @@ def test_a_killed_member_is_missed_after_its_session(bootstrap: str, stack: Exit
     arguments = [sys.executable, "-c", KILLED, bootstrap, "killed", "killed"]
     with subprocess.Popen(arguments, stdout=subprocess.PIPE) as other:
         try:
-            wait_for(lambda: len(first.owned()) == PARTITIONS / 2)
+            eventually(lambda: len(first.owned()) == PARTITIONS / 2)
             assert other.stdout is not None
             assert other.stdout.readline() == b"assigned\n"
         finally:
             other.kill()
-        took = wait_for(lambda: len(first.owned()) == PARTITIONS)
-    assert took > SESSION_MS / 1000 / 2
+        killed_at = time.monotonic()
+        eventually(lambda: len(first.owned()) == PARTITIONS)
+    assert time.monotonic() - killed_at > SESSION_MS / 1000 / 2
 
 
 def test_a_static_member_comes_back_to_what_it_had(bootstrap: str, stack: ExitStack) -> None:
@@ -174,16 +168,16 @@ def test_a_static_member_comes_back_to_what_it_had(bootstrap: str, stack: ExitSt
     kept, had = share(first, second)
     second.close()
     again = Member(bootstrap, "static", stack, **{"group.instance.id": "one"})
-    wait_for(lambda: again.owned() == had)
+    eventually(lambda: again.owned() == had)
     assert first.owned() == kept
 
 
 def test_an_expression_finds_topics_as_they_come(bootstrap: str, stack: ExitStack) -> None:
     create(bootstrap, "wide-one")
     member = Member(bootstrap, "wide", stack, "^wide-.*")
-    wait_for(lambda: len(member.owned()) == PARTITIONS)
+    eventually(lambda: len(member.owned()) == PARTITIONS)
     create(bootstrap, "wide-two", 2)
-    wait_for(lambda: len(member.owned()) == PARTITIONS + 2)
+    eventually(lambda: len(member.owned()) == PARTITIONS + 2)
 
 
 def test_a_group_is_migrated_while_it_works(bootstrap: str, stack: ExitStack) -> None:

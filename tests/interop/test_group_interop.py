@@ -6,7 +6,6 @@ Every wait has a timeout and ends once its condition holds.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,6 +18,7 @@ from kafkawire.errors import ErrorCode
 from kafkawire.messages import decode_response, encode_request, request_class
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
 from tests.forked_nodes import forked_cluster
+from tests.waiting import eventually, until
 
 TIMEOUT = 30.0
 PARTITIONS = 4
@@ -59,14 +59,6 @@ async def trio(tmp_path: Path) -> AsyncIterator[Running]:
     async with forked_cluster(plan_cluster(1, 3, tmp_path), SETTINGS) as cluster:
         started = await cluster.start()
         yield Running(cluster, {node: at.kafka[1] for node, at in started.items() if at.kafka is not None})
-
-
-def wait_for(true: Callable[[], bool], timeout: float = TIMEOUT) -> float:
-    """Call `true`, which blocks in a poll, until it holds. Returns the elapsed seconds."""
-    started = time.monotonic()
-    while not true():
-        assert time.monotonic() - started < timeout, "it did not become so in time"
-    return time.monotonic() - started
 
 
 class Confluent:
@@ -160,24 +152,24 @@ def walk(make: Callable[..., Any], running: Running, closing: list[Any], **confi
     running.produce("t", 100)
     first = make(running.bootstrap, "g", "t", **config)
     closing.append(first)
-    wait_for(lambda: first.owned() == set(range(PARTITIONS)) and len(first.seen) == 100)
+    eventually(lambda: first.owned() == set(range(PARTITIONS)) and len(first.seen) == 100)
     first.commit()
     second = make(running.bootstrap, "g", "t", **config)
     closing.append(second)
-    wait_for(lambda: share([first, second]))
+    eventually(lambda: share([first, second]))
     running.produce("t", 100)
-    wait_for(lambda: bool(first.poll() or second.poll() or len(first.seen) + len(second.seen) == 200))
+    eventually(lambda: bool(first.poll() or second.poll() or len(first.seen) + len(second.seen) == 200))
     first.commit()
     second.commit()
     second.close()
     closing.remove(second)
-    wait_for(lambda: first.owned() == set(range(PARTITIONS)))
+    eventually(lambda: first.owned() == set(range(PARTITIONS)))
     first.close()
     closing.remove(first)
     third = make(running.bootstrap, "g", "t", **config)
     closing.append(third)
     running.produce("t", 7)
-    wait_for(lambda: bool(third.poll() or len(third.seen) >= 7))
+    eventually(lambda: bool(third.poll() or len(third.seen) >= 7))
     assert sorted(third.seen) == sorted(map(str, range(7))), "what was committed is not seen again"
 
 
@@ -278,12 +270,12 @@ async def test_no_acknowledged_commit_is_lost_when_the_coordinator_is_killed(
 
     member = Confluent(trio.bootstrap, "g", "t")
     closing.append(member)
-    await asyncio.to_thread(wait_for, lambda: len(member.owned()) == PARTITIONS)
+    await asyncio.to_thread(eventually, lambda: len(member.owned()) == PARTITIONS)
     coordinator = await coordinator_of(trio, "g")
     commits = asyncio.get_running_loop().run_in_executor(
         None, lambda: [commit(member.consumer, offset) for offset in range(1, 400)]
     )
-    await asyncio.to_thread(wait_for, lambda: max(acknowledged.values(), default=0) >= 100)
+    await asyncio.to_thread(eventually, lambda: max(acknowledged.values(), default=0) >= 100)
     await trio.cluster.processes[coordinator].kill()
     await commits
     assert min(acknowledged.values()) > 100, "commits went on under another coordinator"
@@ -296,15 +288,14 @@ async def coordinator_of(running: Running, group: str, dead: frozenset[int] = fr
     """Ask a live broker until it names a coordinator."""
     port = next(port for node, port in running.ports.items() if node not in dead)
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
+
+    async def find() -> Any:
+        request = request_class(ApiKey.FIND_COORDINATOR)(key_type=0, coordinator_keys=[group])
+        writer.write(encode_request(ApiKey.FIND_COORDINATOR, 4, 1, request))
+        size = int.from_bytes(await reader.readexactly(4), "big")
+        return decode_response(ApiKey.FIND_COORDINATOR, 4, await reader.readexactly(size)).coordinators[0]
+
     try:
-        async with asyncio.timeout(TIMEOUT):
-            while True:
-                request = request_class(ApiKey.FIND_COORDINATOR)(key_type=0, coordinator_keys=[group])
-                writer.write(encode_request(ApiKey.FIND_COORDINATOR, 4, 1, request))
-                size = int.from_bytes(await reader.readexactly(4), "big")
-                response = decode_response(ApiKey.FIND_COORDINATOR, 4, await reader.readexactly(size))
-                (found,) = response.coordinators
-                if found.error_code == ErrorCode.NONE:
-                    return int(found.node_id)
+        return int((await until(find, lambda found: found.error_code == ErrorCode.NONE)).node_id)
     finally:
         writer.close()

@@ -19,8 +19,8 @@ from kraft.launch.children import ManagedProcess, StartError, reserve_pair, spaw
 from kraft.process.complaints import complaints_in
 from kraft.server.joining.tokens import JoinToken, read_token
 from kraft.server.processes.layout import PORT_STEP
-from tests.admin.support import PATIENCE, until
 from tests.forked_nodes import FORKS
+from tests.waiting import PATIENCE, until
 
 HOST = "127.0.0.1"
 

@@ -17,9 +17,10 @@ from kraft.credentials.certificate_folder import CertificateFolder
 from kraft.credentials.certificates import LOOPBACK
 from kraft.launch.children import StartError, concurrently, reserve_port
 from kraft.server.joining.membership import read_membership
-from tests.admin.support import PATIENCE, isolate, until
+from tests.admin.support import isolate
 from tests.deploy.probes import until_ready
 from tests.joining.nodes import HOST, Machine, ask, kraft, machines
+from tests.waiting import PATIENCE, until
 
 pytestmark = pytest.mark.cluster
 TIMEOUT = f"--timeout={PATIENCE}"

@@ -20,8 +20,8 @@ from kraft.server.config import Address, ConfigError, NodeConfig, ProcessConfig,
 from kraft.server.config.start import Start
 from kraft.server.processes.count import process_count, usable_cores
 from kraft.server.processes.layout import further_configs
-from tests.admin.support import PATIENCE, until
 from tests.joining.nodes import Machine, ask, kraft, machines
+from tests.waiting import PATIENCE, until
 
 OWN = Address("127.0.0.1", 9093)
 

@@ -12,9 +12,9 @@ import pytest
 from kraft.launch.children import StartError, concurrently
 from kraft.process.complaints import complaints_in
 from kraft.server.joining.membership import read_membership
-from tests.admin.support import until
 from tests.joining.nodes import Machine, kraft, machines
 from tests.joining.test_joining_nodes import TIMEOUT, own_home, plain, records, voters_are, write_record
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 __all__ = ["own_home"]

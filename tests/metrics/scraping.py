@@ -21,7 +21,7 @@ from kraft.client.cluster import ClusterClient
 from kraft.client.coordinators import Coordinator, CoordinatorType
 from kraft.launch.local_cluster import HOST, ClusterPlan
 from metadata.records import ConfigResourceType
-from tests.admin.support import PATIENCE, until
+from tests.waiting import PATIENCE, until
 
 SETTINGS = {
     "broker.session.timeout.ms": "60000",
@@ -70,11 +70,7 @@ class ScrapedCluster:
         return Samples(*[await self.text(node_id, query) for node_id in self.urls])
 
     async def until(self, condition: Callable[[Samples], object]) -> Samples:
-        async def met() -> Samples | None:
-            samples = await self.scrape()
-            return samples if condition(samples) else None
-
-        return await until(met)
+        return await until(self.scrape, condition)
 
     async def shows(self, name: str, values: list[float], **labels: object) -> Samples:
         """Wait until the matching series have these values, in the order of the nodes."""

@@ -20,8 +20,8 @@ from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import HOST, ClusterPlan, LocalCluster, plan_cluster
 from kraft.server.metrics.catalogue import CertificateMetrics
 from tests.admin.queues.scenes import create_queue, worker
-from tests.admin.support import PATIENCE, until
 from tests.metrics.scraping import SETTINGS, ScrapedCluster
+from tests.waiting import PATIENCE, until
 
 pytestmark = [pytest.mark.tools, pytest.mark.cluster]
 

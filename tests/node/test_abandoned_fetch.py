@@ -18,6 +18,7 @@ from kafkawire.records import build_batch
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from replication.partition import LocalReplica
+from tests.waiting import until
 
 TOPIC = "waited-for"
 
@@ -42,12 +43,9 @@ async def test_a_partition_forgets_an_abandoned_fetch(
             async with asyncio.timeout(10):
                 assert struct.unpack(">ii", await reader.readexactly(8))[1] == 7
             hasty.close()
-        async with asyncio.timeout(10):
-            while len(partition.watchers) != 1:  # noqa: ASYNC110 - polls each pass
-                await asyncio.sleep(0)
-            writer.close()
-            while partition.watchers:  # noqa: ASYNC110 - polls each pass
-                await asyncio.sleep(0)
+        await until(lambda: len(partition.watchers) == 1)
+        writer.close()
+        await until(lambda: not partition.watchers)
 
 
 async def test_an_append_makes_a_waiting_fetch_read_one_partition(

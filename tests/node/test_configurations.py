@@ -27,8 +27,8 @@ from kraft.server.config import Address
 from kraft.server.node import Node, NodeFailureError
 from kraft.server.ports import advertised_problem
 from kraft.server.transport.binding import bind_addresses
-from kraft.testing.observer import Observer
 from tests.node.test_internal_topics import ask, created
+from tests.waiting import PatientObserver
 
 EXAMPLES = Path(__file__).parent / "configurations"
 REFUSED = EXAMPLES / "refused"
@@ -314,4 +314,4 @@ async def test_a_group_works_with_small_segments_and_a_short_session(nodes: Conf
         return None if response.error_code else response.heartbeat_interval_ms
 
     async with ClusterClient(f"127.0.0.1:{port}") as cluster:
-        assert await Observer(cluster, timeout=30.0).until(interval_after_joining) == 2000
+        assert await PatientObserver(cluster).until(interval_after_joining) == 2000

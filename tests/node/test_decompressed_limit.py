@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import AsyncExitStack
 from pathlib import Path
 
@@ -16,6 +15,7 @@ from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import plan_cluster
 from tests.own_nodes import OwnNodes
+from tests.waiting import until
 
 KEY = "max.decompressed.message.bytes"
 TOPIC, BROKER = 2, 4
@@ -35,8 +35,7 @@ async def set_limit(client: ClusterClient, kind: int, name: str, limit: int) -> 
     request = make(resources=[resource], validate_only=False)
     response = await client.call_any(ApiKey.INCREMENTAL_ALTER_CONFIGS, request, 20.0)
     assert response.responses[0].error_code == ErrorCode.NONE
-    while await Admin(client).effective_configs("t", [KEY]) != {KEY: f"{limit}"}:
-        pass
+    await until(lambda: Admin(client).effective_configs("t", [KEY]), lambda seen: seen == {KEY: f"{limit}"})
 
 
 async def answers_around(client: ClusterClient, limit: int) -> list[int]:
@@ -51,11 +50,9 @@ async def test_each_place_overrides_the_one_before(tmp_path: Path) -> None:
         client = await stack.enter_async_context(ClusterClient(plan.bootstrap))
         await Admin(client).create_topic("t", partitions=1)
         await client.leader("t", 0)
-        async with asyncio.timeout(20):
-            while await produce(client, 1):  # until the log is open
-                pass
-            assert await answers_around(client, 5000) == expected
-            await set_limit(client, BROKER, "", 1000)
-            assert await answers_around(client, 1000) == expected
-            await set_limit(client, TOPIC, "t", 9000)
-            assert await answers_around(client, 9000) == expected
+        await until(lambda: produce(client, 1), lambda error: not error)  # the log is open
+        assert await answers_around(client, 5000) == expected
+        await set_limit(client, BROKER, "", 1000)
+        assert await answers_around(client, 1000) == expected
+        await set_limit(client, TOPIC, "t", 9000)
+        assert await answers_around(client, 9000) == expected

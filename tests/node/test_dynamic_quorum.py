@@ -34,8 +34,9 @@ from kraft.server.quorum.driver import QuorumDriver
 from kraft.server.quorum.storage.stored import LOG_DIRECTORY
 from kraft.server.transport.server.handlers import Handlers
 from logstore.disk.storage import LocalStorage
-from tests.admin.support import PATIENCE, CommandRunner, isolate, until
+from tests.admin.support import CommandRunner, isolate
 from tests.own_nodes import OwnNodes
+from tests.waiting import PATIENCE, until
 
 BROKER = 1
 STANDALONE = {"controller.quorum.standalone": "true"}

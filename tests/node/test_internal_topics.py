@@ -18,8 +18,8 @@ from kafkawire.messages import decode_response, encode_request, request_class
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import plan_cluster
-from kraft.testing.observer import Observer
 from tests.own_nodes import OwnNodes
+from tests.waiting import PatientObserver
 
 
 async def ask(port: int, key: ApiKey, version: int, request: Any) -> Any:
@@ -68,7 +68,7 @@ async def test_internal_topics_get_missing_replicas_when_brokers_join(
     nodes = await start_nodes(1, 3, later=2)
     first = nodes.plan.nodes[1]
     async with ClusterClient(nodes.plan.bootstrap) as cluster:
-        observer = Observer(cluster, timeout=30.0)
+        observer = PatientObserver(cluster)
 
         async def min_isr() -> str | None:
             return (await observer.admin.topic_configs(names[1])).get("min.insync.replicas")
@@ -135,7 +135,7 @@ async def test_an_automatic_topic_has_the_controllers_defaults_unless_the_broker
         await OwnNodes(plan, stack, tmp_path, defaults).start([controller])
         await OwnNodes(plan, stack, tmp_path, own).start(brokers)
         async with ClusterClient(plan.bootstrap) as cluster:
-            observer = Observer(cluster, timeout=30.0)
+            observer = PatientObserver(cluster)
 
             async def exists() -> bool:
                 return bool((await topic_of(brokers[0].kafka_port, "auto", create=True)).partitions)

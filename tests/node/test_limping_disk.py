@@ -5,7 +5,6 @@ The broker itself must give up leadership wherever another broker can take over.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -16,7 +15,7 @@ from kafkawire.records import build_batch
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.server.broker.broker import STALL_COOLDOWN, STALL_THRESHOLD
-from kraft.testing.observer import Observer
+from tests.waiting import PatientObserver, until
 
 TOPIC = "limping"
 STALL = STALL_THRESHOLD + 2.0
@@ -32,21 +31,12 @@ async def produce(client: ClusterClient, broker: int) -> ErrorCode:
     return ErrorCode(result.error_code)
 
 
-async def until_led_by_another(admin: Admin, leader: int) -> int:
-    """Wait for a leader other than `leader`, and return it."""
-    async with asyncio.timeout(15):
-        while True:
-            (partition,) = (await admin.topic(TOPIC)).partitions
-            if partition.leader not in (leader, -1):
-                return partition.leader
-
-
 async def test_a_leader_on_a_stalled_disk_gives_way_and_returns(start_nodes: Start) -> None:
     nodes = await start_nodes(1, 2)
     async with ClusterClient(nodes.plan.bootstrap) as client:
         admin = Admin(client)
         await admin.create_topic(TOPIC, partitions=1, replication_factor=2)
-        observer = Observer(client, 15)
+        observer = PatientObserver(client)
         # A broker lists a new topic once its own log is open.
         await observer.until(lambda: observer.all_report_in_sync(nodes.plan.brokers, min_topics=1))
         await client.refresh([TOPIC])
@@ -57,17 +47,15 @@ async def test_a_leader_on_a_stalled_disk_gives_way_and_returns(start_nodes: Sta
         # The stalled write races with the leader change; either outcome is valid.
         assert await produce(client, first) in (ErrorCode.NONE, ErrorCode.NOT_LEADER_OR_FOLLOWER)
         nodes.disks[first].stall = 0.0
-        second = await until_led_by_another(admin, first)
+        second = await observer.until_led_by_another(TOPIC, first)
         assert await produce(client, second) is ErrorCode.NONE
 
         nodes.disks[first].clock.ahead += STALL_COOLDOWN
         nodes.disks[second].stall = STALL
-        async with asyncio.timeout(15):
-            while first not in client.brokers:
-                await client.metadata([TOPIC])
+        await until(lambda: client.metadata([TOPIC]), lambda _: first in client.brokers)
         await produce(client, second)
         nodes.disks[second].stall = 0.0
-        assert await until_led_by_another(admin, second) == first
+        assert await observer.until_led_by_another(TOPIC, second) == first
         assert await produce(client, first) is ErrorCode.NONE
 
 

@@ -15,8 +15,9 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import build_batch
 from kraft.client.admin import Admin
-from kraft.client.cluster import Backoff, ClusterClient
+from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
+from tests.waiting import until
 
 TIMEOUT = 30.0
 
@@ -30,24 +31,21 @@ async def nodes(tmp_path: Path) -> AsyncIterator[LocalCluster]:
 
 async def ask(port: int, path: str) -> tuple[int, Any]:
     """Fetch a node's status output, retrying until the node listens."""
-    backoff = Backoff()
-    async with asyncio.timeout(TIMEOUT), aiohttp.ClientSession() as session:
-        while True:
-            try:
-                async with session.get(f"http://127.0.0.1:{port}{path}") as response:
-                    return response.status, await response.json()
-            except aiohttp.ClientConnectionError:
-                await backoff.pause()
+
+    async def get() -> tuple[int, Any]:
+        async with (
+            aiohttp.ClientSession() as session,
+            session.get(f"http://127.0.0.1:{port}{path}") as response,
+        ):
+            return response.status, await response.json()
+
+    return await until(get, despite=(aiohttp.ClientConnectionError,))
 
 
 async def until_logged(nodes: LocalCluster, node_id: int, event: str) -> str:
     """Wait for a line in a node's log, which must occur once."""
-    path = nodes.processes[node_id].log_path
-    backoff = Backoff()
-    async with asyncio.timeout(TIMEOUT):
-        while event not in path.read_text():
-            await backoff.pause()
-    (line,) = [line for line in path.read_text().splitlines() if event in line]
+    log = await until(nodes.processes[node_id].log_path.read_text, lambda log: event in log)
+    (line,) = [line for line in log.splitlines() if event in line]
     return line
 
 

@@ -18,9 +18,9 @@ from kraft.client.cluster import ClusterClient
 from kraft.client.producer import IdempotentProducer
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import HOST, plan_cluster
-from kraft.testing.observer import Observer
 from tests.formats.sample_cluster import unregister
 from tests.own_nodes import OwnNodes
+from tests.waiting import PatientObserver
 
 TIMEOUT = 30.0
 
@@ -35,7 +35,7 @@ async def test_a_controller_moves_to_another_address(tmp_path: Path) -> None:
     plan = plan_cluster(3, 1, tmp_path)
     first, second, third, broker = plan.nodes
     async with AsyncExitStack() as stack, ClusterClient(plan.bootstrap) as client:
-        nodes, observer = OwnNodes(plan, stack, tmp_path), Observer(client, TIMEOUT)
+        nodes, observer = OwnNodes(plan, stack, tmp_path), PatientObserver(client)
         await nodes.start(plan.nodes)
         await observer.admin.create_topic("t", partitions=1)
         assert await append(client) == 0
@@ -57,7 +57,7 @@ async def test_a_removed_broker_stays_out_until_it_is_asked_in(tmp_path: Path, c
     plan = plan_cluster(1, 2, tmp_path)
     controller, staying, leaving = plan.nodes
     async with AsyncExitStack() as stack, ClusterClient(plan.bootstrap) as client:
-        nodes, observer = OwnNodes(plan, stack, tmp_path), Observer(client, TIMEOUT)
+        nodes, observer = OwnNodes(plan, stack, tmp_path), PatientObserver(client)
         await nodes.start([controller, leaving])
         await observer.admin.create_topic("t", partitions=1)
         assert await append(client) == 0

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
@@ -15,6 +14,7 @@ from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import plan_cluster
 from tests.own_nodes import OwnNodes
+from tests.waiting import PATIENCE, until
 
 OLD_MS = 1_700_000_000_000
 DAY_MS = 86_400_000
@@ -37,10 +37,11 @@ async def test_producers_expire_by_their_own_check_interval(tmp_path: Path) -> N
         await client.leader("t", 0)
         batch = build_batch([(OLD_MS, None, b"v")], producer_id=5, producer_epoch=0, base_sequence=0)
         request = ProduceRequest(None, 1, 5000, [ProducePartition("t", 0, memoryview(batch))])
-        async with asyncio.timeout(10):
-            while not (found := await producers(client)):
-                await client.call(1, ApiKey.PRODUCE, request, 10.0)
-            assert [each.last_timestamp for each in found] == [OLD_MS]
-            nodes.disks[1].clock.wall_ahead_ms += DAY_MS
-            while await producers(client):
-                pass
+        await until(
+            lambda: client.call(1, ApiKey.PRODUCE, request, PATIENCE),
+            lambda response: not response.results[0].error_code,
+        )
+        found = await producers(client)
+        assert [each.last_timestamp for each in found] == [OLD_MS]
+        nodes.disks[1].clock.wall_ahead_ms += DAY_MS
+        await until(lambda: producers(client), lambda found: not found)

@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from kraft.launch.local_cluster import plan_cluster
-from tests.admin.support import PATIENCE, CommandRunner, isolate, until
+from tests.admin.support import CommandRunner, isolate
 from tests.forked_nodes import forked_cluster
+from tests.waiting import PATIENCE, until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 

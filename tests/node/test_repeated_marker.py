@@ -21,6 +21,7 @@ from kafkawire.records import ControlType, build_batch
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.server.broker.transactions.markers import MarkerWriter
+from tests.waiting import until
 
 ID = "who-repeats"
 
@@ -38,19 +39,19 @@ class Client:
 
     async def start(self) -> None:
         """Wait for the coordinator and initialise the producer."""
-        async with asyncio.timeout(15):
-            while True:
-                await self.call(ApiKey.FIND_COORDINATOR, key_type=1, coordinator_keys=[ID])
-                reply = await self.call(
-                    ApiKey.INIT_PRODUCER_ID,
-                    transactional_id=ID,
-                    transaction_timeout_ms=60_000,
-                    producer_id=-1,
-                    producer_epoch=-1,
-                )
-                if not reply.error_code:
-                    self.producer = TransactionOwner(reply.producer_id, reply.producer_epoch)
-                    return
+
+        async def init() -> Any:
+            await self.call(ApiKey.FIND_COORDINATOR, key_type=1, coordinator_keys=[ID])
+            return await self.call(
+                ApiKey.INIT_PRODUCER_ID,
+                transactional_id=ID,
+                transaction_timeout_ms=60_000,
+                producer_id=-1,
+                producer_epoch=-1,
+            )
+
+        reply = await until(init, lambda reply: not reply.error_code)
+        self.producer = TransactionOwner(reply.producer_id, reply.producer_epoch)
 
     async def produce(self, value: bytes) -> None:
         batch = build_batch(
@@ -99,7 +100,5 @@ async def test_a_repeated_marker_does_not_end_the_next_transaction(
         assert await writer.write([again]) == [[ErrorCode.NONE]]
         assert (partition.log.first_undecided(), partition.log.end_offset) == (2, 3)
         await client.commit()
-        async with asyncio.timeout(10):
-            while partition.log.first_undecided() is not None:  # noqa: ASYNC110 - polls each pass
-                await asyncio.sleep(0)
+        await until(partition.log.first_undecided, lambda offset: offset is None)
         assert partition.log.end_offset == 4

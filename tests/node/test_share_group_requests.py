@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import closing, suppress
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -12,9 +12,9 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.records import build_batch
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
-from tests.admin.support import PATIENCE, until
 from tests.forked_nodes import forked_cluster
 from tests.node.protocol.conftest import Wire
+from tests.waiting import PATIENCE, until
 
 pytestmark = pytest.mark.cluster
 
@@ -36,13 +36,7 @@ class Admin:
             return wire.call(key, version, **values)
 
     async def until(self, holds: Any, key: ApiKey, version: int, **values: Any) -> Any:
-        async def attempt() -> Any:
-            with suppress(OSError, EOFError):
-                if holds(response := self.call(key, version, **values)):
-                    return response
-            return None
-
-        return await until(attempt)
+        return await until(lambda: self.call(key, version, **values), holds, despite=(OSError, EOFError))
 
     async def create(self, partitions: int, replicas: int) -> None:
         topic = {"name": "jobs", "num_partitions": partitions, "replication_factor": replicas}

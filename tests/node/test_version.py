@@ -13,8 +13,8 @@ from kraft import __version__
 from kraft.admin.operations.cluster.overview import describe_cluster
 from kraft.admin.operations.target import Target
 from kraft.launch.local_cluster import HOST, plan_cluster
-from tests.admin.support import PATIENCE
 from tests.own_nodes import OwnNodes
+from tests.waiting import PATIENCE
 
 
 async def test_each_node_shows_its_version(tmp_path: Path) -> None:

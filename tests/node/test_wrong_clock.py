@@ -7,6 +7,7 @@ import logging
 import os
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -24,9 +25,9 @@ from kraft.server.node import Node
 from kraft.server.transport import clock_check
 from kraft.server.transport.clock_check import DAY_MS, SETTLING, ClockCheck, contradicting_lead
 from kraft.server.transport.server.server import NodeServer
-from tests.admin.support import until
 from tests.node.test_producer_expiry import producers
 from tests.own_nodes import OwnNodes, ShiftedClock
+from tests.waiting import PATIENCE, until
 
 YEAR = 365 * DAY_MS
 
@@ -139,8 +140,8 @@ async def test_a_single_node_deletes_nothing_until_its_clock_has_had_time(
             record = (ShiftedClock().wall_ms() - age, None, b"v")
             batch = build_batch([record], producer_id=5, producer_epoch=0, base_sequence=0)
             request = ProduceRequest(None, 1, 5000, [ProducePartition(topic, 0, memoryview(batch))])
-            while not any(each.stat().st_size for each in tmp_path.glob(f"*/{topic}-0/*.log")):
-                await client.call(1, ApiKey.PRODUCE, request, 10.0)
+            send = partial(client.call, 1, ApiKey.PRODUCE, request, PATIENCE)
+            await until(send, lambda response: not response.results[0].error_code)
 
     def retained() -> list[object]:
         return [each["topic"] for each in logged(caplog, "log.retained")]

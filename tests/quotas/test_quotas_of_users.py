@@ -9,7 +9,8 @@ import pytest
 import kraft
 from kraft.admin.operations.access import enforcement
 from kraft.testing import Cluster
-from tests.admin.support import PATIENCE, CommandRunner, until
+from tests.admin.support import CommandRunner
+from tests.waiting import PATIENCE, until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("secure-kit"), pytest.mark.kafka(secure=True)]
 

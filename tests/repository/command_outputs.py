@@ -19,11 +19,12 @@ from cli.frame.invocation import Invocation
 from cli.terminal.streams import Terminal
 from kraft.admin.operations.access.acls import list_acls
 from kraft.admin.operations.access.explanation import Explanation
-from tests.admin.support import PATIENCE, isolate
+from tests.admin.support import isolate
 from tests.docs.command_lines import need_of
 from tests.docs.stage import new_stage
 from tests.repository.json_fields import type_fields, value_fields
 from tests.sdk.servers.entering import entered
+from tests.waiting import PATIENCE
 
 LINES = """\
 topics list:

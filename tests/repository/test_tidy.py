@@ -177,15 +177,33 @@ def is_real_sleep(node: ast.AST) -> bool:
     return False
 
 
-def test_tests_neither_sleep_nor_mock() -> None:
+def is_polling(node: ast.AST) -> bool:
+    """A loop that only repeats a request, or pauses between tries. Reading a queue is no polling."""
+    match node:
+        case ast.While(body=[ast.Pass()]) if any(isinstance(each, ast.Await) for each in ast.walk(node.test)):
+            return not re.search(r"\.(get|readline)\(\)", ast.unparse(node.test))
+        case ast.While():
+            return bool(
+                re.search(r"[bB]ackoff(\(\))?\.pause\(|assert time\.monotonic\(\)", ast.unparse(node))
+            )
+        case ast.alias(name="repeat_until"):
+            return True
+    return False
+
+
+def test_tests_neither_sleep_nor_poll_nor_mock() -> None:
     bad = []
     for name, path in sources("tests"):
-        if not re.search("sleep|mock", path.read_text(encoding="utf-8")):
+        if name.startswith(("tests/waiting.py", "tests/released/")):
+            continue
+        if not re.search("sleep|while|repeat_until|mock", path.read_text(encoding="utf-8")):
             continue
         module = parsed(path)
         bad += [f"{name}:{node.lineno} sleeps" for node in nodes(module) if is_real_sleep(node)]
+        if not name.startswith("tests/chaos/"):  # virtual time
+            bad += [f"{name}:{node.lineno} polls" for node in nodes(module) if is_polling(node)]
         bad += [f"{name} mocks" for other in imported(module) if other.startswith("unittest.mock")]
-    assert not bad, "wait for the event, or pass in a fake with behaviour:\n" + "\n".join(bad)
+    assert not bad, "use tests.waiting, or pass in a fake with behaviour:\n" + "\n".join(bad)
 
 
 @pytest.mark.parametrize(
@@ -194,6 +212,21 @@ def test_tests_neither_sleep_nor_mock() -> None:
 )
 def test_a_sleep_is_recognised(source: str, sleeps: bool) -> None:
     assert any(is_real_sleep(node) for node in ast.walk(ast.parse(source))) == sleeps
+
+
+@pytest.mark.parametrize(
+    ("source", "polls"),
+    [
+        ("while await status() != 200: pass", True),
+        ("while not done(): await backoff.pause()", True),
+        ("while not done(): assert time.monotonic() < deadline", True),
+        ("from requests import repeat_until", True),
+        ("while await queue.get() != 1: pass", False),
+        ("while queue.step(): pass", False),
+    ],
+)
+def test_polling_is_recognised(source: str, polls: bool) -> None:
+    assert any(is_polling(node) for node in ast.walk(ast.parse(source))) == polls
 
 
 def test_the_hypothesis_profile_scales_every_number_of_examples() -> None:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -40,6 +40,7 @@ from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
 from tests.own_nodes import OwnNodes
+from tests.waiting import until
 
 INT_MAX = 2**31 - 1
 CARRIED = re.compile(r"(?!queued\.)(.*\.)?(message|request|fetch|response)\.(.*\.)?bytes")
@@ -143,9 +144,8 @@ async def two_brokers(directory: Path, settings: dict[str, str]) -> AsyncIterato
         async with ClusterClient(nodes.plan.bootstrap) as client:
             await Admin(client).create_topic("t", partitions=1, replication_factor=2)
             leader = (await client.leader("t", 0)).node_id
-            async with asyncio.timeout(TIMEOUT):
-                while (await client.call(leader, ApiKey.FETCH, fetch_of(1), TIMEOUT)).results[0].error_code:
-                    pass  # the leader has not opened its log yet
+            fetch = partial(client.call, leader, ApiKey.FETCH, fetch_of(1), TIMEOUT)
+            await until(fetch, lambda response: not response.results[0].error_code)  # the log is open
             yield client, leader
 
 

@@ -42,6 +42,14 @@ class CountedFile:
         return self.read_at(0, self.size)
 
 
+async def first_reads(peer: Any, timeout: float) -> int:
+    """The first count of reads above zero. A pause between the calls would let the server read on."""
+    reads = 0
+    while not reads:
+        reads = (await peer.call("reads", None, timeout=timeout)).value
+    return reads
+
+
 async def test_a_large_request_and_its_reply_arrive_whole(loopback: Any) -> None:
     server = loopback.server()
     server.handlers.handle("echo", lambda link, value: CallResult(value, [value, b"end"]))
@@ -80,8 +88,7 @@ async def test_a_small_call_does_not_wait_for_a_large_reply(loopback: Any) -> No
     server.handlers.handle("reads", lambda link, value: CallResult(file.reads))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     large = asyncio.ensure_future(peer.call("large", None, timeout=loopback.timeout))
-    while (reads := (await peer.call("reads", None, timeout=loopback.timeout)).value) == 0:
-        pass
+    reads = await first_reads(peer, loopback.timeout)
     assert reads < parts / 2
     assert len((await large).payload) == file.size
 
@@ -93,8 +100,7 @@ async def test_nothing_more_is_read_for_a_caller_that_gave_up(loopback: Any) -> 
     server.handlers.handle("reads", lambda link, value: CallResult(file.reads))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     large = asyncio.ensure_future(peer.call("large", None, timeout=loopback.timeout))
-    while (await peer.call("reads", None, timeout=loopback.timeout)).value == 0:
-        pass
+    await first_reads(peer, loopback.timeout)
     large.cancel()
     with pytest.raises(asyncio.CancelledError):
         await large

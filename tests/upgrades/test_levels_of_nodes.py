@@ -18,9 +18,10 @@ from kraft.launch.local_cluster import LocalCluster, plan_cluster
 from logstore.checkpoints import read_meta_properties
 from logstore.disk.storage import LocalStorage
 from metadata.levels import NEWEST_LEVEL
-from tests.admin.support import PATIENCE, CommandRunner, isolate, until
+from tests.admin.support import CommandRunner, isolate
 from tests.forked_nodes import forked_cluster
 from tests.node.protocol.conftest import Wire
+from tests.waiting import PATIENCE, until
 
 pytestmark = pytest.mark.cluster
 

@@ -15,10 +15,11 @@ from kraft.client.producing.lanes import ProducerOptions
 from kraft.launch.children import StartError, concurrently
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
 from metadata.levels import FIRST_RELEASES, NEWEST_LEVEL, Level
-from tests.admin.support import CommandOutput, CommandRunner, isolate, until
+from tests.admin.support import CommandOutput, CommandRunner, isolate
 from tests.cluster.conftest import Load, World
 from tests.forked_nodes import forked_cluster
 from tests.upgrades.old_release import BEFORE_QUEUES, OLDEST, PREVIOUS, old_twin, unpacked_wheel
+from tests.waiting import until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long, pytest.mark.xdist_group("releases")]
 

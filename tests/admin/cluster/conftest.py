@@ -13,10 +13,11 @@ from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import HOST, ClusterPlan, NodePlan
-from tests.admin.support import PATIENCE, CommandRunner, until
+from tests.admin.support import CommandRunner
 from tests.own_nodes import OwnNodes
 from tests.sdk.servers.apache import BROKER_SETTINGS
 from tests.sdk.servers.apache_cluster import STEADY_SETTINGS
+from tests.waiting import PATIENCE, until
 
 
 class OwnCluster:

@@ -10,7 +10,8 @@ import pytest
 
 from kraft.admin.operations.cluster import autopilot
 from tests.admin.cluster.conftest import OwnCluster
-from tests.admin.support import CommandRunner, until
+from tests.admin.support import CommandRunner
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -27,17 +28,11 @@ async def findings(cli: CommandRunner) -> dict[str, Any]:
 
 
 async def finding(cli: CommandRunner, rule: str) -> Any:
-    async def look() -> Any:
-        return (await findings(cli)).get(rule)
-
-    return await until(look)
+    return (await until(lambda: findings(cli), lambda found: rule in found))[rule]
 
 
 async def until_gone(cli: CommandRunner, *rules: str) -> None:
-    async def are_gone() -> bool:
-        return (await findings(cli)).keys().isdisjoint(rules)
-
-    await until(are_gone)
+    await until(lambda: findings(cli), lambda found: found.keys().isdisjoint(rules))
 
 
 @pytest.mark.parametrize("is_forced", [False, True])

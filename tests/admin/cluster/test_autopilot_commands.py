@@ -10,8 +10,9 @@ import pytest
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import HOST, ClusterPlan, NodePlan
 from tests.admin.secured import SecuredCluster
-from tests.admin.support import PATIENCE, CommandRunner, only_apache, only_kraft, until
+from tests.admin.support import CommandRunner, only_apache, only_kraft
 from tests.forked_nodes import forked_cluster
+from tests.waiting import PATIENCE, until
 
 SETTINGS = {
     "autopilot.enable": "true",

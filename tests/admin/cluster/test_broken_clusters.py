@@ -12,7 +12,7 @@ from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.watching.watcher import ClusterWatcher
 from kraft.launch.children import reserve_port
-from tests.admin.support import PATIENCE, until
+from tests.waiting import PATIENCE, until
 
 pytestmark = pytest.mark.long
 ALL = {1: {}, 2: {}, 3: {}}

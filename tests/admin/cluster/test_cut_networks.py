@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kraft.testing import Cluster
-from tests.admin.support import eventually
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 

@@ -15,9 +15,9 @@ from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.reassignment.moving import start_moves
 from kraft.admin.operations.reassignment.status import PartitionMove
 from tests.admin.frame.screen import seated
-from tests.admin.support import PATIENCE, eventually
 from tests.docs.stage import new_stage
 from tests.sdk.servers.entering import entered
+from tests.waiting import PATIENCE, eventually
 
 NOTHING = {"moves": [], "throttles": {"topics": [], "rates": {}}, "gaps": []}
 

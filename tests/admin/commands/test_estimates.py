@@ -11,7 +11,7 @@ from kraft.admin.operations.topics.listing import TopicDetail, TopicMeasures, to
 from kraft.admin.operations.topics.lookup import COPY_JOURNAL
 from tests.admin.cluster.states import orders
 from tests.admin.commands.clients.scenes import open_transaction
-from tests.admin.support import eventually, until
+from tests.waiting import eventually, until
 
 
 def test_the_count_of_a_compacted_topic_is_an_upper_bound(cli, name):

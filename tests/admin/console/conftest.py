@@ -11,8 +11,8 @@ import pytest
 from kraft.admin.operations.target import Target
 from kraft.launch.local_cluster import plan_cluster
 from tests.admin.console.calling import ApiClient, console_of
-from tests.admin.support import PATIENCE
 from tests.own_nodes import OwnNodes
+from tests.waiting import PATIENCE
 
 OWN_SETTINGS = {
     "offsets.topic.num.partitions": "1",

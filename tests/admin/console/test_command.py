@@ -15,9 +15,10 @@ from cli.terminal.streams import Terminal
 from kraft.admin.console.login import attempts
 from kraft.launch.local_cluster import HOST
 from tests.admin.console.calling import basic, client_of
-from tests.admin.support import PATIENCE, CommandRunner, eventually, only_kraft
+from tests.admin.support import CommandRunner, only_kraft
 from tests.cli.dev_process import KRAFT
 from tests.sdk.servers.apache import PASSWORD, USER
+from tests.waiting import PATIENCE, eventually
 
 
 async def test_the_command_serves_a_context_until_ctrl_c(cli: CommandRunner, bootstrap: str) -> None:

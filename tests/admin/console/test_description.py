@@ -18,8 +18,8 @@ from tests.admin.commands.clients.scenes import open_transaction
 from tests.admin.console.calling import ApiClient, console_of
 from tests.admin.queues.scenes import create_queue
 from tests.admin.records.registry import avro_record, serving_registry
-from tests.admin.support import PATIENCE
 from tests.example_counts import scaled
+from tests.waiting import PATIENCE
 
 PAGE = Path(__file__).parents[3] / "docs/admin/console-api.md"
 EXAMPLES = 15

@@ -29,8 +29,8 @@ from kraft.launch.local_cluster import HOST, plan_cluster
 from kraft.server.transport.client.connector import AbortableConnector
 from tests.admin.console.calling import ApiClient, basic, client_of, console_of, next_line
 from tests.admin.secured import PASSWORD, SecuredCluster
-from tests.admin.support import PATIENCE
 from tests.forked_nodes import forked_cluster
+from tests.waiting import PATIENCE
 
 pytestmark = pytest.mark.cluster
 

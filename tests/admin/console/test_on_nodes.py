@@ -22,8 +22,8 @@ from kraft.admin.operations.topics.changes import create_topic
 from kraft.launch.local_cluster import HOST, LocalCluster, NodePlan, plan_cluster
 from kraft.server.config import ConfigError
 from tests.admin.console.calling import ApiClient, client_of, next_line
-from tests.admin.support import PATIENCE, eventually, until
 from tests.own_nodes import OwnNodes
+from tests.waiting import PATIENCE, eventually, until
 
 STEADY = {"broker.session.timeout.ms": "60000", "offsets.topic.num.partitions": "1"}
 

@@ -17,7 +17,7 @@ from kraft.admin.operations.records.json_lines import parse_line
 from kraft.admin.operations.records.producing import RecordDraft, produce_records
 from kraft.admin.operations.target import Target
 from tests.admin.console.calling import ApiClient, next_line
-from tests.admin.support import until
+from tests.waiting import until
 
 
 async def test_records_are_found_by_key_value_header_field_and_time(api: ApiClient, topic: str) -> None:

@@ -13,8 +13,8 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.watching.traffic import LagPoint
 from tests.admin.commands.clients.scenes import open_transaction
 from tests.admin.console.calling import ApiClient, console_of
-from tests.admin.support import PATIENCE, until
 from tests.sdk.servers.apache import FORBIDDEN, PASSWORD, USER, ApacheKafka
+from tests.waiting import PATIENCE, until
 
 
 async def test_the_cluster_and_its_examination(api: ApiClient) -> None:

@@ -15,7 +15,8 @@ from tests.admin.console.browser.test_accessibility import violations
 from tests.admin.console.calling import console_of
 from tests.admin.console.test_permissions import Security
 from tests.admin.records.registry import avro_record, serving_registry
-from tests.admin.support import PATIENCE, only_kraft
+from tests.admin.support import only_kraft
+from tests.waiting import PATIENCE
 
 ODD = "a/b c?d"
 

@@ -7,7 +7,7 @@ import pytest
 from kraft.admin.operations.topics.listing import describe_topic
 from kraft.admin.operations.topics.lookup import fetch_topics, require_topic
 from tests.admin.records.stored import stored
-from tests.admin.support import until
+from tests.waiting import until
 
 pytestmark = pytest.mark.long
 

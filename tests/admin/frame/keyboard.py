@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import BinaryIO
 
-from tests.admin.support import PATIENCE
+from tests.waiting import PATIENCE
 
 
 class Keyboard:

@@ -18,9 +18,10 @@ from kraft.admin.operations.unreachable import explain_unreachable
 from kraft.client.cluster import ClusterClient
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import plan_cluster
-from tests.admin.support import PATIENCE, CommandRunner, only_apache, until
+from tests.admin.support import CommandRunner, only_apache
 from tests.own_nodes import OwnNodes
 from tests.sdk.servers.apache import ApacheKafka
+from tests.waiting import PATIENCE, until
 
 
 @pytest.mark.parametrize(

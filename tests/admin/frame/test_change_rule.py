@@ -25,9 +25,10 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import create_topic
 from kraft.admin.operations.topics.listing import list_topics
 from tests.admin.frame.screen import Screen, seated
-from tests.admin.support import PATIENCE, only_kraft
+from tests.admin.support import only_kraft
 from tests.docs.command_lines import all_commands
 from tests.repository.command_outputs import staged_commands
+from tests.waiting import PATIENCE
 
 COMMANDS = all_commands()
 FLAGS = {name: {flag for each in command.params for flag in each.opts} for name, command in COMMANDS.items()}

@@ -14,7 +14,8 @@ from kraft.admin.operations.groups.offsets import commit_offsets
 from kraft.admin.operations.target import Target
 from kraft.launch.children import reserve_port
 from tests.admin.frame.keyboard import on_terminal
-from tests.admin.support import PATIENCE, CommandRunner
+from tests.admin.support import CommandRunner
+from tests.waiting import PATIENCE
 
 
 def test_words_complete_without_a_cluster(offline_cli: CommandRunner) -> None:

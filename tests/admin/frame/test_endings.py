@@ -18,7 +18,8 @@ from cli.frame.execution import execute
 from cli.frame.invocation import Invocation
 from kafkawire.errors import ErrorCode, KafkaError
 from tests.admin.frame.screen import seated
-from tests.admin.support import PATIENCE, CommandRunner, only_kraft
+from tests.admin.support import CommandRunner, only_kraft
+from tests.waiting import PATIENCE
 
 KRAFT = (sys.executable, "-m", "kraft")
 # A test run in the background inherits an ignored SIGINT.

@@ -11,8 +11,9 @@ import pytest
 
 from kafkawire.apis import ApiKey
 from kraft.launch.local_cluster import HOST, plan_cluster
-from tests.admin.support import PATIENCE, CommandRunner
+from tests.admin.support import CommandRunner
 from tests.own_nodes import OwnNodes
+from tests.waiting import PATIENCE
 
 
 async def read_frame(reader: asyncio.StreamReader) -> bytes:

@@ -14,7 +14,7 @@ from aiohttp import web
 from kraft.admin.operations.tokens import ENDPOINT, TOKEN_COMMAND, TOKEN_FILE
 from kraft.credentials.certificates import LOOPBACK, Validity, issue_node, make_authority
 from kraft.launch.local_cluster import HOST
-from tests.admin.support import PATIENCE
+from tests.waiting import PATIENCE
 
 pytestmark = pytest.mark.cluster
 

@@ -17,8 +17,8 @@ from kraft.client.cluster import parse_bootstrap
 from kraft.client.connections import Connection
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import ClusterPlan, NodePlan
-from tests.admin.support import PATIENCE
 from tests.own_nodes import OwnNodes
+from tests.waiting import PATIENCE
 
 PASSES = 60
 

@@ -18,7 +18,7 @@ from kraft.admin.operations.topics.changes import create_topic
 from kraft.admin.operations.topics.offsets import EARLIEST
 from kraft.client.sharing.deliveries import Delivery, Outcome
 from kraft.client.sharing.member import ShareMember, ShareOptions
-from tests.admin.support import PATIENCE, until
+from tests.waiting import PATIENCE, until
 
 HOUR_MS = 3_600_000
 

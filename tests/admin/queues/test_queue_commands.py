@@ -26,8 +26,9 @@ from kraft.client.coordinators import CoordinatorType
 from kraft.client.sharing.deliveries import Outcome
 from kraft.launch.local_cluster import plan_cluster
 from tests.admin.queues.scenes import HOUR_MS, busy_queue, create_queue, figures, fill_tasks, worker
-from tests.admin.support import PATIENCE, CommandRunner, only_kraft, settled, until
+from tests.admin.support import CommandRunner, only_kraft, settled
 from tests.forked_nodes import forked_cluster
+from tests.waiting import PATIENCE, until
 
 
 async def stored(target: Target, topic: str) -> list[tuple[str, str, list[str]]]:

@@ -11,8 +11,9 @@ from kraft.server.metrics.catalogue import QueueMetrics, metrics_of
 from tests.admin.console.calling import console_of
 from tests.admin.console.test_permissions import Security
 from tests.admin.queues.scenes import busy_queue, figures
-from tests.admin.support import only_kraft, until
+from tests.admin.support import only_kraft
 from tests.metrics.scraping import Samples
+from tests.waiting import until
 
 BUSY = {
     "kraft_queue_workers": 1,

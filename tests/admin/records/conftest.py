@@ -14,10 +14,10 @@ from kraft.admin.operations.target import Target
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import ClusterPlan, NodePlan
 from tests.admin.records.registry import serving_registry
-from tests.admin.support import PATIENCE, until
 from tests.own_nodes import OwnNodes
 from tests.sdk.servers.apache import BROKER_SETTINGS
 from tests.sdk.servers.apache_cluster import STEADY_SETTINGS
+from tests.waiting import PATIENCE, until
 
 
 @pytest.fixture

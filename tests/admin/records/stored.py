@@ -12,7 +12,7 @@ from kraft.admin.operations.topics.changes import create_topic
 from kraft.admin.operations.topics.lookup import require_topic
 from kraft.admin.operations.topics.offsets import list_offsets
 from kraft.client.consumer import EARLIEST, LATEST, Consumer, ConsumerOptions, TopicPartition
-from tests.admin.support import PATIENCE, until
+from tests.waiting import PATIENCE, until
 
 EPOCH = 1_700_000_000_000
 """The timestamp of the first numbered record."""

@@ -13,7 +13,7 @@ from kraft.admin.operations.records.producing import RecordDraft, produce_record
 from kraft.admin.operations.topics.lookup import require_topic
 from tests.admin.frame.screen import Screen
 from tests.admin.records.stored import EPOCH, fill, has_records, numbered
-from tests.admin.support import eventually, until
+from tests.waiting import eventually, until
 
 
 def numbers(output) -> list[int]:

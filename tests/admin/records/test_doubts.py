@@ -10,7 +10,7 @@ from confluent_kafka import Producer
 
 from kraft.admin.operations.records.producing import RecordDraft
 from tests.admin.records.stored import EPOCH, contents, fill, has_records, numbered
-from tests.admin.support import PATIENCE
+from tests.waiting import PATIENCE
 
 KEYS = [f"user-{n}" for n in range(12)]
 

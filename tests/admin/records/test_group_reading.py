@@ -14,7 +14,8 @@ from kraft.admin.operations.records.decoding.group_records import translated_rec
 from kraft.admin.operations.records.producing import produce_records
 from kraft.client.coordinators import CoordinatorType
 from tests.admin.records.stored import fill, numbered
-from tests.admin.support import eventually, only_kraft
+from tests.admin.support import only_kraft
+from tests.waiting import eventually
 
 
 class ClosedPipe(io.StringIO):

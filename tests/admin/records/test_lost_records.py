@@ -19,7 +19,7 @@ from kraft.admin.operations.records.replay import apply_replay, plan_replay
 from kraft.admin.operations.records.search import search_records
 from kraft.admin.operations.topics.lookup import require_topic, wait_for_topic
 from tests.admin.records.stored import EPOCH, contents, fill, numbered
-from tests.admin.support import until
+from tests.waiting import until
 
 
 async def test_records_that_are_deleted_during_a_search_are_named(cli, target, name):

@@ -16,7 +16,7 @@ from kraft.admin.operations.records.replay import apply_replay, plan_replay
 from kraft.admin.operations.topics.lookup import fetch_topics
 from kraft.client.producing.partitioning import partition_for_key
 from tests.admin.records.stored import AWKWARD, EPOCH, contents, fill, has_records, numbered, stored
-from tests.admin.support import until
+from tests.waiting import until
 
 
 async def test_arguments_lines_and_files(cli, target, name, tmp_path):

@@ -15,7 +15,7 @@ from cli.frame.invocation import Invocation
 from cli.top.app import TopApp
 from cli.top.cockpit import Cockpit
 from tests.admin.frame.screen import seated
-from tests.admin.support import PATIENCE, until
+from tests.waiting import PATIENCE, until
 
 
 class Seat:
@@ -42,15 +42,12 @@ class Seat:
     async def sees(self, *patterns: str) -> None:
         """Wait until the screen matches all regular expressions."""
 
-        async def matches() -> bool:
+        def screen() -> str:
             end = self.app.cockpit.end
             assert not end.done(), end.result()
-            return all(re.search(pattern, self.screen) for pattern in patterns)
+            return self.screen
 
-        try:
-            await until(matches)
-        except TimeoutError:
-            raise AssertionError(f"{patterns} never appeared on:\n{self.screen}") from None
+        await until(screen, lambda shown: all(re.search(pattern, shown) for pattern in patterns))
 
 
 @contextlib.asynccontextmanager

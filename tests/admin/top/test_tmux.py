@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.admin.support import PATIENCE, eventually
+from tests.waiting import PATIENCE, eventually
 
 pytestmark = [pytest.mark.tools, pytest.mark.cluster]
 

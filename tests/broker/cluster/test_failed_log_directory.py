@@ -26,11 +26,11 @@ from kraft.launch.local_cluster import HOST, plan_cluster
 from kraft.server.config import ConfigError, build_config
 from kraft.server.config.sources import from_assignments
 from kraft.server.data_directories import FormatError, claim_directories, locked_directories
-from kraft.testing.observer import Observer
 from logstore.disk.storage import LocalStorage, StorageError
 from logstore.log import Log
-from tests.admin.support import PATIENCE, CommandRunner, isolate, until
+from tests.admin.support import CommandRunner, isolate
 from tests.own_nodes import OwnNodes
+from tests.waiting import PATIENCE, PatientObserver, until
 
 kraft = CommandRunner()
 
@@ -43,7 +43,7 @@ class Site:
         self.first, self.second = home / "first", home / "second"
         self.topics: list[str] = []
         self.client = ClusterClient(self.plan.bootstrap)
-        self.observer = Observer(self.client, PATIENCE)
+        self.observer = PatientObserver(self.client)
         settings = {
             "log.dirs": f"{self.first},{self.second}",
             "replica.high.watermark.checkpoint.interval.ms": "20",

@@ -11,8 +11,8 @@ import pytest
 from kraft.client.cluster import ClusterClient
 from kraft.client.producer import IdempotentProducer
 from kraft.launch.local_cluster import plan_cluster
-from kraft.testing.observer import Observer
 from tests.own_nodes import OwnNodes
+from tests.waiting import PatientObserver
 
 TIMEOUT = 30.0
 
@@ -31,7 +31,7 @@ async def test_records_in_the_remaining_directory_survive(tmp_path: Path) -> Non
         nodes = OwnNodes(plan, stack, tmp_path)
         before = OwnNodes(plan, stack, tmp_path, {"log.dirs": f"{kept},{lost}"})
         await asyncio.gather(nodes.start([controller, stale]), before.start([last]))
-        await Observer(client, TIMEOUT).admin.create_topic(
+        await PatientObserver(client).admin.create_topic(
             "t", partitions=2, replication_factor=2, configs={"min.insync.replicas": "1"}
         )
         assert await append(client) == [0, 0]

@@ -11,8 +11,8 @@ from kafkawire.records import headers
 from kraft.client.cluster import ClusterClient
 from kraft.client.producer import IdempotentProducer
 from kraft.launch.local_cluster import NodePlan, plan_cluster
-from kraft.testing.observer import Observer
 from tests.own_nodes import OwnNodes
+from tests.waiting import PatientObserver
 
 TIMEOUT = 30.0
 CONFIGS = {"min.insync.replicas": "1", "unclean.leader.election.enable": "true"}
@@ -41,7 +41,7 @@ async def test_a_late_broker_drops_its_records_of_a_reused_epoch(tmp_path: Path)
         nodes = OwnNodes(plan, stack, tmp_path, {"controlled.shutdown.enable": "true"})
         await nodes.start(plan.nodes)
         async with ClusterClient(plan.bootstrap) as client:
-            await Observer(client, TIMEOUT).admin.create_topic(
+            await PatientObserver(client).admin.create_topic(
                 "t", partitions=1, replication_factor=2, configs=CONFIGS
             )
         await append(b"common")
@@ -59,5 +59,5 @@ async def test_a_late_broker_drops_its_records_of_a_reused_epoch(tmp_path: Path)
         assert epochs_of(early) == epochs_of(late)
         await nodes.start([late])
         async with ClusterClient(plan.bootstrap) as client:
-            await Observer(client, TIMEOUT).until_in_sync("t")
+            await PatientObserver(client).until_in_sync("t")
         assert log_of(late) == log_of(early)

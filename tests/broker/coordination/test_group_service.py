@@ -31,6 +31,7 @@ from metadata.image import CONSUMER_OFFSETS, MetadataImage
 from metadata.records import RemoveTopicRecord, TopicRecord
 from metadata.replay import replay
 from tests.background import running
+from tests.waiting import until
 
 
 class Scene:
@@ -167,11 +168,9 @@ async def test_offsets_go_with_a_topic_that_is_deleted_while_they_load(
     scene.lead()
     for change in later:
         scene.coordinator.metadata_changed(MetadataDelta(*change))
-    async with asyncio.timeout(5), running(scene.coordinator.runtime.run()):
-        while (found := await scene.committed("t", "u")) is None:  # noqa: ASYNC110 - polls each pass
-            await asyncio.sleep(0)
-        while scene.replica.partition.log.end_offset == end:  # noqa: ASYNC110 - polls each pass
-            await asyncio.sleep(0)
+    async with running(scene.coordinator.runtime.run()):
+        await until(lambda: scene.committed("t", "u"), lambda found: found is not None)
+        await until(lambda: scene.replica.partition.log.end_offset != end)
         found = await scene.committed("t", "u")
     assert found == (-1, 1)
 

@@ -6,7 +6,7 @@ import asyncio
 import random
 import threading
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from typing import TypeVar
 from uuid import UUID
 
@@ -28,6 +28,7 @@ from metadata.delta import MetadataDelta
 from metadata.image import CONSUMER_OFFSETS, MetadataImage, PartitionImage, TopicImage, TopicsImage
 from replication.outbox import PendingWork
 from replication.replicas import Replicas
+from tests.waiting import until
 
 ROOT = "data"
 TIMEOUT = 20.0
@@ -108,11 +109,7 @@ def committed(shard: GroupShard) -> int:
 
 async def until_tidied(broker: Broker) -> None:
     """Wait until the coordinator has loaded, and looked for offsets of deleted topics."""
-    is_busy = True
-    while is_busy:
-        await asyncio.sleep(0)
-        with suppress(KafkaError):  # the coordinator is loading
-            is_busy = await broker.ask(lambda shard: shard.next_deadline() <= 0)
+    await until(lambda: broker.ask(lambda shard: shard.next_deadline() > 0), despite=(KafkaError,))
 
 
 @pytest.mark.parametrize("topic_id", [UUID(int=3).bytes, NO_TOPIC_ID], ids=["id", "no id"])

@@ -23,6 +23,7 @@ from kafkawire.records import ControlType
 from kraft.server.broker.coordination.runtime import RuntimeWorld
 from kraft.server.broker.transactions.coordinator import TransactionCoordinator
 from metadata.image import TRANSACTION_STATE
+from tests.waiting import until
 
 PLACE = ("orders", 0)
 
@@ -112,8 +113,7 @@ async def test_markers_leave_only_after_the_outcome_is_committed(node: Node) -> 
     assert marker == Marker(producer, ControlType.COMMIT, node.replica.epoch, (PLACE,))
     assert await node.status() is TransactionStatus.PREPARE_COMMIT
     reply.set_result(ErrorCode.NONE)
-    while await node.status() is not TransactionStatus.COMPLETE_COMMIT:
-        pass
+    await until(node.status, lambda status: status is TransactionStatus.COMPLETE_COMMIT)
 
 
 async def test_markers_leave_though_the_client_has_gone(node: Node) -> None:
@@ -175,8 +175,7 @@ async def test_a_successor_is_asked_to_wait_and_the_abort_is_sent(node: Node) ->
     assert marker.kind is ControlType.ABORT
     assert marker.producer == TransactionOwner(producer.producer_id, producer.producer_epoch + 1)
     reply.set_result(ErrorCode.NONE)
-    while await node.status() is not TransactionStatus.COMPLETE_ABORT:
-        pass
+    await until(node.status, lambda status: status is TransactionStatus.COMPLETE_ABORT)
     fresh = asyncio.ensure_future(node.coordinator.init_producer(InitProducer("pay", 60_000)))
     assert await node.committed(fresh) == TransactionOwner(producer.producer_id, producer.producer_epoch + 2)
 
@@ -189,8 +188,7 @@ async def test_a_completed_transaction_gets_no_further_markers(node: Node) -> No
     (shard,) = node.coordinator._shards.values()
     (over,) = shard.undelivered()
     reply.set_result(ErrorCode.NONE)
-    while await node.status() is not TransactionStatus.COMPLETE_COMMIT:
-        pass
+    await until(node.status, lambda status: status is TransactionStatus.COMPLETE_COMMIT)
     await node.committed(node.add(producer))
     ending = node.end(producer)
     await asyncio.sleep(0)

@@ -18,8 +18,8 @@ from logstore.disk.storage import StorageFullError
 from logstore.log import Log
 from logstore.steps import run
 from metadata.controller.commands.all_commands import DeleteTopics
-from tests.admin.support import until
 from tests.broker.disks.two_disks import FIRST, SECOND, Machine
+from tests.waiting import until
 
 KEPT = [1, 2, 3, 4]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from uuid import UUID
 
 import pytest
@@ -29,7 +29,7 @@ from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageFullError
 from logstore.log import Log
 from replication.replicas import NoRoomForLogError
-from tests.admin.support import until
+from tests.waiting import until
 
 MIB = 1 << 20
 ROOT = "data"
@@ -70,13 +70,6 @@ async def running(reserve: DiskReserve) -> AsyncIterator[None]:
     finally:
         task.cancel()
         await asyncio.wait([task])
-
-
-async def wait_for(condition: Callable[[], bool]) -> None:
-    async def holds() -> bool:
-        return condition()
-
-    await until(holds)
 
 
 @pytest.mark.parametrize(
@@ -147,15 +140,15 @@ async def test_the_ballast_serves_the_metadata_log_but_no_client_and_grows_back(
     storage.make_directory(f"{ROOT}/__cluster_metadata-0")
     assert not storage.exists(f"{ROOT}/{BALLAST}")
     async with running(reserve):
-        await wait_for(lambda: volume.ballast.size == FIRST_BALLAST)
+        await until(lambda: volume.ballast.size == FIRST_BALLAST)
         take_last_byte(storage)
         with pytest.raises(StorageFullError):
             log.append_as_leader(build_batch([(0, None, b"refused")]), 2, 0)
         storage.write_text_atomically(f"{ROOT}/__cluster_metadata-0/quorum-state", "x" * 10_000)
         assert FIRST_BALLAST - 20_000 < volume.ballast.size < FIRST_BALLAST
-        await wait_for(lambda: volume.is_full)
+        await until(lambda: volume.is_full)
         storage.capacity = 64 * MIB
-        await wait_for(lambda: not volume.is_full and volume.ballast.size == FIRST_BALLAST)
+        await until(lambda: not volume.is_full and volume.ballast.size == FIRST_BALLAST)
 
 
 async def test_the_ballast_of_an_older_node_follows_the_reserve(
@@ -164,9 +157,9 @@ async def test_the_ballast_of_an_older_node_follows_the_reserve(
     monkeypatch.setattr(reserve_module, "YOUTH", 0.0)
     reserve = DiskReserve(storage, [ROOT], SystemClock())
     async with running(reserve):
-        await wait_for(lambda: storage.used == 8 * MIB)
+        await until(lambda: storage.used == 8 * MIB)
         reserve.configure(0)
-        await wait_for(lambda: storage.used == 0)
+        await until(lambda: storage.used == 0)
 
 
 def test_a_log_is_synced_truncated_and_recovered_without_a_free_byte(storage: MemoryStorage) -> None:

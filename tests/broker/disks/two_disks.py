@@ -26,12 +26,12 @@ from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
 from tests.metadata.conftest import Cluster
+from tests.waiting import until
 
 FIRST, SECOND = DISKS
 SETTINGS = {"log.index.interval.bytes": "100"}
 SMALL_SEGMENTS = {"internal_segment_bytes": "250"}
 ADDRESSES = BrokerAddresses((Endpoint("PLAINTEXT", "host1", 9092),), PeerEndpoint("host1", 9093))
-PATIENCE = 60.0
 
 
 class Machine:
@@ -142,9 +142,7 @@ class Machine:
 
     async def finish_moves(self) -> None:
         running = asyncio.create_task(self.moves.run())
-        async with asyncio.timeout(PATIENCE):
-            while len(self.moves) and not running.done():
-                await asyncio.wait([running], timeout=0.001)
+        await until(lambda: not len(self.moves) or running.done())
         running.cancel()
         with contextlib.suppress(asyncio.CancelledError):
             await running

@@ -31,6 +31,7 @@ from logstore.segments.slices import LogSlice
 from replication.partition import LocalReplica
 from tests.broker.handlers.test_requests_in_steps import batch
 from tests.own_nodes import OwnNodes
+from tests.waiting import until
 
 TOPIC = "tailed"
 FOREVER = 3_600_000
@@ -234,8 +235,7 @@ async def test_a_revoked_right_ends_only_that_client_s_fetch(scene: Scene, place
     ]
     await scene.client.call_any(ApiKey.CREATE_ACLS, CreateAclsRequest(acls))
     late = await scene.reader(host=OTHER_HOST)
-    while not (await late.fetch(request(max_wait_ms=0))).results[0].error_code:
-        pass
+    await until(lambda: late.fetch(request(max_wait_ms=0)), lambda response: response.results[0].error_code)
     refused = [await late.fetch(request())]  # may not join, and so does not wait
     await scene.append()
     refused.append(await readers.pop(place).response())
@@ -250,8 +250,7 @@ async def test_each_copy_counts_towards_its_client_s_quota(scene: Scene) -> None
     quota = entry([entry.EntityData("client-id", None)], [entry.OpData("consumer_byte_rate", 100.0, False)])
     await scene.client.call_any(ApiKey.ALTER_CLIENT_QUOTAS, AlterClientQuotasRequest([quota]))
     probe = await scene.reader()
-    while not (await probe.fetch(request(max_wait_ms=0), "probe")).throttle_ms:
-        pass
+    await until(lambda: probe.fetch(request(max_wait_ms=0), "probe"), lambda response: response.throttle_ms)
     readers = {f"client-{n}": await scene.reader() for n in range(3)}
     for name, reader in readers.items():
         await reader.start(request(max_bytes=1), name)

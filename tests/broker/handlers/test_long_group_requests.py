@@ -6,6 +6,7 @@ import asyncio
 import tracemalloc
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +19,7 @@ from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import HOST, plan_cluster
 from tests.own_nodes import OwnNodes
+from tests.waiting import until
 
 SETTINGS = {"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"}
 FETCHED_GROUP = request_class(ApiKey.OFFSET_FETCH).OffsetFetchRequestGroup
@@ -41,10 +43,9 @@ async def call(tmp_path: Path) -> AsyncIterator[Any]:
         await Admin(client).create_topic("t", partitions=1)
         reader, writer = await asyncio.open_connection(HOST, plan.nodes[0].kafka_port)
         stack.callback(writer.close)
-        async with asyncio.timeout(30):
-            for key_type in (0, 1):
-                while (await call(ApiKey.FIND_COORDINATOR, 3, key_type=key_type, key="x")).error_code:
-                    pass
+        for key_type in (0, 1):
+            find = partial(call, ApiKey.FIND_COORDINATOR, 3, key_type=key_type, key="x")
+            await until(find, lambda found: not found.error_code)
         yield call
 
 

@@ -28,6 +28,7 @@ from kraft.server.stepping import turns
 from metadata.configs.keys import resolve_topic
 from metadata.records import ConfigResourceType
 from tests.own_nodes import OwnNodes
+from tests.waiting import until
 
 MEMORY = 400_000
 SETTINGS = {
@@ -194,12 +195,9 @@ async def test_a_large_waiting_join_leaves_the_request_memory_to_producers(port:
     )
     _, member = await asyncio.open_connection(HOST, port)
     with contextlib.closing(member):
-        async with asyncio.timeout(20):
-            while (await group()).error_code:
-                pass
-            member.write(join)
-            while not (await group()).members:
-                pass
+        await until(group, lambda described: not described.error_code)
+        member.write(join)
+        await until(group, lambda described: described.members)
         large = long_request(ApiKey.PRODUCE, BATCHES, 1, 12, acks=1, records=batch(1, MEMORY))
         assert (await ask(port, large)).responses[0].partition_responses[0].base_offset == 0
 

@@ -23,6 +23,7 @@ from kraft.server.broker.network.outgoing import ResponsePart
 from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.broker.network.session import MAX_LISTED_PARTITIONS
 from kraft.server.system import open_files
+from tests.waiting import until
 
 LIMITS = ConnectionLimits(max_frame=1_000_000, max_in_flight=4, max_idle=0.2)
 AT_ONCE, LATER, HOLD = b"a", b"l", b"h"
@@ -117,10 +118,8 @@ async def quiet(responses: Responses) -> int:
 
 
 async def until_left(listeners: Listeners, count: int) -> None:
-    """Run the loop until the given number of connections remains."""
-    async with asyncio.timeout(10):
-        while len(listeners.connections) > count:  # noqa: ASYNC110 - polls each pass
-            await asyncio.sleep(0)
+    """Wait until the given number of connections remains."""
+    await until(lambda: len(listeners.connections), lambda left: left <= count)
 
 
 async def test_responses_keep_the_order_of_requests(connect: Callable, responses: Responses) -> None:

@@ -17,6 +17,7 @@ from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.listener import Listeners
 from kraft.server.broker.network.outgoing import ResponsePart
 from kraft.server.broker.network.request_memory import MIN_PROGRESS, Arrival, RebalanceMemory, RequestMemory
+from tests.waiting import until
 
 LARGE = 1_000_000
 LIMIT = 8 * LARGE
@@ -120,9 +121,7 @@ async def test_a_kept_buffer_makes_room_for_others(connect: Connect, listeners: 
     assert LARGE < listeners._shared.memory.total <= LIMIT
     for _, writer in clients:
         writer.close()
-    async with asyncio.timeout(10):
-        while listeners.connections:  # noqa: ASYNC110 - polls each pass
-            await asyncio.sleep(0)
+    await until(lambda: not listeners.connections)
     assert listeners._shared.memory.total == 0
 
 

@@ -21,6 +21,7 @@ from kraft.server.broker.network.outgoing import PIECE, ResponsePart
 from kraft.server.broker.network.unread_responses import MIN_READ_BYTES, UnreadResponses
 from logstore.disk.storage import File, LocalStorage
 from logstore.segments.slices import EMPTY_SLICE, LogSlice
+from tests.waiting import until
 
 SMALL = 1000
 LARGE = 20_000_000
@@ -77,11 +78,9 @@ async def connect(listeners: Listeners) -> AsyncIterator[Connect]:
 
 async def until_stuck(listeners: Listeners, count: int) -> None:
     """Wait until the given number of connections is blocked on unread responses."""
-    async with asyncio.timeout(20):
-        while sum(each._outgoing.busy for each in listeners.connections) < count:  # noqa: ASYNC110 - polls each pass
-            await asyncio.sleep(0)
-        for _ in range(100):
-            await asyncio.sleep(0)
+    await until(lambda: sum(each._outgoing.busy for each in listeners.connections) >= count)
+    for _ in range(100):
+        await asyncio.sleep(0)
 
 
 async def test_small_pieces_stay_in_their_files(connect: Connect, listeners: Listeners) -> None:

@@ -4,27 +4,18 @@ from __future__ import annotations
 
 import itertools
 import time
-from collections.abc import Callable, Iterable
-from typing import Any, TypeVar
+from collections.abc import Iterable
+from typing import Any
 from uuid import UUID
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.records import DecodedRecord, build_batch, check_crc, headers, records
 from tests.node.protocol.conftest import Wire
+from tests.waiting import eventually
 
-T = TypeVar("T")
-PATIENCE = 60.0
 TOPIC, BROKER, _GROUP = 2, 4, 32
 _numbers = itertools.count(1)
-
-
-def eventually(find: Callable[[], T | None]) -> T:
-    """The first true result. `find` waits by itself, as a fetch does."""
-    deadline = time.monotonic() + PATIENCE
-    while not (found := find()):
-        assert time.monotonic() < deadline, "not in time"
-    return found
 
 
 def await_share_groups(wire: Wire) -> None:

@@ -13,16 +13,9 @@ from kafkawire.errors import ErrorCode
 from kraft.launch.local_cluster import plan_cluster
 from tests.forked_nodes import forked_cluster
 from tests.node.protocol.conftest import Wire
-from tests.node.shares.share_members import (
-    TOPIC,
-    Member,
-    Queue,
-    batch_of,
-    configure,
-    create_topic,
-    eventually,
-)
+from tests.node.shares.share_members import TOPIC, Member, Queue, batch_of, configure, create_topic
 from tests.small_disks import SmallDisk, small_disk
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("letters on full disks")]
 

@@ -14,7 +14,8 @@ from kafkawire.errors import ErrorCode
 from kraft.launch.local_cluster import plan_cluster
 from tests.forked_nodes import forked_cluster
 from tests.node.protocol.conftest import Wire
-from tests.node.shares.share_members import Member, Queue, batch_of, eventually
+from tests.node.shares.share_members import Member, Queue, batch_of
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.cluster
 

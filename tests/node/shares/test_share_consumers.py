@@ -29,8 +29,8 @@ from tests.node.shares.share_members import (
     batch_of,
     configure,
     create_topic,
-    eventually,
 )
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.cluster
 

@@ -24,17 +24,16 @@ from tests.forked_nodes import forked_cluster
 from tests.node.protocol.conftest import Wire
 from tests.node.shares.share_members import (
     BROKER,
-    PATIENCE,
     TOPIC,
     Member,
     Queue,
     batch_of,
     configure,
     create_topic,
-    eventually,
     ranges_of,
 )
 from tests.security.access.guarded import events_in
+from tests.waiting import PATIENCE, eventually
 
 pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("share requests")]
 

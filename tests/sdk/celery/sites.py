@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import fcntl
 import json
@@ -12,27 +11,17 @@ import subprocess
 import sys
 import uuid
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 from celery import Celery
 
 import kraft.sync
-from kraft.admin.operations.requests import repeat_until
 from kraft.celery.envelopes import decode
+from tests.waiting import PATIENCE, eventually
 
 ROOT = Path(__file__).resolve().parents[3]
-PATIENCE = 120.0
-
-
-def until(condition: Callable[[], Any]) -> Any:
-    async def attempt() -> Any:
-        return await asyncio.to_thread(condition)
-
-    result = asyncio.run(repeat_until(attempt, bool, PATIENCE))
-    assert result, "not in time"
-    return result
 
 
 class Site:
@@ -90,7 +79,7 @@ class Site:
         return (self.folder / f"{self.workers.index(process)}.log").read_text()
 
     def await_ready(self, *workers: subprocess.Popen[bytes]) -> None:
-        until(lambda: all("@test ready." in self.log(each) for each in workers))
+        eventually(lambda: all("@test ready." in self.log(each) for each in workers))
 
     def kill(self, worker: subprocess.Popen[bytes]) -> None:
         if worker.returncode is None:
@@ -111,7 +100,7 @@ class Site:
         return Counter((self.folder / "journal").read_text().splitlines())
 
     def await_journal(self, *labels: str) -> None:
-        until(lambda: Counter(labels) <= self.journal)
+        eventually(lambda: Counter(labels) <= self.journal)
 
     @contextlib.contextmanager
     def closed_gate(self) -> Iterator[None]:

@@ -22,7 +22,7 @@ from kraft.celery.routing import Binding, Declarations
 from kraft.client.cluster import describe_topics
 from kraft.launch.children import reserve_port
 from kraft.testing import Cluster
-from tests.sdk.celery.sites import PATIENCE, until
+from tests.waiting import PATIENCE, eventually
 
 TASK = Envelope(b"", None, None, {"task": "add"}, {"correlation_id": "1"})
 
@@ -119,7 +119,7 @@ def test_a_message_arrives_whole_and_returns_until_it_is_rejected(
                 connection.drain_events(timeout=0)
             return len(k.topic(f"dlq.{name}").values()) == 2
 
-        until(has_both)
+        eventually(has_both)
 
 
 @pytest.mark.cluster
@@ -150,7 +150,7 @@ def test_a_private_queue_gets_only_later_messages_of_its_keys(connection: Connec
     queue.declare()
     for key in ("weather", "sport.b"):
         producer.publish(key, key, exchange=exchange)
-    assert until(queue.get).payload == "sport.b"
+    assert eventually(queue.get).payload == "sport.b"
 
 
 def _wipe(connection: Connection, bootstrap: str) -> None:
@@ -169,7 +169,7 @@ def _wipe(connection: Connection, bootstrap: str) -> None:
     with kraft.sync.connect(bootstrap) as k:
         k.topic("wiped.jobs").delete()
         k.topic("wiped-bindings").delete()
-    until(lambda: not former & topic_ids())
+    eventually(lambda: not former & topic_ids())
 
 
 @pytest.mark.long

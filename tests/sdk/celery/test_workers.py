@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 
 from kraft.testing import Cluster
-from tests.sdk.celery.sites import PATIENCE, Site, until
+from tests.sdk.celery.sites import Site
+from tests.waiting import PATIENCE, eventually
 
 pytestmark = pytest.mark.cluster
 
@@ -29,7 +30,7 @@ def test_a_worker_runs_earlier_tasks_and_obeys_the_remote_control(site: Site) ->
     site.send("forward", "from a forked child")
     site.await_journal("from a forked child")
     assert site.ask("ping") == {"ok": "pong"}
-    until(lambda: not site.ask("active") and site.depth() == 0)
+    eventually(lambda: not site.ask("active") and site.depth() == 0)
     site.app.control.shutdown()
     assert worker.wait(PATIENCE) == 0
     assert site.journal == {"early": 1, "from a forked child": 1}
@@ -77,7 +78,7 @@ def test_routing_broadcasts_events_and_revocation(site: Site) -> None:
     site.await_journal("added")
     assert "späti bar" in [each["name"] for each in site.ask("active_queues")]
     assert site.ask("stats")["broker"]["transport"] == "kraft"
-    until(lambda: site.depth("späti bar") == 0)
+    eventually(lambda: site.depth("späti bar") == 0)
 
     site.ask("cancel_consumer", queue="späti bar")
     assert "späti bar" not in [each["name"] for each in site.ask("active_queues")]
@@ -91,7 +92,7 @@ def test_each_worker_serves_each_queue_within_its_prefetch(site: Site) -> None:
         for _ in range(3):
             site.send("hold", "media", queue="media")
         site.await_journal("media began", "media began")
-        until(lambda: [site.ask("reserved", worker) for worker in range(2)] == [[], []])
+        eventually(lambda: [site.ask("reserved", worker) for worker in range(2)] == [[], []])
     site.await_journal(*["media ended"] * 3)
 
 
@@ -106,11 +107,11 @@ def test_the_tasks_of_a_killed_worker_run_elsewhere_and_a_stop_finishes_them(sit
         second = site.worker("-c1")
         site.await_journal("long began", "long began")
         second.send_signal(signal.SIGTERM)
-        until(lambda: "Warm shutdown" in site.log(second))
+        eventually(lambda: "Warm shutdown" in site.log(second))
     assert second.wait(PATIENCE) == 0
     site.worker("-Psolo")
     site.await_journal("prefetched")
-    until(lambda: site.depth() == 0)
+    eventually(lambda: site.depth() == 0)
     assert site.journal["long began"] == 2
     assert site.journal["long ended"] == 1
 
@@ -131,7 +132,7 @@ def test_a_task_that_kills_its_worker_is_the_only_dead_letter(
                 site.worker("-Psolo" if whole_worker else "-Pprefork", "-c1", "--prefetch-multiplier=8")
             return site.depth() == 0
 
-        until(is_over)
+        eventually(is_over)
         assert site.dead_letters() == ["crash"]
         assert site.journal.keys() == {"crash", *neighbours}
         assert site.journal["crash"] == 3
@@ -160,7 +161,7 @@ def test_a_task_that_blocks_the_main_thread_keeps_its_lock(kafka: Cluster, tmp_p
             site.await_journal("long began")
             site.worker("-Psolo")
             assert site.send("note", "after the lock's time", countdown=12).get(PATIENCE)
-        until(lambda: site.depth() == 0)
+        eventually(lambda: site.depth() == 0)
         assert site.journal["long began"] == 1
 
 
@@ -179,7 +180,7 @@ def test_no_task_is_lost_with_a_killed_broker(kafka: Cluster, tmp_path: Path) ->
                     kafka.leader(f"{site.namespace}.celery").kill()
             site.await_journal(*labels)
         site.await_journal("long ended")
-        until(lambda: site.depth() == 0)
+        eventually(lambda: site.depth() == 0)
         assert site.ask("ping") == {"ok": "pong"}
         assert worker.poll() is None
         assert site.journal["long began"] == 1

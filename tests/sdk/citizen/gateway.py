@@ -14,7 +14,6 @@ from kafkawire.apis import ApiKey
 from kraft.client.cluster import parse_bootstrap
 
 HOST = "127.0.0.1"
-PATIENCE = 60
 _REWRITTEN = (ApiKey.API_VERSIONS, ApiKey.METADATA, ApiKey.FIND_COORDINATOR)
 
 
@@ -136,11 +135,3 @@ class Gateway:
 
 async def _payload(reader: asyncio.StreamReader) -> bytes:
     return await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
-
-
-async def until(condition: Callable[[], object]) -> None:
-    """Wait until the condition holds."""
-    async with asyncio.timeout(PATIENCE):
-        while not condition():
-            asyncio.get_running_loop().call_later(0.01, (due := asyncio.Event()).set)
-            await due.wait()

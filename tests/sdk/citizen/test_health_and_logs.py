@@ -16,7 +16,8 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kraft.admin.operations.target import Target
 from kraft.client import events
-from tests.sdk.citizen.gateway import PATIENCE, Gateway, until
+from tests.sdk.citizen.gateway import Gateway
+from tests.waiting import PATIENCE, until
 
 pytestmark = pytest.mark.cluster
 

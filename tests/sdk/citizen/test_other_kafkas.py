@@ -21,7 +21,8 @@ from kraft.client.cluster import ClusterClient
 from kraft.client.consumer import LATEST, Consumer, ConsumerOptions
 from kraft.client.consuming.offset_lookup import OffsetLookup
 from kraft.client.retries import RetryPolicy
-from tests.sdk.citizen.gateway import PATIENCE, Gateway, until
+from tests.sdk.citizen.gateway import Gateway
+from tests.waiting import PATIENCE, until
 
 pytestmark = pytest.mark.cluster
 
@@ -243,7 +244,7 @@ async def test_a_long_backoff_delays_no_transaction(gateway: Gateway, k, numbers
     cluster = k.runtime.cluster
     cluster.options = replace(cluster.options, retry=RetryPolicy(3600, 3600, 3600))
     gateway.fail(key, ErrorCode.CONCURRENT_TRANSACTIONS)
-    async with asyncio.timeout(PATIENCE / 3), k.transaction() as tx:
+    async with asyncio.timeout(20), k.transaction() as tx:
         await tx.send(numbers, 4)
     assert key not in gateway.edits
 

@@ -6,7 +6,8 @@ import pytest
 
 from kafkawire.apis import ApiKey
 from tests.admin.support import CommandRunner, isolate
-from tests.sdk.citizen.gateway import PATIENCE, Gateway
+from tests.sdk.citizen.gateway import Gateway
+from tests.waiting import PATIENCE
 
 pytestmark = pytest.mark.cluster
 

@@ -10,8 +10,7 @@ from typing import Any
 import kraft
 from kraft.client.consuming.membership import GroupOptions
 from kraft.client.group_consumer import GroupConsumer
-
-PATIENCE = 40
+from tests.waiting import PATIENCE
 
 Numbers = kraft.Topic[str, int]
 

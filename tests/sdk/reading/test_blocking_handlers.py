@@ -17,7 +17,8 @@ from kraft.client.consuming.membership import GroupOptions, Joining, Member
 from kraft.client.group_consumer import GroupConsumer
 from kraft.launch.local_cluster import plan_cluster
 from tests.forked_nodes import forked_cluster
-from tests.sdk.reading.steps import PATIENCE, Numbers, serve, share, stored, take
+from tests.sdk.reading.steps import Numbers, serve, share, stored, take
+from tests.waiting import PATIENCE
 
 SHORT_SESSIONS = {
     "group.initial.rebalance.delay.ms": "0",

@@ -8,7 +8,8 @@ from contextlib import suppress
 import pytest
 
 import kraft
-from tests.sdk.reading.steps import PATIENCE, Numbers, stored, take
+from tests.sdk.reading.steps import Numbers, stored, take
+from tests.waiting import PATIENCE, until
 
 
 async def test_leaving_commits_and_the_next_reader_continues(
@@ -62,9 +63,7 @@ async def test_cancelled_waits_lose_nothing(numbers: Numbers, member: kraft.Read
 async def test_automatic_commit_omits_the_record_in_hand(numbers: Numbers) -> None:
     async with numbers.read(group=numbers.name, auto_commit_interval_ms=10) as records:
         await take(records, 4)
-        async with asyncio.timeout(PATIENCE):
-            while (offset := await stored(numbers) or 0) < 3:
-                pass
+        offset = await until(lambda: stored(numbers), lambda offset: (offset or 0) >= 3)
         assert offset == 3
 
 

@@ -15,8 +15,9 @@ from interop.jvm import SHORT_LIVED, java, serving
 from kafkawire import messages
 from kafkawire.apis import ApiKey
 from kraft.client.consuming.membership import Joining, Member
-from tests.sdk.reading.steps import PATIENCE, Numbers, serve, share, take
+from tests.sdk.reading.steps import Numbers, serve, share, take
 from tests.sdk.servers.apache import CACHE
+from tests.waiting import PATIENCE
 
 
 def noting(events: list[tuple[str, int]]) -> Any:

@@ -13,7 +13,8 @@ import pytest
 
 import kraft
 from tests.sdk.flows.stored import values
-from tests.sdk.reading.steps import PATIENCE, Numbers, stored, take
+from tests.sdk.reading.steps import Numbers, stored, take
+from tests.waiting import PATIENCE
 
 
 async def singly(records: kraft.Reader) -> AsyncIterator[int]:

@@ -10,7 +10,8 @@ import pytest
 import kraft
 from kafkawire.apis import ApiKey
 from kafkawire.protocol.records.delete_records import DeleteRecordsRequest
-from tests.sdk.reading.steps import PATIENCE, Numbers, take
+from tests.sdk.reading.steps import Numbers, take
+from tests.waiting import PATIENCE
 
 
 async def delete_before(topic: Numbers, offset: int) -> None:

@@ -11,7 +11,8 @@ import pytest
 
 import kraft
 from kraft.client.errors import SettingsError
-from tests.sdk.reading.steps import PATIENCE, Numbers, take
+from tests.sdk.reading.steps import Numbers, take
+from tests.waiting import PATIENCE
 
 
 async def test_record_has_all_fields(numbers: Numbers) -> None:

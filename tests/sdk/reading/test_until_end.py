@@ -9,7 +9,8 @@ import pytest
 
 import kraft
 from kraft.testing import Simulation, simulated
-from tests.sdk.reading.steps import PATIENCE, Numbers, stored, take
+from tests.sdk.reading.steps import Numbers, stored, take
+from tests.waiting import PATIENCE, until
 
 calm = simulated(histories=1, brokers=1, faults=(), timeout=600)
 
@@ -58,9 +59,7 @@ async def test_values_pass_markers_and_ignore_the_group_of_the_client(
                 await tx.send(topic, 99, partition=0)
                 await topic.send(10, partition=0)
                 raise LookupError
-        async with asyncio.timeout(PATIENCE):
-            while (values := await topic.values()) == [*range(10), -1]:  # until the abort marker is written
-                pass
+        values = await until(topic.values, lambda values: values != [*range(10), -1])  # the abort marker
         assert values == [*range(11), -1]
     assert await stored(numbers) is None
 

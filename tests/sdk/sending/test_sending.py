@@ -11,6 +11,7 @@ import kraft
 from kraft.client.producing.partitioning import partition_for_key
 from kraft.client.transactions import TransactionalProducer
 from tests.sdk.sending.stored import stored, stored_values
+from tests.waiting import until
 
 VALUES = [b"%050d" % number for number in range(3000)]
 SMALL = {"max.message.bytes": 5000}
@@ -152,9 +153,9 @@ async def test_a_recreated_topic_takes_records(k: kraft.Client, bootstrap: str, 
     await topic.create()
     await topic.send(b"old")
     await topic.delete()
-    async with asyncio.timeout(60), kraft.connect(bootstrap) as other:
-        while name in await other.topics():  # a broker that lags would append to the old log
-            pass
+    async with kraft.connect(bootstrap) as other:
+        # A broker that lags would append to the old log.
+        await until(other.topics, lambda topics: name not in topics)
     await topic.create(partitions=2)
     await topic.send(b"new", partition=0)
     async with topic.read() as records:

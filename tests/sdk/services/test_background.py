@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 
 import kraft
-from tests.sdk.reading.steps import PATIENCE, stored
+from tests.sdk.reading.steps import stored
+from tests.waiting import PATIENCE
 
 
 def until_three(record: kraft.Record) -> None:

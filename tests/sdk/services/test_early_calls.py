@@ -5,7 +5,8 @@ import asyncio
 import pytest
 
 import kraft
-from tests.sdk.reading.steps import PATIENCE, stored, take
+from tests.sdk.reading.steps import stored, take
+from tests.waiting import PATIENCE
 
 
 async def test_calls_before_the_first_assignment(numbers: kraft.Topic, name: str) -> None:

@@ -10,7 +10,7 @@ import pytest
 
 import kraft
 from kraft.client.consumer import Consumer, ConsumerOptions
-from tests.sdk.reading.steps import PATIENCE
+from tests.waiting import PATIENCE
 
 pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("backlog")]
 

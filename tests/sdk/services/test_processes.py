@@ -9,7 +9,7 @@ import pytest
 
 import kraft
 from tests.sdk.api.test_life import run
-from tests.sdk.reading.steps import PATIENCE
+from tests.waiting import PATIENCE
 
 
 def client_threads() -> set[threading.Thread]:

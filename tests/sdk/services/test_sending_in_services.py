@@ -6,7 +6,8 @@ from collections.abc import AsyncIterator
 import pytest
 
 import kraft
-from tests.sdk.reading.steps import PATIENCE, take
+from tests.sdk.reading.steps import take
+from tests.waiting import PATIENCE
 
 
 async def test_an_async_generator_is_sent_as_its_values_arrive(numbers: kraft.Topic) -> None:

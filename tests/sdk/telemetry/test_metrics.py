@@ -11,6 +11,7 @@ import pytest
 import kraft
 from kraft.testing import Simulation, simulated
 from tests.sdk.telemetry.recorded import Recorded
+from tests.waiting import until
 
 TOPIC, OPERATION = "messaging.destination.name", "messaging.operation.name"
 
@@ -96,9 +97,7 @@ async def test_an_outage_shows_in_the_metrics(kafka, recorded) -> None:
         await orders.send(b"")
         (broker := kafka.leader("orders")).kill()
         await orders.send_soon(b"")
-        async with asyncio.timeout(120):
-            while recorded.total("kraft.client.connected"):
-                await k.health()
+        await until(k.health, lambda _: not recorded.total("kraft.client.connected"))
         await asyncio.to_thread(broker.restart)
         await k.flush()
         assert recorded.total("kraft.client.connected") == 1

@@ -7,9 +7,9 @@ import pytest
 
 from kafkawire.apis import ApiKey
 from kraft.launch.local_cluster import plan_cluster
-from tests.admin.support import eventually
 from tests.forked_nodes import forked_cluster
 from tests.security.access.guarded import SETTINGS, GuardedNode, codes_of, logged_in
+from tests.waiting import eventually
 
 
 @pytest.fixture(scope="session")

@@ -13,7 +13,6 @@ from kafkawire.apis import ApiKey
 from kafkawire.authorized_operations import bits
 from kafkawire.errors import ErrorCode
 from kafkawire.records import build_batch
-from tests.admin.support import eventually
 from tests.node.protocol.conftest import Wire
 from tests.security.access.guarded import (
     BATCH,
@@ -27,6 +26,7 @@ from tests.security.access.guarded import (
     create_topics,
     rule,
 )
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("guarded")]
 _numbers = itertools.count()

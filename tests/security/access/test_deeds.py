@@ -16,16 +16,7 @@ from kraft.admin.operations.access.explanation import explain_access
 from kraft.admin.operations.target import Target
 from kraft.launch.local_cluster import plan_cluster
 from tests.forked_nodes import forked_cluster
-from tests.node.shares.share_members import (
-    BROKER,
-    TOPIC,
-    Member,
-    Queue,
-    batch_of,
-    configure,
-    create_topic,
-    eventually,
-)
+from tests.node.shares.share_members import BROKER, TOPIC, Member, Queue, batch_of, configure, create_topic
 from tests.security.access.guarded import (
     SETTINGS,
     TOPIC_DENIED,
@@ -34,6 +25,7 @@ from tests.security.access.guarded import (
     logged_in,
     rule,
 )
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("deeds")]
 

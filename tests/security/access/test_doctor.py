@@ -12,8 +12,8 @@ from kraft.admin.operations.doctor.findings import DoctorLimits
 from kraft.admin.operations.target import Target
 from kraft.launch.local_cluster import plan_cluster
 from metadata.configs.acl_keys import STANDARD_AUTHORIZER
-from tests.admin.support import PATIENCE, until
 from tests.forked_nodes import forked_cluster
+from tests.waiting import PATIENCE, until
 
 
 @pytest.mark.cluster

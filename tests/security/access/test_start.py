@@ -21,10 +21,10 @@ from kraft.server.security.access_control import AccessControl
 from metadata.configs.acl_keys import STANDARD_AUTHORIZER
 from metadata.delta import MetadataDelta
 from metadata.image import EMPTY_IMAGE
-from tests.admin.support import eventually
 from tests.forked_nodes import forked_cluster
 from tests.node.protocol.conftest import Wire
 from tests.security.access.guarded import TOPIC_DENIED, codes_of, create_acls, create_topics, rule
+from tests.waiting import eventually
 
 ON = f"authorizer.class.name={STANDARD_AUTHORIZER}"
 SASL = (

@@ -24,6 +24,7 @@ from kraft.credentials.initial_users import initial_user, write_initial_users
 from kraft.server.security import http_logins
 from metadata.configs.acl_keys import STANDARD_AUTHORIZER
 from tests.security.sasl.logins import SHA_256, TIMEOUT, RunningNode, node_config, running
+from tests.waiting import until
 
 VALID = Validity.days(30)
 AUTHORITY = make_authority("ours", VALID)
@@ -67,9 +68,7 @@ async def get(
 
 async def becomes(status: int, node: RunningNode, header: str) -> None:
     """A change reaches a node's image a moment after its response."""
-    async with asyncio.timeout(TIMEOUT):
-        while await get(node, header) != status:
-            pass
+    await until(lambda: get(node, header), lambda seen: seen == status)
 
 
 def caller(directory: Path, name: str | None = None) -> ssl.SSLContext:
@@ -191,9 +190,9 @@ async def test_a_controller_takes_stored_users_and_certificates(start: Start, tm
     node = await start(WITHOUT_SASL | STORES | ACLS | own)
     names = (None, "unmapped", "bob", "ann")
     assert [await get(node, tls=caller(tmp_path, name)) for name in names] == [401, 401, 403, 200]
-    async with asyncio.timeout(TIMEOUT):
-        while await get(node, basic("ann", "a"), "/metrics", caller(tmp_path)) != 200:
-            pass
+    await until(
+        lambda: get(node, basic("ann", "a"), "/metrics", caller(tmp_path)), lambda status: status == 200
+    )
     assert await get(node, basic("ann", "wrong"), tls=caller(tmp_path, "ann")) == 401
     assert await get(node, basic("ann", "a")) == 426
 
@@ -233,9 +232,7 @@ async def test_a_new_mapping_rule_ends_a_certificates_login(start: Start, tmp_pa
     client = await node.connect("OPEN")
     response = await client.call(ApiKey.INCREMENTAL_ALTER_CONFIGS, 1, resources=[make(4, "1", [change])])
     assert response.responses[0].error_code == 0, response
-    async with asyncio.timeout(TIMEOUT):
-        while await get(node, tls=ann) != 401:
-            pass
+    await until(lambda: get(node, tls=ann), lambda status: status == 401)
 
 
 async def test_a_node_that_only_encrypts_asks_for_no_login(start: Start, tmp_path: Path) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import ssl
 from pathlib import Path
@@ -27,6 +26,7 @@ from metadata.configs.foreign_keys import foreign_keys
 from metadata.configs.keys import BROKER_KEYS
 from tests.security.links.test_http_logins import basic
 from tests.security.sasl.logins import PLAIN_MODULE
+from tests.waiting import until
 
 MARKER = "Marker7Marker7Marker7"
 SENSITIVE = sorted(name for name, key in {**foreign_keys(), **BROKER_KEYS}.items() if key.sensitive)
@@ -85,9 +85,12 @@ async def test_a_running_node_shows_no_secret(tmp_path: Path) -> None:
                 seen.append(await client.call(1, ApiKey.INCREMENTAL_ALTER_CONFIGS, request))
             describe = request_class(ApiKey.DESCRIBE_CONFIGS)
             asked = describe([describe.DescribeConfigsResource(BROKER, "1", None)], include_synonyms=True)
-            async with asyncio.timeout(60):
-                while "name='listener.name.node.plugin.password'" not in str(seen[-1]):
-                    seen.append(await client.call(1, ApiKey.DESCRIBE_CONFIGS, asked))
+
+            async def described() -> str:
+                seen.append(await client.call(1, ApiKey.DESCRIBE_CONFIGS, asked))
+                return str(seen[-1])
+
+            await until(described, lambda text: "name='listener.name.node.plugin.password'" in text)
 
         trusting = ssl.create_default_context(cadata=AUTHORITY.certificate_pem)
         async with aiohttp.ClientSession(f"https://{HOST}:{plan.nodes[0].node_port}") as http:

@@ -21,7 +21,8 @@ from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import build_batch
 from kraft.client.security.passwords import ScramLogin
 from kraft.server.broker.network import login, login_queue, logins
-from tests.security.sasl.logins import SHA_256, SHA_512, TIMEOUT, Client, RefusedError, RunningNode, frame
+from tests.security.sasl.logins import SHA_256, SHA_512, Client, RefusedError, RunningNode, frame
+from tests.waiting import until
 
 FAILED = "audit.login_failed"
 
@@ -213,8 +214,7 @@ async def test_half_a_login_ends_at_the_deadline(start: Any, logged: Any) -> Non
 async def test_a_refusal_is_held_back(start: Any, logged: Any) -> None:
     node = await start({"connection.failed.authentication.delay.ms": "600000"})
     guess = asyncio.create_task(node.logged_in("PLAIN", "ann", "wrong"))
-    while not logged(FAILED):
-        assert await (await node.logged_in("PLAIN", "ann", "a")).is_served()
+    await until(lambda: logged(FAILED))
     assert await (await node.logged_in("PLAIN", "ann", "a")).is_served()
     assert not guess.done()
     guess.cancel()
@@ -346,9 +346,7 @@ async def test_a_repeated_login_keeps_principal_and_mechanism(start: Any, logged
 async def test_an_expired_session_may_only_log_in_again(start: Any, logged: Any) -> None:
     node = await start({"connections.max.reauth.ms": "30"})
     idle, busy = [await node.logged_in("PLAIN", "ann", "a") for _ in range(2)]
-    async with asyncio.timeout(TIMEOUT):
-        while await busy.is_served():
-            pass
+    await until(busy.is_served, lambda is_served: not is_served)
     await idle.log_in("PLAIN", "ann", "a")
     assert [each["reason"][:23] for each in logged(FAILED)] == ["the session has expired"]
 

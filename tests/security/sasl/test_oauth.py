@@ -32,6 +32,7 @@ from kraft.server.security.sasl.signed_tokens import parse_key_set, verify
 from kraft.server.security.sasl.steps import Identity, Refused
 from metadata.image import EMPTY_IMAGE
 from tests.security.sasl.logins import TIMEOUT, RefusedError
+from tests.waiting import until
 
 NOW = 1_800_000_000
 KEYS = {name: ec.generate_private_key(ec.SECP256R1()) for name in ("old", "new")}
@@ -229,8 +230,7 @@ async def test_a_refresh_drops_a_key_that_left_the_file(tmp_path: Path) -> None:
         assert isinstance(await authenticator.check_bearer(fresh()), Identity)
         (draft := tmp_path / "draft").write_bytes(key_set("new"))
         draft.replace(path)
-        while isinstance(await authenticator.check_bearer(await asyncio.to_thread(fresh)), Identity):
-            pass
+        await until(lambda: authenticator.check_bearer(fresh()), lambda seen: not isinstance(seen, Identity))
 
 
 async def test_an_endpoint_with_tls_needs_a_trusted_certificate(tmp_path: Path) -> None:
@@ -267,8 +267,7 @@ async def test_a_listener_explains_a_refusal_and_waits_for_its_provider(
         with pytest.raises(asyncio.IncompleteReadError):  # an error code would end the client's attempts
             await log_in(fresh())
         endpoint.body = key_set("old")
-        while not logged("oauth.keys_read"):
-            await (await node.connect("OPEN")).is_served()
+        await until(lambda: logged("oauth.keys_read"))
         client, reply = await log_in(fresh(), "a=ann")
         assert (reply, await client.is_served()) == (b"", True)
         assert 500_000 < client.lifetime_ms <= 600_000

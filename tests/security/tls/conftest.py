@@ -1,11 +1,12 @@
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
+
+from tests.waiting import until
 
 
 class Log(logging.Handler):
@@ -14,21 +15,15 @@ class Log(logging.Handler):
     def __init__(self) -> None:
         super().__init__()
         self.records: list[logging.LogRecord] = []
-        self._grown = asyncio.Event()
 
     def emit(self, record: logging.LogRecord) -> None:
         self.records.append(record)
-        self._grown.set()
 
     def of(self, event: str) -> list[dict[str, Any]]:
         return [vars(each)["kraft_fields"] for each in self.records if each.getMessage() == event]
 
     async def until(self, event: str, count: int = 1) -> list[dict[str, Any]]:
-        async with asyncio.timeout(20):
-            while len(self.of(event)) < count:
-                self._grown.clear()
-                await self._grown.wait()
-        return self.of(event)
+        return await until(lambda: self.of(event), lambda found: len(found) >= count)
 
 
 @pytest.fixture

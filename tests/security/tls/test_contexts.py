@@ -28,7 +28,6 @@ from kraft.server.security.tls import node_tls
 from kraft.server.security.tls.names import subject_of
 from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.security.tls.settings import TlsError
-from tests.admin.support import until
 from tests.security.tls.conftest import Log
 from tests.security.tls.support import (
     JAVA,
@@ -43,6 +42,7 @@ from tests.security.tls.support import (
     signed,
     tls_config,
 )
+from tests.waiting import until
 
 NODE = node_identity()
 LOCKED = NODE.key.private_bytes(

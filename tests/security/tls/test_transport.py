@@ -29,6 +29,7 @@ from logstore.disk.storage import LocalStorage
 from logstore.segments.slices import LogSlice
 from tests.security.tls.conftest import Log
 from tests.security.tls.support import TIMEOUT, connected, context_of, tls_config
+from tests.waiting import until
 
 Handler = Callable[[ClientConnection, memoryview], Sequence[ResponsePart] | None]
 BYTES = random.Random(1).randbytes(6_000_000)
@@ -55,11 +56,6 @@ def framed(body: bytes) -> bytes:
 
 def echo(_connection: ClientConnection, frame: memoryview) -> list[ResponsePart]:
     return [bytes(frame)]
-
-
-async def until(condition: Callable[[], object]) -> None:
-    while not condition():  # noqa: ASYNC110 - the listeners have no event for their inner state
-        await asyncio.sleep(0)
 
 
 @contextlib.asynccontextmanager

@@ -11,10 +11,11 @@ from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import HOST, LocalCluster, plan_cluster
 from tests.admin.commands.clients.scenes import fill_topic, open_transaction
 from tests.admin.records.stored import has_records, transactions_ended
-from tests.admin.support import PATIENCE, only_kraft
+from tests.admin.support import only_kraft
 from tests.forked_nodes import FORKS
 from tests.sdk.servers.apache import BROKER_SETTINGS, KRAFT_AUTHORIZER, PASSWORD, USER
 from tests.sdk.servers.entering import entered
+from tests.waiting import PATIENCE
 
 
 @contextlib.asynccontextmanager

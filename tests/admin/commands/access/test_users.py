@@ -10,7 +10,8 @@ import pytest
 
 from cli.embedded import complete, run
 from cli.terminal.streams import Terminal
-from tests.admin.support import eventually, only_apache
+from tests.admin.support import only_apache
+from tests.waiting import eventually
 
 
 def credentials(cli, user: str) -> list[str]:

@@ -21,7 +21,7 @@ from kraft.admin.operations.topics.changes import create_topic
 from kraft.client.coordinators import CoordinatorType, top_error
 from kraft.client.producer import IdempotentProducer
 from kraft.client.transactions import TransactionalProducer, TransactionOptions
-from tests.admin.support import PATIENCE, until
+from tests.waiting import PATIENCE, until
 
 FIRST_TIME = 1_700_000_000_000
 """2023-11-14T22:13:20Z."""

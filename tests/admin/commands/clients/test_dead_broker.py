@@ -13,8 +13,8 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import fetch_topics
 from kraft.launch.local_cluster import plan_cluster
 from tests.admin.commands.clients.scenes import fill_topic
-from tests.admin.support import PATIENCE, until
 from tests.own_nodes import OwnNodes
+from tests.waiting import PATIENCE, until
 
 
 @pytest.mark.long

@@ -27,8 +27,9 @@ from kraft.client.producer import IdempotentProducer
 from tests.admin.commands.clients.scenes import FIRST_TIME, join_classic, open_transaction
 from tests.admin.console.calling import console_of
 from tests.admin.records.stored import transactions_ended
-from tests.admin.support import PATIENCE, only_kraft, until
+from tests.admin.support import only_kraft
 from tests.admin.top.seat import top
+from tests.waiting import PATIENCE, until
 
 
 def now_ms() -> int:

@@ -12,8 +12,9 @@ from interop.jvm import SHORT_LIVED, java
 from kraft.admin.operations.configs.changes import alter_configs
 from kraft.admin.operations.configs.reading import ConfigScope
 from kraft.admin.operations.groups.listing import find_group
-from tests.admin.support import only_apache, until
+from tests.admin.support import only_apache
 from tests.sdk.servers.apache import jars_of
+from tests.waiting import until
 
 
 @contextlib.asynccontextmanager

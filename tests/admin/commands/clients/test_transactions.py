@@ -17,9 +17,10 @@ from kraft.admin.operations.topics.offsets import LATEST, list_offsets
 from kraft.admin.operations.transactions import aborting
 from kraft.launch.local_cluster import plan_cluster
 from tests.admin.commands.clients.scenes import fill_topic, open_transaction, write_without_coordinator
-from tests.admin.support import PATIENCE, only_apache, until
+from tests.admin.support import only_apache
 from tests.own_nodes import OwnNodes
 from tests.sdk.servers.apache import BROKER_SETTINGS
+from tests.waiting import PATIENCE, until
 
 
 @pytest.fixture

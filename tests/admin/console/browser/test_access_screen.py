@@ -16,7 +16,7 @@ from tests.admin.console.browser.gestures import button, confirm, fill, link, op
 from tests.admin.console.browser.test_accessibility import violations
 from tests.admin.console.calling import console_of
 from tests.admin.secured import PASSWORD, SecuredCluster
-from tests.admin.support import PATIENCE
+from tests.waiting import PATIENCE
 
 pytestmark = pytest.mark.tools
 

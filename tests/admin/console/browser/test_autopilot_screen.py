@@ -15,8 +15,8 @@ from kraft.admin.operations.topics.changes import create_topic
 from kraft.launch.local_cluster import plan_cluster
 from tests.admin.console.browser.chromium import console_page, visit
 from tests.admin.console.browser.gestures import button
-from tests.admin.support import PATIENCE
 from tests.forked_nodes import forked_cluster
+from tests.waiting import PATIENCE
 
 pytestmark = pytest.mark.tools
 

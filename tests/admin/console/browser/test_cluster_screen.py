@@ -21,9 +21,10 @@ from tests.admin.console.browser.gestures import (
     link,
     rows,
 )
-from tests.admin.support import PATIENCE, only_kraft
+from tests.admin.support import only_kraft
 from tests.own_nodes import OwnNodes
 from tests.sdk.servers.apache_cluster import STEADY_SETTINGS
+from tests.waiting import PATIENCE
 
 pytestmark = pytest.mark.tools
 

@@ -32,10 +32,11 @@ from tests.admin.console.browser.gestures import (
     tab,
 )
 from tests.admin.console.browser.test_accessibility import violations
-from tests.admin.support import PATIENCE, only_kraft
+from tests.admin.support import only_kraft
 from tests.own_nodes import OwnNodes
 from tests.sdk.servers.apache import BROKER_SETTINGS
 from tests.sdk.servers.apache_cluster import STEADY_SETTINGS
+from tests.waiting import PATIENCE
 
 pytestmark = pytest.mark.tools
 

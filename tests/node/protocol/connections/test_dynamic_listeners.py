@@ -19,6 +19,7 @@ from kraft.client.cluster import ClusterClient
 from kraft.launch.children import reserve_port
 from metadata.controller.commands.all_commands import AlterConfigOp
 from tests.own_nodes import OwnNodes
+from tests.waiting import until
 
 SET, DELETE, APPEND, SUBTRACT = AlterConfigOp
 API_VERSIONS = bytes.fromhex("0000000a 0012 0000 00000007 0000")
@@ -42,10 +43,7 @@ async def alter(
 
 
 async def connect(port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    async with asyncio.timeout(20):
-        while True:
-            with contextlib.suppress(ConnectionRefusedError):
-                return await asyncio.open_connection("127.0.0.1", port)
+    return await until(lambda: asyncio.open_connection("127.0.0.1", port), despite=(ConnectionRefusedError,))
 
 
 async def test_a_listener_is_added_and_removed_also_across_a_restart(start_nodes: Start) -> None:

@@ -5,9 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 import socket
-import time
 from collections.abc import Callable, Iterator
-from typing import Any
 from urllib.request import urlopen
 
 import pytest
@@ -16,6 +14,7 @@ from kafkawire.apis import ApiKey
 from kraft.launch.local_cluster import plan_cluster
 from tests.forked_nodes import forked_cluster
 from tests.node.protocol.conftest import TIMEOUT, RunningBroker, Wire
+from tests.waiting import eventually
 
 TEST = ("client-id", "test")
 """The entity of each `Wire`."""
@@ -62,12 +61,6 @@ def metric(broker: RunningBroker, series: str) -> float:
     return float(found[1]) if found else 0.0
 
 
-def poll(condition: Callable[[], Any]) -> None:
-    deadline = time.monotonic() + TIMEOUT
-    while not condition():
-        assert time.monotonic() < deadline
-
-
 def throttle_of_produce(wire: Wire, topic: str, batch: bytes) -> int:
     number = wire.send_produce([(topic, 0, batch)])
     return int(wire.response(ApiKey.PRODUCE, 9, number).throttle_time_ms)
@@ -99,7 +92,7 @@ def test_a_muted_client_that_leaves_is_noticed_and_loses_no_record(
     leaving = connect()
     for number in range(50):
         leaving.send_produce([(topic, 0, batch(b"%1000d" % number))], acks=0)
-    poll(lambda: metric(broker, "kraft_quota_muted_connections"))
+    eventually(lambda: metric(broker, "kraft_quota_muted_connections"))
     reader = connect()
     assert len(reader.read(topic)) == 1
     leaving.socket.shutdown(socket.SHUT_WR)

@@ -9,8 +9,8 @@ from typing import Any
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode
 from kafkawire.records import DecodedRecord, build_batch
+from tests.waiting import eventually
 
-TIMEOUT = 15.0
 EARLIER_MS = time.time_ns() // 1_000_000 - 1_000_000
 
 
@@ -36,9 +36,7 @@ def test_old_values_go_and_the_newest_stay_where_they_are(wire: Any, make_topic:
     put(wire, topic, 10, (b"a", None), (b"c", b"last"))
     put(wire, topic, 11, (b"d", b"in the active segment"))
     expected = [(19, b"b", b"9"), (20, b"a", None), (21, b"c", b"last"), (22, b"d", b"in the active segment")]
-    deadline = time.monotonic() + TIMEOUT
-    while (found := read_all(wire, topic, 23)) and len(found) > len(expected):
-        assert time.monotonic() < deadline, f"still there: {found}"
+    found = eventually(lambda: read_all(wire, topic, 23), lambda found: len(found) <= len(expected))
     assert [(record.offset, record.key, record.value) for record in found] == expected
     assert wire.fetch_one(topic, 3).error_code == ErrorCode.NONE, "an offset in a gap can be asked for"
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 from uuid import UUID
 
@@ -11,6 +12,7 @@ import pytest
 
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.errors import ErrorCode
+from tests.waiting import eventually
 
 _names = itertools.count(1)
 
@@ -443,10 +445,8 @@ def test_a_join_waits_while_other_connections_go_on(connect: Callable[[], Any], 
         "protocols": [{"name": "range", "metadata": b"meta"}],
     }
     number = second.request(ApiKey.JOIN_GROUP, 9, group_id=group, member_id=given, **values)
-    reported = ErrorCode.NONE
-    while reported == ErrorCode.NONE:
-        beat = first.call(ApiKey.HEARTBEAT, 4, group_id=group, generation_id=1, member_id=member_id)
-        reported = beat.error_code
+    beat = partial(first.call, ApiKey.HEARTBEAT, 4, group_id=group, generation_id=1, member_id=member_id)
+    reported = eventually(lambda: beat().error_code)
     assert reported == ErrorCode.REBALANCE_IN_PROGRESS
     assert join(first, group, member_id).generation_id == 2
     assert second.response(ApiKey.JOIN_GROUP, 9, number).generation_id == 2

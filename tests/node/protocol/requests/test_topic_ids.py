@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 from uuid import UUID
 
@@ -10,6 +11,7 @@ import pytest
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
+from tests.waiting import eventually
 
 Batch = Callable[..., bytes]
 NEVER = UUID("00000000-0000-4000-8000-00000000dead").bytes
@@ -111,13 +113,13 @@ def test_an_id_that_no_topic_has(wire: Any, unharmed: str, batch: Batch, nobody:
     assert response.error_code == ErrorCode.UNKNOWN_TOPIC_ID
 
 
+def await_coordinator(wire: Any, group: str) -> None:
+    find = partial(wire.call, ApiKey.FIND_COORDINATOR, 4, key_type=0, coordinator_keys=[group])
+    eventually(find, lambda found: not found.coordinators[0].error_code)
+
+
 def test_internal_topics_are_closed_under_their_id_as_well(wire: Any, batch: Batch) -> None:
-    while (
-        wire.call(ApiKey.FIND_COORDINATOR, 4, key_type=0, coordinator_keys=["anybody"])
-        .coordinators[0]
-        .error_code
-    ):
-        pass
+    await_coordinator(wire, "anybody")
     internal = wire.topic_id("__consumer_offsets")
     refused = wire.produce(internal, batch(b"x"), version=13)
     assert refused.error_code == ErrorCode.INVALID_TOPIC_EXCEPTION
@@ -127,10 +129,7 @@ def test_offsets_belong_to_the_topic_of_the_id(
     wire: Any, topic: str, recreate: Callable[[str], None]
 ) -> None:
     group = f"group-of-{topic}"
-    while (
-        wire.call(ApiKey.FIND_COORDINATOR, 4, key_type=0, coordinator_keys=[group]).coordinators[0].error_code
-    ):
-        pass
+    await_coordinator(wire, group)
 
     def commit(topic_id: bytes, offset: int) -> int:
         part = {"partition_index": 0, "committed_offset": offset, "committed_metadata": ""}

@@ -19,6 +19,7 @@ from kafkawire.fetch import FetchResult
 from kafkawire.frequent.produce_client import encode_produce_request
 from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import build_batch, headers, records
+from tests.waiting import eventually
 
 TIMEOUT = 15.0
 READ_COMMITTED = 1
@@ -47,8 +48,8 @@ class Client:
 
     def start(self) -> None:
         """Find the coordinator, which creates `__transaction_state`, and initialise the producer."""
-        until(lambda: find(self.wire, self.transactional_id, 1) == ErrorCode.NONE)
-        reply = until(lambda: self._ready(self.init()))
+        eventually(lambda: find(self.wire, self.transactional_id, 1) == ErrorCode.NONE)
+        reply = eventually(lambda: self._ready(self.init()))
         self.producer_id, self.epoch = reply.producer_id, reply.producer_epoch
         self.sequences.clear()
 
@@ -112,7 +113,7 @@ class Client:
 
     def write(self, topic: str, *values: bytes) -> None:
         """Add the topic's first partition to the transaction, and write there."""
-        until(lambda: self.add((topic, 0)) == [ErrorCode.NONE])
+        eventually(lambda: self.add((topic, 0)) == [ErrorCode.NONE])
         for value in values:
             assert self.produce(topic, value).error_code == ErrorCode.NONE
 
@@ -124,17 +125,7 @@ class Client:
 
     def until_complete(self) -> None:
         """Wait until every partition knows how the last transaction ended."""
-        until(lambda: self.state().startswith("Complete"))
-
-
-def until(satisfied: Callable[[], Any]) -> Any:
-    """Poll the broker until the condition is true."""
-    deadline = time.monotonic() + TIMEOUT
-    while time.monotonic() < deadline:
-        response = satisfied()
-        if response:
-            return response
-    raise AssertionError("not in time")
+        eventually(self.state, lambda state: state.startswith("Complete"))
 
 
 def find(wire: Any, key: str, key_type: int) -> int:
@@ -320,7 +311,7 @@ def offset_of(client: Client, group: str, topic: str) -> tuple[int, int]:
 @pytest.fixture
 def group(client: Client) -> str:
     name = f"copying-{next(_numbers)}"
-    until(lambda: find(client.wire, name, 0) == ErrorCode.NONE)
+    eventually(lambda: find(client.wire, name, 0) == ErrorCode.NONE)
     return name
 
 
@@ -328,7 +319,7 @@ def group(client: Client) -> str:
 def test_offsets_count_when_their_transaction_does(
     client: Client, group: str, topic: str, commit: bool, expected: int
 ) -> None:
-    until(lambda: add_offsets(client, group) == ErrorCode.NONE)
+    eventually(lambda: add_offsets(client, group) == ErrorCode.NONE)
     assert commit_offset(client, group, topic) == ErrorCode.NONE
     assert offset_of(client, group, topic) == (-1, ErrorCode.UNSTABLE_OFFSET_COMMIT)
     assert client.end(commit=commit) == ErrorCode.NONE
@@ -340,7 +331,7 @@ def test_offsets_count_when_their_transaction_does(
 def test_offsets_of_a_partition_that_is_not_there_are_refused(
     client: Client, group: str, topic: str, partition: int
 ) -> None:
-    until(lambda: add_offsets(client, group) == ErrorCode.NONE)
+    eventually(lambda: add_offsets(client, group) == ErrorCode.NONE)
     refused = commit_offset(client, group, topic, partition=partition)
     assert refused == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     assert commit_offset(client, group, topic) == ErrorCode.NONE
@@ -360,7 +351,7 @@ def test_offsets_that_were_not_added_are_refused(
 def test_offsets_of_a_fenced_producer_or_a_stranger_are_refused(
     client: Client, group: str, topic: str
 ) -> None:
-    until(lambda: add_offsets(client, group) == ErrorCode.NONE)
+    eventually(lambda: add_offsets(client, group) == ErrorCode.NONE)
     stale = {"producer_epoch": client.epoch - 1}
     assert commit_offset(client, group, topic, **stale) == ErrorCode.INVALID_PRODUCER_EPOCH
     assert add_offsets(client, group, **stale) == ErrorCode.PRODUCER_FENCED
@@ -599,7 +590,7 @@ class NewClient(Client):
 
     def put(self, topic: str, *values: bytes, version: int = 12) -> None:
         for value in values:
-            result = until(lambda value=value: self._taken(topic, value, version))
+            result = eventually(lambda value=value: self._taken(topic, value, version))
             assert result.error_code == ErrorCode.NONE
 
     def _taken(self, topic: str, value: bytes, version: int) -> Any:
@@ -613,7 +604,7 @@ class NewClient(Client):
     def end_and_adopt(self, *, commit: bool) -> tuple[int, int]:
         """End the transaction and adopt the returned producer id and epoch; return the previous identity."""
         before = (self.producer_id, self.epoch)
-        reply = until(lambda: self._ready(self.finish(commit=commit)))
+        reply = eventually(lambda: self._ready(self.finish(commit=commit)))
         assert (reply.producer_id, reply.producer_epoch) == (self.producer_id, self.epoch + 1)
         self.epoch = reply.producer_epoch
         self.sequences.clear()
@@ -652,7 +643,7 @@ def test_transactions_follow_each_other_without_a_pause(
     for number in range(12):
         new_client.put(topic, b"%d" % number, b"%d again" % number)
         new_client.end_and_adopt(commit=number % 3 != 2)
-    until(lambda: committed(new_client.wire, topic).last_stable_offset == 36)
+    eventually(lambda: committed(new_client.wire, topic).last_stable_offset == 36)
     kept = [number for number in range(12) if number % 3 != 2]
     expected = [value for number in kept for value in (b"%d" % number, b"%d again" % number)]
     assert data_of(new_client.wire, committed(new_client.wire, topic)) == expected
@@ -662,20 +653,20 @@ def test_a_topic_id_does_as_well(new_client: NewClient, topic: str) -> None:
     topic_id = new_client.wire.topic_id(topic)
     new_client.put(topic_id, b"1", b"2", version=13)
     new_client.end_and_adopt(commit=True)
-    until(lambda: data_of(new_client.wire, committed(new_client.wire, topic)) == [b"1", b"2"])
+    eventually(lambda: data_of(new_client.wire, committed(new_client.wire, topic)) == [b"1", b"2"])
 
 
 def test_an_end_that_is_asked_for_again_has_the_same_response(new_client: NewClient, topic: str) -> None:
     new_client.put(topic, b"x")
     producer_id, epoch = new_client.end_and_adopt(commit=True)
     was = {"producer_id": producer_id, "producer_epoch": epoch}
-    again = until(lambda: new_client._ready(new_client.finish(commit=True, **was)))
+    again = eventually(lambda: new_client._ready(new_client.finish(commit=True, **was)))
     assert (again.producer_id, again.producer_epoch) == (producer_id, epoch + 1)
     assert new_client.finish(commit=False, **was).error_code == ErrorCode.INVALID_TXN_STATE
     new_client.put(topic, b"y")
     assert new_client.finish(commit=True, **was).error_code == ErrorCode.PRODUCER_FENCED
     new_client.end_and_adopt(commit=True)
-    until(lambda: data_of(new_client.wire, committed(new_client.wire, topic)) == [b"x", b"y"])
+    eventually(lambda: data_of(new_client.wire, committed(new_client.wire, topic)) == [b"x", b"y"])
 
 
 def test_a_record_that_comes_after_the_end_opens_nothing(new_client: NewClient, topic: str) -> None:
@@ -699,16 +690,16 @@ def test_a_transaction_to_which_nothing_was_added(new_client: NewClient, topic: 
     new_client.end_and_adopt(commit=False)
     new_client.put(topic, b"x")
     new_client.end_and_adopt(commit=True)
-    until(lambda: data_of(new_client.wire, committed(new_client.wire, topic)) == [b"x"])
+    eventually(lambda: data_of(new_client.wire, committed(new_client.wire, topic)) == [b"x"])
 
 
 def test_a_transaction_of_version_2_that_takes_too_long_can_only_be_aborted(
     new_client: NewClient, topic: str
 ) -> None:
-    reply = until(lambda: new_client._ready(new_client.init(transaction_timeout_ms=300)))
+    reply = eventually(lambda: new_client._ready(new_client.init(transaction_timeout_ms=300)))
     new_client.epoch = reply.producer_epoch
     new_client.put(topic, b"late")
-    until(lambda: new_client.state() == "CompleteAbort")
+    eventually(lambda: new_client.state() == "CompleteAbort")
     refused = new_client.produce(topic, b"later", version=12)
     assert refused.error_code == ErrorCode.INVALID_PRODUCER_EPOCH
     assert new_client.finish(commit=True).error_code == ErrorCode.PRODUCER_FENCED
@@ -722,9 +713,9 @@ def test_offsets_are_added_as_they_are_committed(
     new_client: NewClient, topic: str, commit: bool, expected: int
 ) -> None:
     group = f"copying-{next(_numbers)}"
-    until(lambda: find(new_client.wire, group, 0) == ErrorCode.NONE)
+    eventually(lambda: find(new_client.wire, group, 0) == ErrorCode.NONE)
     for _ in range(2):
-        until(
+        eventually(
             lambda: (
                 (code := commit_offset(new_client, group, topic, version=5)) == ErrorCode.NONE
                 or (code != ErrorCode.COORDINATOR_LOAD_IN_PROGRESS and pytest.fail(f"{code}"))
@@ -737,9 +728,9 @@ def test_offsets_are_added_as_they_are_committed(
 
 def test_offsets_are_committed_by_topic_id(new_client: NewClient, topic: str) -> None:
     group, topic_id = f"copying-{next(_numbers)}", UUID(bytes=new_client.wire.topic_id(topic))
-    until(lambda: find(new_client.wire, group, 0) == ErrorCode.NONE)
+    eventually(lambda: find(new_client.wire, group, 0) == ErrorCode.NONE)
     commit = partial(commit_offset, new_client, group, version=6)
-    until(lambda: commit(topic_id, member_id="m", generation_id=1) == ErrorCode.GROUP_ID_NOT_FOUND)
+    eventually(lambda: commit(topic_id, member_id="m", generation_id=1) == ErrorCode.GROUP_ID_NOT_FOUND)
     assert commit(UUID(int=1)) == ErrorCode.UNKNOWN_TOPIC_ID
     assert commit(topic_id, partition=9) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     assert commit(topic_id) == ErrorCode.NONE
@@ -786,7 +777,7 @@ def test_an_admin_client_aborts_what_nobody_ends(client: Client, topic: str, ver
     later.start()
     later.write(topic, b"later")
     assert later.end(commit=True) == ErrorCode.NONE
-    assert until(lambda: data_of(client.wire, committed(client.wire, topic))) == [b"later"]
+    assert eventually(lambda: data_of(client.wire, committed(client.wire, topic))) == [b"later"]
 
 
 def test_markers_that_are_refused(client: Client, topic: str) -> None:
