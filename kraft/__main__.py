@@ -36,9 +36,6 @@ def main() -> None:
     if isinstance(sys.stdout, io.TextIOWrapper):  # the locale may lack a character of a name
         sys.stdout.reconfigure(errors="backslashreplace")
     if sys.argv[1:2] == ["run"]:
-        from cli.deferred_modules import import_checksums
-
-        import_checksums()
         from cli.plain_arguments import read_arguments
 
         options = read_arguments(sys.argv[2:])

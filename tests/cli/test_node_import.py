@@ -10,10 +10,11 @@ from pathlib import Path
 
 import pytest
 
+from kraft.credentials.certificates import Validity, make_authority
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
 
 PROGRAM = """
-import json, os, sys
+import json, sys
 import cli.run
 assert "aiohttp" not in sys.modules, "too early: the configuration is read without it"
 from cli.node_import import import_node
@@ -21,29 +22,30 @@ assert callable(import_node())
 assert "cryptography" not in sys.modules
 assert "kraft.server.processes" not in sys.modules
 from aiohttp import connector
+import crc32c, importlib.metadata, ssl
+assert crc32c.__version__ == importlib.metadata.version("crc32c")
 print(json.dumps([
-    connector._SSL_CONTEXT_VERIFIED.cert_store_stats()["x509_ca"],
-    {name: os.environ.get(name) for name in ("SSL_CERT_FILE", "SSL_CERT_DIR")},
+    each.get_ca_certs() for each in (connector._SSL_CONTEXT_VERIFIED, ssl.create_default_context())
 ]))
+import cryptography.x509
 """
 
 
-@pytest.mark.parametrize("given", [{}, {"SSL_CERT_FILE": "/nowhere"}, {"SSL_CERT_DIR": "/nowhere"}])
 @pytest.mark.cluster
-def test_a_node_loads_no_certificate_authorities(given: dict[str, str]) -> None:
-    names = ("SSL_CERT_FILE", "SSL_CERT_DIR")
-    environment = {name: value for name, value in os.environ.items() if name not in names}
+def test_a_node_has_the_default_certificate_authorities(tmp_path: Path) -> None:
+    authority = tmp_path / "authority.pem"
+    authority.write_text(make_authority("a store", Validity.days(1)).certificate_pem)
     ran = subprocess.run(
         [sys.executable, "-c", PROGRAM],
         check=True,
         capture_output=True,
         text=True,
         cwd=Path(__file__).parents[2],
-        env=environment | given,
+        env=os.environ | {"SSL_CERT_FILE": str(authority)},
     )
-    loaded, left = json.loads(ran.stdout)
-    assert loaded == 0
-    assert left == {name: given.get(name) for name in names}, "as it was before"
+    of_aiohttp, of_python = json.loads(ran.stdout)
+    assert len(of_aiohttp) == 1
+    assert of_aiohttp == of_python
 
 
 NOT_WHILE_IDLE = (
@@ -55,28 +57,10 @@ NOT_WHILE_IDLE = (
     "rich",
     "typer",
     "yaml",
-    # imported by libraries, for features that a node does not use
-    "argparse",
-    "email.parser",
-    "email.policy",
-    "frozenlist._frozenlist",
-    "html",
-    "http.client",
-    "idna",
-    "importlib.metadata",
-    "urllib.request",
-    "zipfile",
     # the node's own code for later
     "kraft.sdk",
     "kraft.server.metrics",
     "kraft.server.joining.entry",
-    "kraft.server.broker.network.login",
-    "kraft.server.broker.network.tls_handshakes",
-    "kraft.server.broker.handlers.configs.client_quotas",
-    "kraft.server.broker.handlers.groups.join_group",
-    "kraft.server.broker.handlers.security.delegation_tokens",
-    "kraft.server.broker.handlers.topics.delete_topics",
-    "kraft.server.broker.handlers.transactions.end_txn",
 )
 LISTING_NODE = """
 import atexit, json, sys
@@ -96,23 +80,3 @@ async def test_an_idle_node_imports_nothing_that_it_does_not_use(tmp_path: Path)
     loaded = json.loads(process.log_path.read_text().partition("\nmodules ")[2].partition("\n")[0])
     assert "kraft.server.node" in loaded
     assert [name for name in NOT_WHILE_IDLE if name in loaded] == []
-
-
-@pytest.mark.cluster
-def test_libraries_work_with_their_deferred_modules() -> None:
-    program = """
-from cli.deferred_modules import import_checksums
-import_checksums()
-from cli.node_import import import_node
-import_node()
-import importlib.metadata, crc32c, yarl
-from aiohttp import helpers, web_protocol
-assert crc32c.crc32c(b"123456789") == 0xE3069283
-assert importlib.metadata.version("crc32c")[0].isdigit()
-assert web_protocol.html_escape("<") == "&lt;"
-assert isinstance(helpers.proxies_from_env(), dict)
-assert yarl.URL("http://b\\u00fccher.example").raw_host == "xn--bcher-kva.example"
-typed = type("Typed", (helpers.HeadersMixin,), {"_headers": {"Content-Type": "text/plain; charset=utf-8"}})()
-assert (typed.content_type, typed.charset) == ("text/plain", "utf-8")
-"""
-    subprocess.run([sys.executable, "-c", program], check=True, cwd=Path(__file__).parents[2])

@@ -98,8 +98,6 @@ def test_a_node_starts_without_the_code_for_scrapes_pushes_and_the_console() -> 
     lazy = {
         "kraft.server.metrics",
         "prometheus_client",
-        "kafkawire.protocol.telemetry",
-        "kraft.server.broker.monitoring.otlp",
         "kraft.admin.console.guard",
         "kraft.server.gateway.process",
     }

@@ -1,6 +1,6 @@
 """The autopilot's place in a controller: serves its calls, and runs its rounds while there is work.
 
-A standby controller, and a cluster without the autopilot and without a drain, run and import no round.
+A standby controller, and a cluster without the autopilot and without a drain, run no round.
 A standby only keeps the timers.
 """
 
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from kafkawire.private.autopilot import (
     DESCRIBE_AUTOPILOT,
@@ -23,22 +23,20 @@ from kafkawire.private.autopilot import (
 from kafkawire.private.call import Nothing
 from kraft.process.clock import Clock
 from kraft.process.events import Events
+from kraft.server.controller.autopilot_rounds import Rounds
 from kraft.server.controller.private_calls import serve_private
 from kraft.server.controller.service import ControllerService
 from kraft.server.controller.voter_manager import VoterManager
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
+from metadata.autopilot.memory import Memory
 from metadata.autopilot.settings import is_engaged
 from metadata.calls import REPLICA_SIZES, SizeReport
 from metadata.controller.commands.autopilot_commands import ReleaseTopic, SetDrain, SetPaused
 from metadata.controller.decision import ControllerConfig
 from metadata.log import Leadership
 from metadata.serde import from_wire
-
-if TYPE_CHECKING:
-    from kraft.server.controller.autopilot_rounds import Rounds
-    from metadata.autopilot.memory import Memory
 
 
 class Autopilot:
@@ -106,14 +104,12 @@ class Autopilot:
                 self.rounds.observe()
 
     def _new_memory(self) -> Memory:
-        from metadata.autopilot.memory import Memory
 
         memory, self._brokers = Memory(), None
         self._remember(memory, is_new_term=True)
         return memory
 
     def _new_rounds(self, memory: Memory) -> Rounds:
-        from kraft.server.controller.autopilot_rounds import Rounds
 
         return Rounds(self._service, self._voters, self._config, self._clock, self.begun, memory)
 

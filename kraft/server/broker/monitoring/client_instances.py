@@ -8,18 +8,16 @@ from __future__ import annotations
 import math
 from collections import OrderedDict
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from uuid import UUID
 
 import msgspec
 
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.protocol.telemetry.push_telemetry import PushTelemetryRequest
+from kraft.server.broker.monitoring.otlp import DataPoint
 from kraft.server.broker.monitoring.subscriptions import MetricsSubscriptions, WantedMetrics
-
-if TYPE_CHECKING:
-    from kafkawire.protocol.telemetry.push_telemetry import PushTelemetryRequest
-    from kraft.server.broker.monitoring.otlp import DataPoint
 
 MAX_INSTANCES: Final = 16_384
 """Kafka's limit. A further client evicts the least recently seen client."""

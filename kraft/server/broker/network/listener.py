@@ -12,7 +12,7 @@ import contextlib
 import socket
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from kraft.process.clock import SystemClock
 from kraft.process.events import Events
@@ -21,6 +21,7 @@ from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.connection_quota import UNLIMITED, ConnectionCounts, ConnectionQuota
 from kraft.server.broker.network.logins import Logins
 from kraft.server.broker.network.request_memory import RequestMemory
+from kraft.server.broker.network.tls_handshakes import Arrival, Handshake, Handshakes
 from kraft.server.broker.network.unread_responses import UnreadResponses
 from kraft.server.config.values import SecurityProtocol
 from kraft.server.security.audit import AuditLog
@@ -28,9 +29,6 @@ from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.system.open_files import FilesForClients, limit
 from kraft.server.transport.binding import bind_host, start_listening
 from kraft.server.transport.raw_sockets import next_connection
-
-if TYPE_CHECKING:
-    from kraft.server.broker.network.tls_handshakes import Handshakes
 
 IDLE_CHECKS: Final = 40
 """Checks of all connections per `connections.max.idle.ms`."""
@@ -98,8 +96,6 @@ class Listeners:
             self._tls_handshakes()
 
     def _tls_handshakes(self) -> Handshakes:
-        """A broker without a TLS listener does not load the code of handshakes."""
-        from kraft.server.broker.network.tls_handshakes import Handshakes
 
         assert self.tls is not None, "a TLS listener accepts nobody without its stores"
         assert self._audit is not None
@@ -225,8 +221,6 @@ class Listeners:
 
         begin: Callable[[], asyncio.BufferedProtocol] = connect
         if self._uses_tls(listener):
-            from kraft.server.broker.network.tls_handshakes import Arrival, Handshake
-
             begin = partial(Handshake, self._tls_handshakes(), Arrival(listener, connect, lost))
         try:
             await asyncio.get_running_loop().connect_accepted_socket(begin, accepted)

@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from kraft.process.clock import Clock
 from kraft.server.broker.network.connection import Dispatch
 from kraft.server.broker.network.dispatch import FrameHandler
+from kraft.server.broker.network.login import Login, SharedByLogins
+from kraft.server.broker.network.login_queue import LoginQueue
 from kraft.server.broker.network.login_report import LoginReport
 from kraft.server.broker.network.request_memory import RequestMemory
 from kraft.server.security.audit import AuditLog
 from kraft.server.security.sasl.authenticator import Authenticator
 from metadata.delta import MetadataDelta
-
-if TYPE_CHECKING:
-    from kraft.server.broker.network.login import Login, SharedByLogins
 
 STRANGERS_MEMORY: Final = 32 * 1024 * 1024
 """Bytes for the long requests of all who have not logged in. They take none of the other clients' memory."""
@@ -39,28 +38,24 @@ class Logins:
     ) -> None:
         self.report = LoginReport(authenticator.config.listeners, audit)
         self._authenticator = authenticator
-        self._dispatch, self._api_versions, self._clock = dispatch, api_versions, clock
-        self._shared: SharedByLogins | None = None
-
-    def begin(self, listener: str) -> Login:
-        """The gate of a new connection. The first call loads the code of logins."""
-        from kraft.server.broker.network.login import Login, SharedByLogins
-        from kraft.server.broker.network.login_queue import LoginQueue
-
-        self._shared = self._shared or SharedByLogins(
-            self._authenticator,
-            self._dispatch,
-            self._api_versions,
-            self._clock,
-            LoginQueue(self._clock.monotonic),
+        self._clock = clock
+        self._shared = SharedByLogins(
+            authenticator,
+            dispatch,
+            api_versions,
+            clock,
+            LoginQueue(clock.monotonic),
             RequestMemory(STRANGERS_MEMORY),
             self.report,
         )
+
+    def begin(self, listener: str) -> Login:
+        """The gate of a new connection."""
         return Login(self._authenticator.config.listeners[listener], self._shared)
 
     async def until_room(self) -> None:
         """Wait until a login may begin. Slow clients give way, so they cannot keep others out."""
-        strangers = self._shared.strangers if self._shared else {}
+        strangers = self._shared.strangers
         while len(strangers) >= MAX_STRANGERS:
             now = self._clock.monotonic()
             if slow := next((each for each in strangers if each.client_seconds(now) >= PATIENCE), None):
@@ -73,6 +68,6 @@ class Logins:
         old, new = delta.old, delta.new
         if new.scram_credentials is old.scram_credentials and new.delegation_tokens is old.delegation_tokens:
             return
-        admitted = self._shared.admitted if self._shared else {}
+        admitted = self._shared.admitted
         for login in [login for login, who in admitted.items() if self._authenticator.is_revoked(who)]:
             login.revoke()

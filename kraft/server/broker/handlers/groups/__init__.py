@@ -6,9 +6,19 @@ from collections.abc import Mapping
 
 from kafkawire.apis import ApiKey
 from kraft.server.broker.context import BrokerContext
-from kraft.server.broker.handlers.at_first_use import AtFirstUse
+from kraft.server.broker.handlers.groups.consumer_group_describe import ConsumerGroupDescribeHandler
+from kraft.server.broker.handlers.groups.consumer_group_heartbeat import ConsumerGroupHeartbeatHandler
+from kraft.server.broker.handlers.groups.delete_groups import DeleteGroupsHandler
+from kraft.server.broker.handlers.groups.describe_groups import DescribeGroupsHandler
+from kraft.server.broker.handlers.groups.find_coordinator import FindCoordinatorHandler
 from kraft.server.broker.handlers.groups.heartbeat import HeartbeatHandler
+from kraft.server.broker.handlers.groups.join_group import JoinGroupHandler
+from kraft.server.broker.handlers.groups.leave_group import LeaveGroupHandler
+from kraft.server.broker.handlers.groups.list_groups import ListGroupsHandler
 from kraft.server.broker.handlers.groups.offset_commit import OffsetCommitHandler
+from kraft.server.broker.handlers.groups.offset_delete import OffsetDeleteHandler
+from kraft.server.broker.handlers.groups.offset_fetch import OffsetFetchHandler
+from kraft.server.broker.handlers.groups.sync_group import SyncGroupHandler
 from kraft.server.broker.network.dispatch import FrameHandler, MessageHandler
 
 
@@ -23,19 +33,15 @@ def frame_handlers(context: BrokerContext) -> Mapping[ApiKey, FrameHandler]:
 def message_handlers(context: BrokerContext) -> Mapping[ApiKey, MessageHandler]:
     """Requests that are decoded as messages."""
     return {
-        ApiKey.OFFSET_FETCH: AtFirstUse("groups.offset_fetch:OffsetFetchHandler", context),
-        ApiKey.FIND_COORDINATOR: AtFirstUse("groups.find_coordinator:FindCoordinatorHandler", context),
-        ApiKey.JOIN_GROUP: AtFirstUse("groups.join_group:JoinGroupHandler", context),
-        ApiKey.LEAVE_GROUP: AtFirstUse("groups.leave_group:LeaveGroupHandler", context),
-        ApiKey.SYNC_GROUP: AtFirstUse("groups.sync_group:SyncGroupHandler", context),
-        ApiKey.DESCRIBE_GROUPS: AtFirstUse("groups.describe_groups:DescribeGroupsHandler", context),
-        ApiKey.LIST_GROUPS: AtFirstUse("groups.list_groups:ListGroupsHandler", context),
-        ApiKey.DELETE_GROUPS: AtFirstUse("groups.delete_groups:DeleteGroupsHandler", context),
-        ApiKey.OFFSET_DELETE: AtFirstUse("groups.offset_delete:OffsetDeleteHandler", context),
-        ApiKey.CONSUMER_GROUP_HEARTBEAT: AtFirstUse(
-            "groups.consumer_group_heartbeat:ConsumerGroupHeartbeatHandler", context
-        ),
-        ApiKey.CONSUMER_GROUP_DESCRIBE: AtFirstUse(
-            "groups.consumer_group_describe:ConsumerGroupDescribeHandler", context
-        ),
+        ApiKey.OFFSET_FETCH: OffsetFetchHandler(context),
+        ApiKey.FIND_COORDINATOR: FindCoordinatorHandler(context),
+        ApiKey.JOIN_GROUP: JoinGroupHandler(context),
+        ApiKey.LEAVE_GROUP: LeaveGroupHandler(context),
+        ApiKey.SYNC_GROUP: SyncGroupHandler(context),
+        ApiKey.DESCRIBE_GROUPS: DescribeGroupsHandler(context),
+        ApiKey.LIST_GROUPS: ListGroupsHandler(context),
+        ApiKey.DELETE_GROUPS: DeleteGroupsHandler(context),
+        ApiKey.OFFSET_DELETE: OffsetDeleteHandler(context),
+        ApiKey.CONSUMER_GROUP_HEARTBEAT: ConsumerGroupHeartbeatHandler(context),
+        ApiKey.CONSUMER_GROUP_DESCRIBE: ConsumerGroupDescribeHandler(context),
     }

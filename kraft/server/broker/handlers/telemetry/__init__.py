@@ -1,28 +1,19 @@
-"""Requests by which clients push their metrics (KIP-714). The first request imports the handlers."""
+"""Requests by which clients push their metrics (KIP-714)."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import cache, partial
+from functools import partial
 
 from kafkawire.apis import ApiKey
 from kraft.server.broker.context import BrokerContext
+from kraft.server.broker.handlers.telemetry.get_telemetry_subscriptions import get_telemetry_subscriptions
+from kraft.server.broker.handlers.telemetry.push_telemetry import PushTelemetryHandler
 from kraft.server.broker.network.dispatch import MessageHandler
 
 
 def message_handlers(context: BrokerContext) -> Mapping[ApiKey, MessageHandler]:
     """Requests that are decoded as messages."""
-    handlers = cache(partial(_load_handlers, context))
-    return dict.fromkeys(
-        (ApiKey.GET_TELEMETRY_SUBSCRIPTIONS, ApiKey.PUSH_TELEMETRY),
-        lambda request, message: handlers()[request.header.api_key](request, message),
-    )
-
-
-def _load_handlers(context: BrokerContext) -> Mapping[int, MessageHandler]:
-    from kraft.server.broker.handlers.telemetry.get_telemetry_subscriptions import get_telemetry_subscriptions
-    from kraft.server.broker.handlers.telemetry.push_telemetry import PushTelemetryHandler
-
     return {
         ApiKey.GET_TELEMETRY_SUBSCRIPTIONS: partial(get_telemetry_subscriptions, context),
         ApiKey.PUSH_TELEMETRY: PushTelemetryHandler(context),
