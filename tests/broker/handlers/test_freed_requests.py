@@ -15,7 +15,7 @@ from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode
 from kafkawire.records import build_batch
 from kraft.launch.local_cluster import plan_cluster
-from kraft.server.broker.handlers.records.record_work import USUAL_BYTES
+from kraft.server.broker.record_work import USUAL_BYTES
 from kraft.server.stepping import turns
 from tests.broker.handlers.test_requests_in_steps import BATCHES, ask
 from tests.own_nodes import OwnNodes

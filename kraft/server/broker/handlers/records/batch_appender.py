@@ -15,10 +15,10 @@ from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.records import sampling
 from kraft.server.broker.handlers.records.leader_hints import leader_hint
 from kraft.server.broker.handlers.records.produce_rights import check_batch
-from kraft.server.broker.handlers.records.record_work import RecordWork
 from kraft.server.broker.handlers.records.refused_batches import RefusedBatches
 from kraft.server.broker.network.dispatch import Request
 from kraft.server.broker.network.session import ClientSession
+from kraft.server.broker.record_work import RecordWork
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.log import LogAppendInfo, Origin
 from logstore.preparation import LongPreparation

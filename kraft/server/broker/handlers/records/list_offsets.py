@@ -29,8 +29,8 @@ from kafkawire.versions.offset_positions import (
 )
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.records.fetched import READ_COMMITTED
-from kraft.server.broker.handlers.records.record_work import RecordWork
 from kraft.server.broker.network.dispatch import Eventually, Request
+from kraft.server.broker.record_work import RecordWork
 from kraft.server.stepping.steps import Steps, collect
 from logstore.disk.storage import StorageError
 from logstore.log import TimestampOffset

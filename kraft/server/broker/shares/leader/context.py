@@ -9,7 +9,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from kraft.server.broker.context import BrokerContext
-from kraft.server.broker.handlers.records.record_work import RecordWork
+from kraft.server.broker.record_work import RecordWork
 from kraft.server.broker.shares.leader.stored_batches import KeptBytes
 from metadata.configs.share_settings import KnownShareSettings, ShareSettings
 from metadata.levels import SHARE_VERSION, level_of

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.context import BrokerContext
-from kraft.server.broker.handlers.records.record_work import RecordWork
+from kraft.server.broker.record_work import RecordWork
 from kraft.server.broker.shares.door import WRITE_DEAD_LETTERS
 from kraft.server.broker.transactions.markers import AwaitedCommit
 from kraft.server.transport.errors import PeerError
