@@ -1,0 +1,5 @@
+"""The cores of the group, transaction and share coordinators, and of share partitions.
+
+`placement` maps a group or transactional id to a partition of an internal topic. That partition's leader is
+the coordinator, and runs one shard for the partition. Begin with `decision`, then the subject's `shard`.
+"""

@@ -1,0 +1,1 @@
+"""The cores of a share partition's leader. Begin with `partition`."""

@@ -1,4 +1,4 @@
-"""ARCHITECTURE.md shows the layers that the import contracts enforce, and names files that exist."""
+"""ARCHITECTURE.md shows the layers that the import contracts enforce, and names code that exists."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = (ROOT / "ARCHITECTURE.md").read_text(encoding="utf-8")
+PACKAGES = ("coordinator", "kafkawire", "kraft", "logstore", "metadata", "replication")
 CONTRACTS = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]["importlinter"][
     "contracts"
 ]
@@ -21,14 +22,20 @@ def test_the_picture_of_the_layers_is_that_of_the_contracts() -> None:
 
 
 def test_every_file_and_folder_that_the_page_names_exists() -> None:
-    named = set(re.findall(r"`((?:\w+/)*\w+\.py|(?:\w+/){2,})`", PAGE))
-    assert len(named) > 30
+    named = set(re.findall(r"`((?:\w+/)+(?:\w+\.py)?)`", PAGE))
+    assert len(named) > 20
+    assert {name for name in named if not (ROOT / name).exists()} == set()
+
+
+def test_every_class_and_member_that_the_page_names_exists() -> None:
+    named = set(re.findall(r"`([A-Z][a-z]\w*)(?:\.(\w+))?`", PAGE))
+    assert len(named) > 20
+    paths = [path for package in PACKAGES for path in (ROOT / package).rglob("*.py")]
+    source = "".join(path.read_text(encoding="utf-8") for path in paths)
+    classes = re.findall(r"^class (\w+)(.*\n(?:[ )].*\n|\n)*)", source, re.MULTILINE)
     there = {
-        path.relative_to(ROOT).as_posix()
-        for folder in ROOT.iterdir()
-        if folder.name.isidentifier()
-        for path in folder.rglob("*.py")
+        (name, member)
+        for name, body in classes
+        for member in ("", *re.findall(r"(?:def |^    |self\.)(\w+)(?:\(|:| =)", body, re.MULTILINE))
     }
-    folders = {f"{Path(path).parent.as_posix()}/" for path in there}
-    missing = {name for name in named if not any(f"/{path}".endswith(f"/{name}") for path in there | folders)}
-    assert not missing
+    assert named - there == set()

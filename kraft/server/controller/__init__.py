@@ -1,0 +1,1 @@
+"""The shell around `metadata.controller` and the quorum. Begin with `service`."""

@@ -1,0 +1,1 @@
+"""Clients' connections: listeners, TLS, logins, frames and responses. Begin with `connection`."""
