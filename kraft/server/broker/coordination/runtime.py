@@ -40,6 +40,7 @@ from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.coordination.host import Host, as_coordinator, resolve, room_in
 from kraft.server.broker.coordination.replaying import replay_log
+from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.budgets import PASS_BUDGET
 from logstore.disk.storage import StorageError, StorageFullError
 from replication.leader import LeaderRole
@@ -349,10 +350,10 @@ class CoordinatorRuntime(Generic[S]):
     async def _load(self, loading: _Loading) -> None:
         if loading.delay:
             await asyncio.sleep(loading.delay)
-        backoff = BACKOFF
+        backoff = Backoff(BACKOFF, 60 * BACKOFF)
         while await self._load_once(loading):
-            await asyncio.sleep(backoff)  # a corrupt segment is about to be repaired
-            backoff = min(2 * backoff, 60 * BACKOFF)
+            pause = backoff.next()  # a corrupt segment is about to be repaired
+            await asyncio.sleep(pause)
 
     async def _load_once(self, loading: _Loading) -> bool:
         """Replay the log and start the shard; return True if the load must be retried."""

@@ -23,6 +23,7 @@ from kraft.process.events import Events
 from kraft.server.config.sasl_model import KeySource, OAuthConfig
 from kraft.server.security.sasl.signed_tokens import PublicKey, lacks_key, parse_key_set, verify
 from kraft.server.security.sasl.steps import Identity, Refused
+from kraft.server.stepping.backoff import Backoff
 
 MAX_BYTES: Final = 1024 * 1024
 READ_TIMEOUT: Final = 10.0
@@ -67,7 +68,7 @@ class ProviderKeys:
     async def run(self) -> None:
         """Read the keys again and again, until cancelled."""
         source = self.source
-        backoff = source.backoff
+        backoff = Backoff(source.backoff, source.max_backoff)
         while True:
             self._begun += 1
             self._wanted.clear()
@@ -76,14 +77,14 @@ class ProviderKeys:
             self._reading_ends.set()
             self._reading_ends = asyncio.Event()
             if self._failure is None:
-                backoff, gap = source.backoff, min(MIN_READ_GAP, source.refresh)
+                backoff.reset()
+                gap = min(MIN_READ_GAP, source.refresh)
                 await asyncio.sleep(gap)
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(min(source.refresh - gap, _LONGEST_WAIT)):
                         await self._wanted.wait()
             else:
-                await asyncio.sleep(min(backoff, source.max_backoff))
-                backoff = min(2 * backoff, source.max_backoff)
+                await asyncio.sleep(backoff.next())
 
     async def _refresh(self) -> None:
         url = self.source.url

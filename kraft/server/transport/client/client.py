@@ -14,6 +14,7 @@ import msgspec
 from yarl import URL
 
 from kraft.process.events import Events
+from kraft.server.stepping.backoff import Backoff
 from kraft.server.transport import bulk, handshake
 from kraft.server.transport.bug_log import BugLog
 from kraft.server.transport.client.channel import Channel
@@ -239,7 +240,7 @@ class Peer:
                 raise PeerUnavailable(f"node {self._peer_id} is not connected: {reason}")
 
     async def _stay_connected(self) -> None:
-        delay = self._options.backoff_min
+        backoff = Backoff(self._options.backoff_min, self._options.backoff_max)
         while True:
             self._skip_backoff.clear()
             try:
@@ -249,12 +250,11 @@ class Peer:
             except PeerError as error:
                 self._log(error)
                 self._state = Down(error)
-                await self._back_off(delay)
-                delay = min(delay * 2, self._options.backoff_max)
+                await self._back_off(backoff.next())
             else:
-                delay = self._options.backoff_min
+                backoff.reset()
                 await self._use(connection)
-                await self._back_off(delay)
+                await self._back_off(self._options.backoff_min)
 
     async def _dial_until_moved(self) -> PeerConnection | None:
         """Connect to the peer's current address; None if the peer moved meanwhile. Raises PeerError."""
