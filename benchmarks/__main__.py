@@ -17,12 +17,10 @@ import sys
 import time
 from pathlib import Path
 
-from benchmarks import baseline, machine
+from benchmarks import machine, page
 from benchmarks.bench import Bench
 from benchmarks.figures import Figure, text_table
-from benchmarks.page import markdown_tables
 from benchmarks.profiles import Profiles
-from interop.targets import Unavailable
 
 MEASURED = (
     "throughput",
@@ -72,17 +70,18 @@ def arguments() -> argparse.Namespace:
     parser.add_argument(
         "--beside-kafka",
         action="store_true",
-        help="one table of ratios to Apache Kafka, in about 7 minutes; needs Java 17 and Maven",
+        help="only the comparison with Apache Kafka; needs Java 17 and Maven",
     )
     parser.add_argument("--quick", action="store_true", help="fewer records and rounds; rougher figures")
     parser.add_argument("--json", type=Path, metavar="FILE", help="also write the figures to this file")
-    parser.add_argument("--markdown", action="store_true", help="print the tables of docs/benchmarks.md")
     parser.add_argument(
-        "--from-json",
-        type=Path,
-        action="append",
-        metavar="FILE",
-        help="print saved figures instead of measuring; a later file replaces the benchmarks that it has",
+        "--markdown",
+        action="store_true",
+        help="print tables as in docs/benchmarks.md; by default, that page's",
+    )
+    parser.add_argument("--write-page", action="store_true", help="renew the tables of docs/benchmarks.md")
+    parser.add_argument(
+        "--from-json", type=Path, metavar="FILE", help="use the figures of a saved run instead of measuring"
     )
     parser.add_argument(
         "--directory", type=Path, help="where nodes keep their data; default: a temporary one"
@@ -96,61 +95,57 @@ def arguments() -> argparse.Namespace:
         parser.error(f"unknown: {', '.join(sorted(unknown))}; there are {', '.join(NAMES)}")
     if chosen.beside_kafka and "beside_kafka" not in chosen.names:
         chosen.names.append("beside_kafka")
+    if chosen.write_page and chosen.names:
+        parser.error("--write-page takes no names: the page comes from one run of all its benchmarks")
+    chosen.markdown |= chosen.write_page
+    chosen.names = chosen.names or list(page.SUBJECTS if chosen.markdown else NAMES)
     return chosen
 
 
-async def run(bench: Bench, names: list[str], figures: list[Figure]) -> None:
-    """Run the benchmarks in turn. `figures` keeps the earlier results if a benchmark fails."""
-    for name in names:
-        module = importlib.import_module(f"benchmarks.{'admin' if name in ADMIN else 'measured'}.{name}")
-        print(f"{name}: {(inspect.getdoc(module) or '').splitlines()[0]}", flush=True)
-        try:
-            figures += [dataclasses.replace(each, benchmark=name) for each in await module.measure(bench)]
-        except (baseline.MissingError, Unavailable) as error:
-            bench.say(f"left out: {error}")
-
-
-def saved(files: list[Path]) -> tuple[list[Figure], str]:
-    """The figures in files of `--json`, and their machines. The last file with a benchmark wins."""
+def run(bench: Bench, names: list[str], file: Path | None) -> tuple[list[Figure], str]:
+    """Run the benchmarks in turn, and return the figures and the machine. `file` is renewed after each."""
+    # An installed node has cached bytecode, so compilation must not count as startup time.
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+    described = machine.describe() + (", with `--quick`" if bench.quick else "")
     figures: list[Figure] = []
-    machines: list[str] = []
-    for file in files:
-        document = json.loads(file.read_text(encoding="utf-8"))
-        newer = [Figure.from_json(each) for each in document["figures"]]
-        replaced = {figure.benchmark for figure in newer}
-        figures = [figure for figure in figures if figure.benchmark not in replaced] + newer
-        machines.append(document["machine"] + (", with `--quick`" if document["quick"] else ""))
-    first = machines[0].split(", ")
-    later = (", ".join(fact for fact in each.split(", ") if fact not in first) for each in machines[1:])
-    return figures, "; in another run ".join([machines[0], *filter(None, dict.fromkeys(later))])
+    for name in names:
+        started = time.monotonic()
+        with bench.attempt(name):
+            module = importlib.import_module(f"benchmarks.{'admin' if name in ADMIN else 'measured'}.{name}")
+            print(f"{name}: {(inspect.getdoc(module) or '').splitlines()[0]}", flush=True)
+            figures += [
+                dataclasses.replace(each, benchmark=name) for each in asyncio.run(module.measure(bench))
+            ]
+        bench.say(f"took {time.monotonic() - started:.0f} s")
+        if file is not None:
+            rows = [figure.as_json() for figure in figures]
+            document = {"machine": described, "quick": bench.quick, "figures": rows}
+            file.write_text(json.dumps(document, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
+    return figures, described
 
 
 def main() -> int:
-    """Return the exit status. A missed bound still gives 0, since the machine may be loaded."""
+    """Return 1 if a benchmark has failed. A missed bound gives 0, since the machine may be loaded."""
     chosen = arguments()
-    table = markdown_tables if chosen.markdown else text_table
-    if chosen.from_json:
-        figures, described = saved(chosen.from_json)
-        figures = [figure for figure in figures if not chosen.names or figure.benchmark in chosen.names]
-        print(f"{table(figures)}\n\nMachine: {described}.")
-        return 0
-    # An installed node has cached bytecode, so compilation must not count as startup time.
-    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     profiles = Profiles(chosen.profile, chosen.clock) if chosen.profile else None
     bench = Bench(chosen.quick, chosen.directory, profiles)
-    described, started = machine.describe(), time.monotonic()
-    figures = []
-    try:
-        asyncio.run(run(bench, chosen.names or list(NAMES), figures))
-    finally:
-        took = time.monotonic() - started
-        print(f"took {took:.0f} s\n\n{table(figures)}\n\nMachine: {described}.", flush=True)
-        if chosen.json is not None:
-            rows = [figure.as_json() for figure in figures]
-            document = {"machine": described, "quick": chosen.quick, "figures": rows}
-            text = json.dumps(document, indent=2, ensure_ascii=False)
-            chosen.json.write_text(f"{text}\n", encoding="utf-8")
-    return 0
+    if chosen.from_json:
+        document = json.loads(chosen.from_json.read_text(encoding="utf-8"))
+        figures = [
+            Figure.from_json(each) for each in document["figures"] if each["benchmark"] in chosen.names
+        ]
+        described = document["machine"]
+    else:
+        figures, described = run(bench, chosen.names, chosen.json)
+    if chosen.markdown:
+        print(tables := page.markdown_tables(figures, chosen.names, described))
+        if chosen.write_page:
+            page.PAGE.write_text(page.with_tables(page.PAGE.read_text("utf-8"), tables), "utf-8")
+    else:
+        print(f"\n{text_table(figures)}\n\nMachine: {described}.")
+    for failure in bench.failures:
+        print(f"failed: {failure}", file=sys.stderr)
+    return 1 if bench.failures else 0
 
 
 if __name__ == "__main__":

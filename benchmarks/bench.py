@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import shutil
 import tempfile
 import time
+import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -14,8 +16,12 @@ from pathlib import Path
 from benchmarks.figures import Figure
 from benchmarks.machine import Cpu, CpuMeter
 from benchmarks.profiles import Profiles
+from interop.targets import Unavailable
 from kraft.launch.children import reserve_port
-from kraft.launch.local_cluster import ClusterPlan, LocalCluster, NodePlan, kraft_program, plan_cluster
+from kraft.launch.local_cluster import ClusterPlan, LocalCluster, NodePlan, plan_cluster
+
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "kraft-node"
+"""The folder for downloads, which all checkouts share."""
 
 
 @dataclass(slots=True)
@@ -38,6 +44,7 @@ class Bench:
     quick: bool
     parent: Path | None
     profiles: Profiles | None
+    failures: list[str] = field(default_factory=list)
 
     def rounds(self, full: int, quick: int) -> int:
         """Number of repetitions."""
@@ -46,6 +53,17 @@ class Bench:
     def say(self, text: str) -> None:
         """Print a progress message."""
         print(f"  {text}", flush=True)
+
+    @contextlib.contextmanager
+    def attempt(self, title: str) -> Iterator[None]:
+        """Report a failure of the block in `failures`, and let the run go on."""
+        try:
+            yield
+        except Unavailable as error:
+            self.say(f"left out: {error}")
+        except Exception as error:  # noqa: BLE001 - one measurement must not cost the others' figures
+            traceback.print_exc()
+            self.failures.append(f"{title}: {error!r}")
 
     @contextlib.contextmanager
     def directory(self) -> Iterator[Path]:
@@ -57,32 +75,24 @@ class Bench:
             shutil.rmtree(path)
 
     def cluster(
-        self,
-        controllers: int,
-        brokers: int,
-        settings: Mapping[str, str] | None = None,
-        program: Sequence[str] = (),
+        self, controllers: int, brokers: int, settings: Mapping[str, str] | None = None
     ) -> contextlib.AbstractAsyncContextManager[LocalCluster]:
-        """A running cluster of processes, killed afterwards. `program` replaces this version's command."""
-        return self.planned(partial(plan_cluster, controllers, brokers), settings, program)
+        """A running cluster of processes, killed afterwards."""
+        return self.planned(partial(plan_cluster, controllers, brokers), settings)
 
     def combined(
-        self, nodes: int, settings: Mapping[str, str] | None = None, program: Sequence[str] = ()
+        self, nodes: int, settings: Mapping[str, str] | None = None
     ) -> contextlib.AbstractAsyncContextManager[LocalCluster]:
         """As `cluster`, with nodes that have both roles."""
-        return self.planned(partial(plan_combined, nodes), settings, program)
+        return self.planned(partial(plan_combined, nodes), settings)
 
     @contextlib.asynccontextmanager
     async def planned(
-        self,
-        plan: Callable[[Path], ClusterPlan],
-        settings: Mapping[str, str] | None = None,
-        program: Sequence[str] = (),
+        self, plan: Callable[[Path], ClusterPlan], settings: Mapping[str, str] | None = None
     ) -> AsyncIterator[LocalCluster]:
         """As `cluster`, with the nodes that `plan` places in a directory."""
         with self.directory() as directory:
-            command = (lambda _: program) if program else kraft_program
-            async with LocalCluster(plan(directory), settings, command) as cluster:
+            async with LocalCluster(plan(directory), settings) as cluster:
                 await cluster.start()
                 yield cluster
 

@@ -5,17 +5,28 @@ from __future__ import annotations
 import dataclasses
 import math
 import statistics
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
+
+
+@dataclass(frozen=True, slots=True)
+class Other:
+    """The same quantity for another product or setup. `bound` applies to the ratio.
+
+    `value` is None if the product has not kept up with the load, so that no ratio exists.
+    """
+
+    name: str
+    value: float | None
+    bound: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Figure:
     """One measured number.
 
-    `bound` is its maximum, or its minimum with `at_least`; None for informational figures.
-    `beside` names the other library, if the figure is a ratio to the SDK's preceding figure.
+    `bound` is its maximum; None for informational figures. With `at_least`, all bounds are minimums.
     `benchmark` names the module that has measured the figure.
     """
 
@@ -25,49 +36,64 @@ class Figure:
     bound: float | None = None
     note: str = ""
     at_least: bool = False
-    beside: str = ""
+    beside: tuple[Other, ...] = ()
     benchmark: str = ""
 
-    @property
-    def verdict(self) -> str:
-        """`met`, `missed`, or nothing where there is no bound."""
-        if self.bound is None:
-            return ""
-        kept = self.value >= self.bound if self.at_least else self.value <= self.bound
-        return "met" if kept else "missed"
+    def ratio(self, other: float) -> float:
+        """This figure divided by another value. Both count as printed, so the ratio follows from its row."""
+        return _rounded(self.value) / _rounded(other) if other else math.inf
 
-    def cells(self) -> tuple[str, str, str, str, str]:
-        """The row of the table: figure, measured, bound, verdict, note."""
-        sign = "≥" if self.at_least else "≤"
-        bound = "" if self.bound is None else f"{sign} {shown(self.bound)} {self.unit}"
-        return self.name, f"{shown(self.value)} {self.unit}", bound, self.verdict, self.note
+    def judged(self, value: float, bound: float | None) -> tuple[str, str]:
+        """The bound with its sign, and `met` or `missed`. Both are empty without a bound."""
+        if bound is None:
+            return "", ""
+        is_met = value >= bound if self.at_least else value <= bound
+        return f"{'≥' if self.at_least else '≤'} {shown(bound)}", "met" if is_met else "missed"
+
+    def rows(self) -> Iterator[tuple[str, ...]]:
+        """The rows of the terminal's table: this figure, and then its ratios."""
+        yield self.name, f"{shown(self.value)} {self.unit}", *self.judged(self.value, self.bound), self.note
+        for other in self.beside:
+            if other.value is None:
+                yield f"  {other.name}", BEHIND, "", "", ""
+            else:
+                name, ratio = (
+                    f"  over {shown(other.value)} {self.unit} of {other.name}",
+                    self.ratio(other.value),
+                )
+                yield name, f"{shown(ratio)} times", *self.judged(ratio, other.bound), ""
 
     def as_json(self) -> dict[str, object]:
         """All fields and the verdict, for `json.dump`."""
-        return {**dataclasses.asdict(self), "verdict": self.verdict}
+        return {**dataclasses.asdict(self), "verdict": self.judged(self.value, self.bound)[1]}
 
     @classmethod
     def from_json(cls, saved: Mapping[str, Any]) -> Figure:
         """The inverse of `as_json`."""
-        return cls(**{name: value for name, value in saved.items() if name != "verdict"})
+        fields = {name: value for name, value in saved.items() if name not in ("verdict", "beside")}
+        return cls(**fields, beside=tuple(Other(**each) for each in saved["beside"]))
 
 
-def ratio(
+def compared(
     name: str,
-    own: Sequence[float],
-    other: Sequence[float],
     unit: str,
+    own: Sequence[float],
+    other: str,
+    theirs: Sequence[float],
     bound: float | None = None,
-    note: str = "",
     *,
     at_least: bool = False,
 ) -> Figure:
-    """The median of the rounds' ratios. The note begins with the median of each side, in `unit`."""
-    value = statistics.median(each / theirs for each, theirs in zip(own, other, strict=True))
-    sides = f"{shown(statistics.median(own))} against {shown(statistics.median(other))} {unit}"
-    return Figure(name, value, "times", bound, f"{sides}; {note}" if note else sides, at_least)
+    """The median of some rounds, beside the median of `other`. `bound` applies to the ratio."""
+    beside = Other(other, statistics.median(theirs), bound)
+    return Figure(name, statistics.median(own), unit, at_least=at_least, beside=(beside,))
 
 
+def _rounded(value: float) -> float:
+    return float(f"{value:.3g}")
+
+
+BEHIND = "did not keep up"
 HEADINGS = ("figure", "measured", "bound", "", "how")
 
 
@@ -76,13 +102,13 @@ def shown(value: float) -> str:
     if value == 0 or not math.isfinite(value):
         return f"{value:.0f}"
     digits = max(0, 2 - math.floor(math.log10(abs(value))))
-    text = f"{value:,.{digits}f}"
+    text = f"{_rounded(value):,.{digits}f}"
     return text.rstrip("0").rstrip(".") if "." in text else text
 
 
 def text_table(figures: Sequence[Figure]) -> str:
     """The table for a terminal."""
-    rows = [HEADINGS, *(figure.cells() for figure in figures)]
+    rows = [HEADINGS, *(row for figure in figures for row in figure.rows())]
     widths = [max(len(row[column]) for row in rows) for column in range(len(HEADINGS))]
     right = (False, True, True, False, False)
     lines = [

@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
+from kraft.version import __version__
+
 _TICKS = os.sysconf("SC_CLK_TCK")
 
 
@@ -91,7 +93,7 @@ def busy_cores(seconds: float = 2.0) -> float:
 
 
 def describe() -> str:
-    """One line: processor, cores, memory, kernel, Python, event loop, client and background load."""
+    """One line: processor, cores, memory, kernel, versions and background load."""
     model = platform.machine()
     for line in Path("/proc/cpuinfo").read_text().splitlines():
         if line.startswith("model name"):
@@ -104,8 +106,9 @@ def describe() -> str:
         f"{pages / 2**30:.0f} GiB",
         f"Linux {platform.release()}",
         f"Python {platform.python_version()}",
+        f"kraft-node {__version__}",
         event_loop(),
         f"confluent-kafka {importlib.metadata.version('confluent-kafka')}",
-        f"others keep {busy_cores():.1f} cores busy",
+        f"{busy_cores():.1f} cores busy before the run",
     )
     return ", ".join(parts)

@@ -1,92 +1,85 @@
-"""The tables of docs/benchmarks.md: one table for each subject."""
+"""The tables of docs/benchmarks.md, from the figures of one run."""
 
 from __future__ import annotations
 
+import itertools
+import textwrap
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 
-from benchmarks.figures import Figure, shown
+from benchmarks.figures import BEHIND, Figure, shown
+
+PAGE = Path(__file__).parents[1] / "docs" / "benchmarks.md"
+BEGIN, END = "<!-- written by `make bench ARGS=--write-page`: begin -->", "<!-- written: end -->"
 
 SUBJECTS = {
-    "Beside Apache Kafka": ("beside_kafka",),
-    "Throughput and latency": (
-        "throughput",
-        "small_requests",
-        "acls",
-        "replicated",
-        "replication_cost",
-        "tailing",
-        "long_line",
-        "tls",
-    ),
-    "All cores of a machine": ("processes",),
-    "Failover": ("failover", "paused_leader"),
-    "The autopilot": ("autopilot",),
-    "Start and memory": ("startup", "idle_memory"),
-    "Many partitions": ("many_partitions", "large_restarts", "punctuality"),
-    "Metadata, groups and transactions": ("metadata_commit", "groups", "transactions"),
-    "Queues": ("queues",),
-    "Celery beside Redis": ("celery_tasks",),
-    "Requests at their limits": ("loop_holds",),
-    "The SDK beside other Python clients": ("clients",),
-    "Reading into Arrow": ("arrow",),
-    "The test kit": ("test_kit",),
-    "Commands and searches": ("command_start", "record_filter", "console_messages"),
-    "Administration of 10,000 partitions": ("large_cluster", "as_code", "scrapes"),
+    "beside_kafka": "Beside Apache Kafka",
+    "paused_leader": "A paused leader",
+    "large_restarts": "Restarts with many partitions",
+    "queues": "Queues",
+    "celery_tasks": "Celery beside Redis",
+    "transactions": "Transactions",
+    "arrow": "Reading into Arrow",
+    "clients": "The SDK beside other Python clients",
 }
-"""The benchmarks under each heading."""
+"""The benchmarks of the page, with their headings. No two of them measure the same quantity."""
 
-_Row = Sequence[str]
+HEADLINES = (
+    "one node, bulk: produce",
+    "one node, bulk: consume",
+    "one node, single records: p50",
+    "one node: start to the first record",
+    "one node: idle memory",
+    "3 replicas, bulk: produce",
+    "3 replicas, single records: p50",
+    "3 replicas, single records: CPU",
+    "3 replicas: a producer's wait after its leader is killed, median",
+    "queue, fetches of 500 records: acknowledged records",
+    "4,000 partitions: all nodes start and take writes",
+)
+"""The figures of the first table."""
 
 
-def markdown_tables(figures: Sequence[Figure]) -> str:
-    """A heading and a table for each subject that has figures."""
-    parts = []
-    for subject, benchmarks in SUBJECTS.items():
-        if own := [figure for name in benchmarks for figure in figures if figure.benchmark == name]:
-            head, *rows = _rows(own)
-            rule = ["---", *["---:"] * (len(head) - 1)]
-            parts += [f"### {subject}", "\n".join(f"| {' | '.join(row)} |" for row in (head, rule, *rows))]
+def markdown_tables(figures: Sequence[Figure], names: Sequence[str], machine: str) -> str:
+    """The first table, the machine, and a section for each of the named benchmarks."""
+    first = [figure for name in HEADLINES for figure in figures if figure.name == name]
+    parts = [_table(first, with_ratios=False)] if first else []
+    parts.append(textwrap.fill(f"Machine: {machine}.", 110, break_on_hyphens=False))
+    for name in names:
+        own = [figure for figure in figures if figure.benchmark == name]
+        tables = [_table(list(some)) for _, some in itertools.groupby(own, lambda each: bool(each.beside))]
+        parts += [f"## {SUBJECTS.get(name, name)}", *(tables or ["Not measured in this run."])]
     return "\n\n".join(parts)
 
 
-def _rows(figures: Sequence[Figure]) -> Iterator[_Row]:
-    if figures[0].benchmark == "beside_kafka":
-        return _ratios(figures)
-    return _comparisons(figures) if any(figure.beside for figure in figures) else _bounds(figures)
+def with_tables(page: str, tables: str) -> str:
+    """The text of the page, with new tables between its two marks."""
+    return f"{page[: page.index(BEGIN)]}{BEGIN}\n\n{tables}\n\n{page[page.index(END) :]}"
 
 
-def _ratios(figures: Sequence[Figure]) -> Iterator[_Row]:
-    yield "figure; less is better", "kraft-node against Kafka", "ratio", "bound"
-    for figure in figures:
-        yield figure.name, figure.note, shown(figure.value), _bound(figure)
+def _table(figures: Sequence[Figure], *, with_ratios: bool = True) -> str:
+    others = list(dict.fromkeys(other.name for figure in figures for other in figure.beside))
+    head = ["figure", "kraft-node"]
+    for name in others:
+        head += [name, "ratio"] if with_ratios else [name]
+    rows = [head, ["---", *["---:"] * (len(head) - 1)]]
+    rows += [list(_cells(figure, others, with_ratios=with_ratios)) for figure in figures]
+    return "\n".join(f"| {' | '.join(row)} |" for row in rows)
 
 
-def _bounds(figures: Sequence[Figure]) -> Iterator[_Row]:
-    yield "figure", "measured", "bound"
-    for figure in figures:
-        yield figure.name, _amount(figure), _bound(figure)
+def _cells(figure: Figure, others: Sequence[str], *, with_ratios: bool) -> Iterator[str]:
+    yield figure.name
+    yield f"{shown(figure.value)} {figure.unit}" + _bound(figure, figure.value, figure.bound) * with_ratios
+    beside = {other.name: other for other in figure.beside}
+    for other in map(beside.get, others):
+        if other is None or other.value is None:
+            cells = [BEHIND if other else "", ""]
+        else:
+            ratio = figure.ratio(other.value)
+            cells = [f"{shown(other.value)} {figure.unit}", shown(ratio) + _bound(figure, ratio, other.bound)]
+        yield from cells if with_ratios else cells[:1]
 
 
-def _comparisons(figures: Sequence[Figure]) -> Iterator[_Row]:
-    """A row for each figure of the SDK, with the ratios that follow that figure as columns."""
-    libraries = list(dict.fromkeys(figure.beside for figure in figures if figure.beside))
-    yield "work", "SDK", *(f"times as fast as {library}" for library in libraries)
-    rows: list[tuple[str, dict[str, str]]] = []
-    for figure in figures:
-        if not figure.beside:
-            rows.append((figure.name, {}))
-        amount = shown(figure.value) if figure.beside else _amount(figure)
-        rows[-1][1][figure.beside] = amount if figure.bound is None else f"{amount} ({_bound(figure)})"
-    for name, cells in rows:
-        yield name, *(cells.get(column, "") for column in ("", *libraries))
-
-
-def _amount(figure: Figure) -> str:
-    return f"{shown(figure.value)} {figure.unit}".rstrip()
-
-
-def _bound(figure: Figure) -> str:
-    if figure.bound is None:
-        return ""
-    limit = f"{'≥' if figure.at_least else '≤'} {shown(figure.bound)}"
-    return f"{limit}, **missed**" if figure.verdict == "missed" else limit
+def _bound(figure: Figure, value: float, bound: float | None) -> str:
+    limit, verdict = figure.judged(value, bound)
+    return {"": "", "met": f" ({limit})", "missed": f" ({limit}, **missed**)"}[verdict]

@@ -38,7 +38,6 @@ START_TIMEOUT = 180.0
 QUIET = 0.1
 LONGEST_SETTLING = 0.5
 """`settle` waits for at most these seconds until the nodes use less than QUIET cores."""
-_LISTENERS = ("PLAINTEXT", "SSL", "CONTROLLER")
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,17 +70,25 @@ class Rival:
 
 
 @contextlib.asynccontextmanager
-async def running(directory: Path, nodes: int, authority: Path, jars: Path | None) -> AsyncIterator[Rival]:
+async def running(
+    directory: Path, nodes: int, authority: Path | None, jars: Path | None
+) -> AsyncIterator[Rival]:
     """Run nodes with both roles: Apache Kafka from `jars`, else kraft-node. Raises StartError.
 
-    `authority` is the file that `write_certificates` has returned.
+    `authority` is the file that `write_certificates` has returned. None leaves out the TLS listener.
     """
-    ports = {1 + index: {name: reserve_port() for name in _LISTENERS} for index in range(nodes)}
+    listeners = ("PLAINTEXT", "CONTROLLER", "SSL") if authority else ("PLAINTEXT", "CONTROLLER")
+    ports = {1 + index: {name: reserve_port() for name in listeners} for index in range(nodes)}
     title = "kraft-node" if jars is None else "kafka"
     homes = {node_id: directory / f"{title}-{node_id}" for node_id in ports}
     cluster_id, commands = apache_kafka.new_cluster_id(), {}
     for node_id, home in homes.items():
-        settings = _settings(node_id, ports, home, authority.with_name("broker.pem"))
+        settings = _settings(node_id, ports, home)
+        if authority:
+            settings |= {
+                "ssl.keystore.type": "PEM",
+                "ssl.keystore.location": str(authority.with_name("broker.pem")),
+            }
         if jars is None:
             file = apache_kafka.write_properties(
                 home, settings | {"cluster.secret": "only for this benchmark"}
@@ -91,7 +98,10 @@ async def running(directory: Path, nodes: int, authority: Path, jars: Path | Non
             file = apache_kafka.write_properties(home, settings)
             await apache_kafka.format_storage(jars, file, cluster_id)
             commands[node_id] = java(jars, "kafka.Kafka", str(file), options=JVM_OPTIONS)
-    plain, secured = (",".join(f"{HOST}:{own[name]}" for own in ports.values()) for name in _LISTENERS[:2])
+    plain, secured = (
+        ",".join(f"{HOST}:{own[name]}" for own in ports.values() if name in own)
+        for name in ("PLAINTEXT", "SSL")
+    )
     tls = {**clients.quiet(secured), "security.protocol": "SSL", "ssl.ca.location": str(authority)}
     with contextlib.ExitStack() as stack:
         began, processes = time.perf_counter(), {}
@@ -105,7 +115,7 @@ async def running(directory: Path, nodes: int, authority: Path, jars: Path | Non
         yield Rival(title, processes, plain, tls, time.perf_counter() - began)
 
 
-def _settings(node_id: int, ports: Mapping[int, Mapping[str, int]], home: Path, keys: Path) -> dict[str, str]:
+def _settings(node_id: int, ports: Mapping[int, Mapping[str, int]], home: Path) -> dict[str, str]:
     return {
         "process.roles": "broker,controller",
         "node.id": str(node_id),
@@ -119,8 +129,6 @@ def _settings(node_id: int, ports: Mapping[int, Mapping[str, int]], home: Path, 
         "offsets.topic.replication.factor": str(len(ports)),
         "share.coordinator.state.topic.replication.factor": str(len(ports)),
         "share.coordinator.state.topic.min.isr": str(min(2, len(ports))),
-        "ssl.keystore.type": "PEM",
-        "ssl.keystore.location": str(keys),
     }
 
 

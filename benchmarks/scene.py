@@ -17,7 +17,7 @@ from confluent_kafka.cimpl import NewTopic
 from benchmarks import clients
 from benchmarks.bench import Bench
 from benchmarks.clients import ClientFailedError, Setting, quiet
-from benchmarks.figures import Figure, percentile
+from benchmarks.figures import Figure
 from benchmarks.traffic import Traffic
 from kraft.launch.children import ManagedProcess
 from kraft.launch.local_cluster import HOST, LocalCluster
@@ -120,10 +120,10 @@ async def trials(what: str, count: int, trial: Callable[[], Awaitable[float]], b
 
 
 def figures(name: str, waits: Sequence[float], bounds: tuple[float, float], note: str = "") -> list[Figure]:
-    """p50 and p99, with a bound each."""
+    """The median and the longest wait, with a bound each. The trials are too few for a percentile."""
     middle, high = bounds
     spread = f"{len(waits)} trials, {min(waits) * 1000:.0f} to {max(waits) * 1000:.0f} ms"
     return [
-        Figure(f"{name}, p50", statistics.median(waits), "s", middle, spread),
-        Figure(f"{name}, p99", percentile(waits, 0.99), "s", high, note),
+        Figure(f"{name}, median", statistics.median(waits), "s", middle, spread),
+        Figure(f"{name}, longest of {len(waits)}", max(waits), "s", high, note),
     ]

@@ -18,7 +18,7 @@ import pyarrow as pa
 
 import kraft
 from benchmarks.bench import Bench
-from benchmarks.figures import Figure
+from benchmarks.figures import Figure, Other
 
 BOUND = 3.0
 _START = datetime(2026, 1, 1, tzinfo=UTC)
@@ -58,18 +58,9 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         ):
             topic = k.topic("orders", value=kind, key=str)
             direct, by_records = await _compare(bench, topic, fields)
-            note = f"from records: {count / by_records:,.0f} records/s"
-            figures += [
-                Figure(f"`to_arrow`, {label}", count / direct, "records/s"),
-                Figure(
-                    f"`to_arrow` beside records, {label}",
-                    by_records / direct,
-                    "times as fast",
-                    BOUND,
-                    note,
-                    True,
-                ),
-            ]
+            loop = Other("a loop over records", count / by_records, BOUND)
+            name = f"`to_arrow`, {label}"
+            figures.append(Figure(name, count / direct, "records/s", at_least=True, beside=(loop,)))
     return figures
 
 

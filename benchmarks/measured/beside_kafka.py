@@ -1,7 +1,7 @@
-"""kraft-node and Apache Kafka in turns, warm and with default settings: one table of ratios.
+"""kraft-node and Apache Kafka in turns, with default settings: start, memory, failover and loads.
 
-One node of each product runs, and then three. Every figure is a cost, and every ratio is kraft-node's cost
-divided by Kafka's. docs/benchmarks.md describes the loads. Apache Kafka needs Java 17 and Maven.
+One node of each product runs, and then three. docs/benchmarks.md describes the loads. Apache Kafka needs
+Java 17 and Maven.
 """
 
 from __future__ import annotations
@@ -9,10 +9,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
-import os
+import statistics
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
@@ -20,12 +20,13 @@ from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
 from benchmarks import clients, loads, rivals
-from benchmarks.baseline import CACHE
-from benchmarks.bench import Bench
+from benchmarks.bench import CACHE, Bench
 from benchmarks.clients import Load
-from benchmarks.figures import Figure, percentile, ratio
+from benchmarks.figures import Figure, Other, compared, percentile
 from benchmarks.loads import Client
 from benchmarks.machine import memory_of
+from benchmarks.measured.idle_memory import IDLE, MEMORY_BOUND
+from benchmarks.measured.startup import ONE_NODE_BOUND
 from benchmarks.measured.tls import write_certificates
 from benchmarks.rivals import Rival
 from benchmarks.scene import CLEAR_AFTER
@@ -35,15 +36,29 @@ from kafkawire.apis import ApiKey
 from kafkawire.protocol.cluster.describe_quorum import DescribeQuorumRequest
 from kraft.client.cluster import ClusterClient
 
-WARM_UP = 90
-"""Seconds of single records before Kafka is measured."""
+WARM_UP = {1: 60, 3: 90}
+"""Seconds of single records before Kafka is measured, by the number of nodes."""
 LATER_WARM_UP = 8
 """Seconds for which Kafka takes each later load of single records before that load is measured."""
-BOUNDS = {"3 replicas, plain, single records: CPU": 0.5, "3 replicas, plain, single records: p50": 0.8}
+BOUNDS = {"3 replicas, single records: CPU": 0.5, "3 replicas, single records: p50": 0.8}
+"""Bounds of ratios."""
+BACKLOG_AGE = 2.0
+"""Seconds after which kraft-node verifies batches at each read. A full round of bulk pays for that."""
+LONGEST_MEDIAN = 0.01
+LONGEST_OVERRUN = 1.25
+"""A product keeps up with a steady load if its p50 has at most LONGEST_MEDIAN seconds, and if the turn takes
+at most LONGEST_OVERRUN times its planned duration."""
 
-Costs = Mapping[tuple[str, str], float]
-"""The results of one turn, by name and unit."""
-Turn = Callable[[float], Costs]
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """The results of one turn, by name and unit."""
+
+    values: Mapping[tuple[str, str], float]
+    has_kept_up: bool = True
+
+
+Turn = Callable[[float], Outcome]
 """Puts a share of a full turn's load on a cluster."""
 
 _topics = (f"topic-{number}" for number in itertools.count())
@@ -63,59 +78,89 @@ class _Side:
         return topic
 
 
+@dataclass(slots=True)
+class _Trials:
+    """The results of one product's new clusters."""
+
+    starts: list[float] = field(default_factory=list)
+    memory: list[float] = field(default_factory=list)
+    failovers: list[float] = field(default_factory=list)
+
+
 async def measure(bench: Bench) -> Sequence[Figure]:
     """Compare single nodes, then clusters of three. Raises Unavailable without Java."""
     jars = await asyncio.to_thread(apache_kafka.download, CACHE)
-    bench.say(f"Apache Kafka {apache_kafka.version(jars)}")
-    return [*await _compare(bench, jars, 1), *await _compare(bench, jars, 3)]
-
-
-async def _compare(bench: Bench, jars: Path, nodes: int) -> list[Figure]:
-    size = "one node" if nodes == 1 else f"{nodes} replicas"
-    with bench.directory() as directory:
-        run = partial(rivals.running, directory, nodes, write_certificates(directory))
-        async with run(None) as own, run(jars) as kafka:
-            pair = (own, kafka)
-            figures = [
-                ratio(f"{size}: start to the first record", [own.started_in], [kafka.started_in], "s"),
-                _memory(f"{size}: memory after the start", pair),
-            ]
-            warm_up = bench.rounds(WARM_UP, 5)
-            # Bulk comes last, because the kernel writes its records back for a long time.
-            for name, load in (("single records", _single), ("tailing readers", _tailing), ("bulk", _bulk)):
-                for is_encrypted in (False, True):
-                    title = f"{size}, {'TLS' if is_encrypted else 'plain'}, {name}"
-                    sides = [_Side(bench, each, each.client(is_encrypted=is_encrypted)) for each in pair]
-                    figures += await asyncio.to_thread(
-                        _in_turns, title, load, sides, 0 if load is _bulk else warm_up
-                    )
-                    warm_up = bench.rounds(LATER_WARM_UP, 0)
-            figures.append(_memory(f"{size}: memory after the loads", pair))
-            if nodes > 1:
-                bench.say(f"{size}: failover")
-                await asyncio.to_thread(os.sync)  # the bulk records would delay the controllers' syncs
-                ours, theirs = [[await _failover(each)] for each in pair]
-                figures.append(
-                    ratio(f"{size}: a producer's wait after its leader is killed", ours, theirs, "s")
+    kafka = f"Apache Kafka {apache_kafka.version(jars)}"
+    figures: list[Figure] = []
+    for nodes, size in ((1, "one node"), (3, "3 replicas")):
+        with bench.attempt(f"{size}: new clusters"):
+            own = await _new_clusters(bench, None, nodes, bench.rounds(9, 1))
+            theirs = await _new_clusters(bench, jars, nodes, bench.rounds(3, 1))
+            start = compared(f"{size}: start to the first record", "s", own.starts, kafka, theirs.starts)
+            memory = compared(f"{size}: idle memory", "MB", own.memory, kafka, theirs.memory)
+            if nodes == 1:
+                figures += [replace(start, bound=ONE_NODE_BOUND), replace(memory, bound=MEMORY_BOUND)]
+            else:
+                name = f"{size}: a producer's wait after its leader is killed"
+                median = compared(f"{name}, median", "s", own.failovers, kafka, theirs.failovers)
+                longest = compared(
+                    f"{name}, longest", "s", [max(own.failovers)], kafka, [max(theirs.failovers)]
                 )
+                figures += [start, memory, replace(median, bound=0.5), replace(longest, bound=1)]
+        with bench.attempt(f"{size}: loads"), bench.directory() as directory:
+            run = partial(rivals.running, directory, nodes, write_certificates(directory))
+            async with run(None) as first, run(jars) as second:
+                figures += await asyncio.to_thread(_loads, bench, size, (first, second), kafka)
     return figures
 
 
-def _memory(name: str, pair: Sequence[Rival]) -> Figure:
-    ours, theirs = ([sum(memory_of(pid).rss for pid in each.pids.values()) / 1e6] for each in pair)
-    return ratio(name, ours, theirs, "MB")
+async def _new_clusters(bench: Bench, jars: Path | None, nodes: int, count: int) -> _Trials:
+    """Start `count` clusters without TLS. The last cluster idles. Each cluster of three loses a leader."""
+    trials = _Trials()
+    for number in range(count):
+        with bench.directory() as directory:
+            async with rivals.running(directory, nodes, None, jars) as rival:
+                trials.starts.append(rival.started_in)
+                if number == count - 1:
+                    await asyncio.sleep(IDLE)
+                    trials.memory.append(_megabytes(rival))
+                if nodes > 1:
+                    trials.failovers.append(await _failover(rival))
+    bench.say(f"{nodes} of {rival.title}: {trials}")
+    return trials
+
+
+def _megabytes(rival: Rival) -> float:
+    return sum(memory_of(pid).rss for pid in rival.pids.values()) / 1e6
+
+
+def _loads(bench: Bench, size: str, pair: Sequence[Rival], kafka: str) -> list[Figure]:
+    figures: list[Figure] = []
+    first, later = bench.rounds(WARM_UP[len(pair[0].processes)], 5), bench.rounds(LATER_WARM_UP, 0)
+    # Bulk comes last, because the kernel writes its records back for a long time.
+    for name, load, is_encrypted, warm_up in (
+        ("single records", _single, False, first),
+        ("single records over TLS", _single, True, later),
+        ("tailing readers", _tailing, False, later),
+        ("bulk", _bulk, False, 0),
+        ("bulk over TLS", _bulk, True, 0),
+    ):
+        bench.say(title := f"{size}, {name}")
+        with bench.attempt(title):
+            sides = [_Side(bench, each, each.client(is_encrypted=is_encrypted)) for each in pair]
+            figures += medians(title, kafka, *_in_turns(load, sides, warm_up))
+    with bench.attempt(name := f"{size}: memory after the loads"):
+        figures.append(compared(name, "MB", [_megabytes(pair[0])], kafka, [_megabytes(pair[1])]))
+    return figures
 
 
 def _in_turns(
-    title: str,
-    load: Callable[[_Side], contextlib.AbstractContextManager[Turn]],
-    sides: Sequence[_Side],
-    warm_up: int,
-) -> list[Figure]:
+    load: Callable[[_Side], contextlib.AbstractContextManager[Turn]], sides: Sequence[_Side], warm_up: int
+) -> tuple[list[Outcome], list[Outcome]]:
     """Measure after rounds that are not counted: one for kraft-node, and `warm_up` seconds more for Kafka."""
     bench = sides[0].bench
     share = 0.4 if bench.quick else 1
-    costs: list[list[Costs]] = [[], []]
+    outcomes: tuple[list[Outcome], list[Outcome]] = ([], [])
     with contextlib.ExitStack() as stack:
         turns = [stack.enter_context(load(side)) for side in sides]
         turns[0](share / 4)  # an interpreter needs no long warm-up
@@ -126,27 +171,31 @@ def _in_turns(
         for _ in range(bench.rounds(3, 1)):
             for index, turn in enumerate(turns):
                 sides[1 - index].rival.settle()
-                costs[index].append(turn(share))
-    figures = []
-    for name, unit in costs[0][0]:
-        ours, theirs = ([each[name, unit] for each in rounds] for rounds in costs)
-        figures.append(ratio(f"{title}: {name}", ours, theirs, unit, BOUNDS.get(f"{title}: {name}")))
-    bench.say(
-        f"{title}: " + ", ".join(f"{each.name.rpartition(': ')[2]} {each.value:.2f}" for each in figures)
-    )
-    return figures
+                outcomes[index].append(turn(share))
+    return outcomes
+
+
+def medians(title: str, kafka: str, own: Sequence[Outcome], theirs: Sequence[Outcome]) -> Iterator[Figure]:
+    """The medians of the rounds. Kafka has figures only if it has kept up in most rounds."""
+    has_kept_up = 2 * sum(each.has_kept_up for each in theirs) > len(theirs)
+    for name, unit in own[0].values:
+        ours, other = (statistics.median(each.values[name, unit] for each in side) for side in (own, theirs))
+        beside = Other(kafka, other if has_kept_up else None, BOUNDS.get(f"{title}: {name}"))
+        yield Figure(f"{title}: {name}", ours, unit, beside=(beside,))
 
 
 def _paced_turn(
     side: _Side, send: Callable[[float, int], list[float]], seconds: float, rate: int, share: float
-) -> Costs:
+) -> Outcome:
     with side.bench.metered(f"{side.rival.title} at {rate}", side.rival.pids) as measured:
         taken = send(seconds * share, rate)
-    return {
+    median = percentile(taken, 0.5)
+    values = {
         ("CPU", "% of a core"): measured.total_cpu / len(taken) * rate * 100,
-        ("p50", "ms"): percentile(taken, 0.5) * 1000,
+        ("p50", "ms"): median * 1000,
         ("p99", "ms"): percentile(taken, 0.99) * 1000,
     }
+    return Outcome(values, median <= LONGEST_MEDIAN and measured.seconds <= LONGEST_OVERRUN * seconds * share)
 
 
 @contextlib.contextmanager
@@ -166,17 +215,22 @@ def _bulk(side: _Side) -> Iterator[Turn]:
     bootstrap, metered = str(side.client["bootstrap.servers"]), side.bench.metered
     tls = {key: value for key, value in side.client.items() if key.startswith(("security.", "ssl."))}
 
-    def turn(share: float, **limits: int) -> Costs:
+    def turn(share: float, **limits: int) -> Outcome:
         topic, load = side.new_topic(), Load(round(150_000 * share), 1024)
         with metered(f"{side.rival.title} produce", side.rival.pids) as produced:
-            took = clients.produce(bootstrap, topic, load, **tls, **limits)
+            writing = clients.produce(bootstrap, topic, load, **tls, **limits)
+        if share == 1 and side.rival.title == "kraft-node":
+            time.sleep(BACKLOG_AGE)
+        side.rival.settle()
         with metered(f"{side.rival.title} consume", side.rival.pids) as consumed:
-            clients.consume(bootstrap, topic, load.records, **tls)
-        return {
+            reading = clients.consume(bootstrap, topic, load.records, **tls)
+        values = {
+            ("produce", "MB/s"): load.gigabytes * 1000 / writing,
+            ("consume", "MB/s"): load.gigabytes * 1000 / reading,
             ("CPU to produce", "CPU-s/GB"): produced.total_cpu / load.gigabytes,
-            ("time to produce", "s/GB"): took / load.gigabytes,
             ("CPU to consume", "CPU-s/GB"): consumed.total_cpu / load.gigabytes,
         }
+        return Outcome(values)
 
     turn(0.1, batch_size=16_384)  # the JVM compiles code after many calls, and large batches make few
     yield turn

@@ -1,15 +1,14 @@
-"""Celery's tasks a second on one node, over those on Redis with `appendonly yes`.
+"""Celery's tasks a second on one node, beside those on Redis with `appendonly yes`.
 
 Both brokers run at once, each with a worker and a client of the same app, and get the load in turns. A round
 pauses the worker by SIGSTOP, sends a backlog, and lets the worker complete the backlog. Then the client sends
-while the worker runs. Each ratio is the median of the rounds.
+while the worker runs. Each figure is the median of the rounds.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import dataclasses
 import os
 import shutil
 import signal
@@ -21,7 +20,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from benchmarks.bench import Bench, node_pids
-from benchmarks.figures import Figure, ratio
+from benchmarks.figures import Figure, compared
 from kraft.launch.children import reserve_port
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -40,16 +39,15 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         url, pids = f"kraft://{cluster.plan.bootstrap}", node_pids(cluster)
         own, redis = await asyncio.to_thread(_rounds, bench, url, pids)
 
-    def compared(name: str, key: str, unit: str, bound: float | None = None) -> Figure:
-        figure = ratio(f"{name}, over Redis's", own[key], redis[key], unit, bound)
-        return dataclasses.replace(figure, at_least=True)
+    def figure(name: str, key: str, unit: str, bound: float | None = None) -> Figure:
+        return compared(name, unit, own[key], "Redis", redis[key], bound, at_least=True)
 
     return [
-        compared("Celery's completed tasks, from a backlog", "backlog", "tasks/s", 1),
-        compared("Celery's completed tasks, while a client sends", "stream", "tasks/s", 1),
-        compared("calls of `delay()` by one thread", "sending", "calls/s"),
+        figure("completed tasks, from a backlog", "backlog", "tasks/s", 1),
+        figure("completed tasks, while a client sends", "stream", "tasks/s", 1),
+        figure("calls of `delay()` by one thread", "sending", "calls/s"),
         *(
-            compared(f"CPU of the {part} for each task, while a client sends", part, "µs")
+            figure(f"CPU of the {part} for each task, while a client sends", part, "µs")
             for part in ("broker", "worker's main process", "client")
         ),
     ]

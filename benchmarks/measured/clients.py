@@ -3,7 +3,7 @@
 Each library runs with its default settings in a fresh process, against one broker and one partition. The
 libraries alternate, and each library's best round counts. All consumers read the same records, which
 confluent-kafka wrote, and access each value. Latency is the median time until a lone record is acknowledged
-and read. The notes give the client's CPU time too, which depends less on the machine's load.
+and read. The notes give the SDK's CPU time too, which depends less on the machine's load.
 
 Three comparisons have no bound, and show the SDK's weaker sides: reading one by one, values of varying size,
 and confluent-kafka's latency with a flush after each record.
@@ -14,16 +14,17 @@ from __future__ import annotations
 import asyncio
 import json
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 import kraft
 from benchmarks.bench import Bench
 from benchmarks.clients import ClientFailedError
-from benchmarks.figures import Figure
+from benchmarks.figures import Figure, Other
 from benchmarks.libraries.work import Cost
 
 RATE_BOUNDS = {"aiokafka": 3.0, "kafka-python": 5.0, "confluent-kafka": 0.5}
-IMPORT_BOUND = 0.05
+IMPORT_BOUND = 50.0
+"""Milliseconds."""
 TIMEOUT = 120.0
 
 DIVISORS = {"kraft": 1, "aiokafka": 3, "kafka-python": 10, "confluent-kafka": 1}
@@ -56,17 +57,16 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         tasks.insert(len(DIVISORS), ("consume", "confluent-kafka"))  # the first reader finds the broker cold
         costs = await _best(bench, tasks, count, sizes)
         for work in works:
-            figures += _rates(
-                f"{WORKS[work]} {label}", costs[work], bounded=work != "iterate" and len(sizes) == 1
-            )
+            is_bounded = work != "iterate" and len(sizes) == 1
+            figures.append(_rates(f"{WORKS[work]} {label}", costs[work], is_bounded=is_bounded))
     echoes = [*(("echo", library) for library in DIVISORS), ("flushed_echo", "confluent-kafka")]
     costs = await _best(bench, echoes, 300, [100])
     flushed = {"kraft": costs["echo"]["kraft"], **costs["flushed_echo"]}
     return [
         *figures,
-        *_latencies("latency, p50", costs["echo"], 1.0),
-        *_latencies("latency, p50; confluent-kafka flushes each record", flushed, None),
-        *await _imports(bench),
+        _latencies("latency, p50", costs["echo"], 1.0),
+        _latencies("latency, p50; confluent-kafka flushes each record", flushed, None),
+        await _imports(bench),
     ]
 
 
@@ -75,7 +75,7 @@ async def _best(
 ) -> dict[str, dict[str, Cost]]:
     """The lowest cost of a record by work and library. Each round has a fresh broker."""
     costs: dict[str, dict[str, Cost]] = {work: {} for work, _ in tasks}
-    for _ in range(bench.rounds(5, 1)):
+    for _ in range(bench.rounds(3, 1)):
         async with bench.cluster(1, 1) as cluster, kraft.connect(cluster.plan.bootstrap) as k:
             for work, library in tasks:
                 topic = "produce.confluent-kafka" if work in ("consume", "iterate") else f"{work}.{library}"
@@ -98,41 +98,36 @@ async def _python(*arguments: str) -> bytes:
     return output
 
 
-def _rates(name: str, costs: Mapping[str, Cost], *, bounded: bool) -> Iterator[Figure]:
+def _rates(name: str, costs: Mapping[str, Cost], *, is_bounded: bool) -> Figure:
     ours = costs["kraft"]
-    yield Figure(name, 1 / ours.wall, "records/s", note=f"{ours.cpu * 1e6:.2f} µs of CPU each")
-    for library, bound in RATE_BOUNDS.items():
-        wall, cpu = costs[library]
-        note = f"{1e-3 / wall:,.0f}k records/s, {cpu * 1e6:.2f} µs of CPU each"
-        yield _ratio(name, library, wall / ours.wall, bound if bounded else None, note)
+    beside = (
+        Other(each, 1 / costs[each].wall, bound if is_bounded else None)
+        for each, bound in RATE_BOUNDS.items()
+    )
+    return Figure(
+        name, 1 / ours.wall, "records/s", None, f"{ours.cpu * 1e6:.2f} µs of CPU each", True, tuple(beside)
+    )
 
 
-def _ratio(name: str, library: str, times: float, least: float | None, note: str) -> Figure:
-    """The library's time divided by the SDK's time, so that a higher ratio always favours the SDK."""
-    return Figure(f"{name}, beside {library}", times, "times as fast", least, note, True, library)
-
-
-def _latencies(name: str, costs: Mapping[str, Cost], least: float | None) -> Iterator[Figure]:
+def _latencies(name: str, costs: Mapping[str, Cost], bound: float | None) -> Figure:
     ours = costs["kraft"]
-    yield Figure(name, ours.wall * 1e3, "ms", note=f"{ours.cpu * 1e3:.2f} ms of CPU")
-    for library in (each for each in costs if each != "kraft"):
-        wall, cpu = costs[library]
-        note = f"{wall * 1e3:.2f} ms, {cpu * 1e3:.2f} ms of CPU"
-        yield _ratio(name, library, wall / ours.wall, least, note)
+    beside = tuple(Other(each, cost.wall * 1e3, bound) for each, cost in costs.items() if each != "kraft")
+    return Figure(name, ours.wall * 1e3, "ms", note=f"{ours.cpu * 1e3:.2f} ms of CPU", beside=beside)
 
 
-async def _imports(bench: Bench) -> list[Figure]:
+async def _imports(bench: Bench) -> Figure:
     seconds = {}
     async with bench.cluster(1, 1) as cluster:
         for library, code in _IMPORTS.items():
             command = ("-c", _TIMED.format(code), cluster.plan.bootstrap)
             seconds[library] = min([float(await _python(*command)) for _ in range(bench.rounds(10, 3))])
     ours = seconds.pop("kraft")
-    name = "import; the SDK also connects"
-    return [
-        Figure(name, ours, "s", IMPORT_BOUND, "beyond `import asyncio`"),
-        *(
-            _ratio(name, library, theirs / ours, None, f"{theirs:.3f} s without connecting")
-            for library, theirs in seconds.items()
-        ),
-    ]
+    beside = tuple(Other(library, theirs * 1e3) for library, theirs in seconds.items())
+    return Figure(
+        "import; the SDK also connects",
+        ours * 1e3,
+        "ms",
+        IMPORT_BOUND,
+        "beyond `import asyncio`",
+        beside=beside,
+    )

@@ -1,40 +1,31 @@
-"""Resident memory of an idle node without security, over the release a9d6281's.
-
-Both nodes have both roles, and run with the same interpreter and libraries. Each has created a topic and
-acknowledged a record, as in `startup`.
-"""
+"""Resident memory of idle nodes without security, after a topic has acknowledged a record."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
 
-from benchmarks import baseline, clients
 from benchmarks.bench import Bench, node_pids
-from benchmarks.figures import Figure, ratio
+from benchmarks.figures import Figure
 from benchmarks.machine import memory_of
+from benchmarks.measured.startup import first_record
 
-BOUND = 1.0
+MEMORY_BOUND = 70.0
+IDLE = 5.0
+"""Seconds between the record and the measurement."""
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
-    """Start pairs of nodes, and read their memory after some idle seconds."""
-    programs = (baseline.program_in(baseline.ROOT), baseline.program())
-    async with bench.cluster(1, 1, program=programs[0]):
+    """One node with both roles, then three controllers and three brokers."""
+    async with bench.cluster(1, 1):
         pass  # this start may compile modules, which takes memory
-    sizes: tuple[list[float], list[float]] = ([], [])
-    for _ in range(bench.rounds(3, 1)):
-        async with (
-            bench.cluster(1, 1, program=programs[0]) as own,
-            bench.cluster(1, 1, program=programs[1]) as old,
-        ):
-            for cluster in (own, old):
-                await asyncio.to_thread(clients.create_topic, cluster.plan.bootstrap, "first")
-                await asyncio.to_thread(
-                    clients.produce, cluster.plan.bootstrap, "first", clients.Load(1, 100)
-                )
-            await asyncio.sleep(bench.rounds(10, 5))
-            for cluster, column in zip((own, old), sizes, strict=True):
-                (pid,) = node_pids(cluster).values()
-                column.append(memory_of(pid).rss / 1e6)
-    return [ratio(f"idle memory, one node, RSS over {baseline.COMMIT}'s", *sizes, "MB", BOUND)]
+    figures = []
+    for nodes, name in ((1, "one node"), (3, "largest of 6 nodes")):
+        async with bench.cluster(nodes, nodes) as cluster:
+            await asyncio.to_thread(first_record, cluster.plan.bootstrap, nodes)
+            await asyncio.sleep(IDLE)
+            sizes = {node: memory_of(pid) for node, pid in node_pids(cluster).items()}
+        note = ", ".join(f"{node} {it.rss / 1e6:.0f} (PSS {it.pss / 1e6:.0f})" for node, it in sizes.items())
+        largest = max(each.rss for each in sizes.values()) / 1e6
+        figures.append(Figure(f"idle memory, {name}, RSS", largest, "MB", MEMORY_BOUND, note))
+    return figures

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from benchmarks import clients
 from benchmarks.bench import Bench, node_pids, plan_combined
 from benchmarks.clients import TIMEOUT, ClientFailedError, Load
-from benchmarks.figures import Figure, ratio
+from benchmarks.figures import Figure, compared
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import HOST, LocalCluster, NodePlan
 from kraft.testing.network.callers import OUTSIDE
@@ -62,8 +62,8 @@ async def measure(bench: Bench) -> Sequence[Figure]:
                 )
                 plainly.append(load.gigabytes * 1000 / took)
             await asyncio.to_thread(_check_replicas, plan.bootstrap, len(nodes))
-    name = f"{PARTITIONS} partitions, round trip of {ROUND_TRIP * 1000:.0f} ms: throughput over plain TCP's"
-    return [ratio(name, replicated, plainly, "MB/s", BOUND, at_least=True)]
+    name = f"{PARTITIONS} partitions, round trip of {ROUND_TRIP * 1000:.0f} ms: throughput"
+    return [compared(name, "MB/s", replicated, "plain TCP", plainly, BOUND, at_least=True)]
 
 
 def _create_topic(bootstrap: str, brokers: list[int]) -> None:

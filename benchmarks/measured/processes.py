@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 import os
 import socket
-import statistics
 import sys
 import time
 from collections.abc import AsyncIterator, Sequence
@@ -20,7 +19,7 @@ from confluent_kafka.admin import AdminClient
 from benchmarks import clients
 from benchmarks.bench import Bench
 from benchmarks.clients import ClientFailedError
-from benchmarks.figures import Figure
+from benchmarks.figures import Figure, compared
 from benchmarks.machine import CpuMeter
 from benchmarks.measured.small_requests import TOPIC, VERSION, request
 from benchmarks.parts.wire import Wire
@@ -131,9 +130,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         meter, started = CpuMeter({"generator": os.getpid()}), time.perf_counter()
         rates = [(await _rate(one), await _rate(two)) for _ in range(bench.rounds(15, 5))]
         share = meter.read()["generator"].total / (time.perf_counter() - started)
-    single, double = (statistics.median(each) / 1000 for each in zip(*rates, strict=True))
-    note = f"{double:.0f}k over {single:.0f}k requests/s; the generator takes {share:.0%} of a core"
-    ratio = statistics.median(second / first for first, second in rates)
-    return [
-        Figure("small produce requests, `--processes 2` over 1", ratio, "times", BOUND, note, at_least=True)
-    ]
+    bench.say(f"the generator takes {share:.0%} of a core")
+    single, double = zip(*rates, strict=True)
+    name = "small produce requests, `--processes 2`"
+    return [compared(name, "requests/s", double, "one process", single, BOUND, at_least=True)]

@@ -17,27 +17,24 @@ from typing import Any
 
 import kraft
 from benchmarks import clients, rivals
-from benchmarks.baseline import CACHE
-from benchmarks.bench import Bench
-from benchmarks.figures import Figure, percentile, ratio
-from benchmarks.measured.tls import write_certificates
+from benchmarks.bench import CACHE, Bench
+from benchmarks.figures import Figure, compared, percentile
 from benchmarks.rivals import Rival
 from benchmarks.share_consumers import Shape, ShareGroup, share_group
 from interop import apache_kafka
-from interop.targets import Unavailable
 
 WORKERS = 50
 TASK_SECONDS = 0.1
-RATE_BOUND = 90
-"""Percent of WORKERS / TASK_SECONDS."""
+RATE_BOUND = 0.9 * WORKERS / TASK_SECONDS
+"""Tasks a second."""
 START_BOUND = 5
 """Milliseconds from a task's send to its start, at p50."""
 PAUSE = 0.01
 """Seconds between the tasks whose start is timed."""
 
 SHAPES = {
-    "fetches of 500 records": Shape(members=2, fetch=500, batch=100, turn=300_000),
-    "fetches of 1 record": Shape(members=8, fetch=1, batch=1, turn=6000),
+    "queue, fetches of 500 records": Shape(members=2, fetch=500, batch=100, turn=300_000),
+    "queue, fetches of 1 record": Shape(members=8, fetch=1, batch=1, turn=6000),
 }
 WARM_UP = 60
 """Seconds of both loads before Kafka is measured. The JVM's compilers rest after about 40,000 fetches."""
@@ -49,16 +46,13 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         figures = [
             each for members in (1, WORKERS) for each in await _sdk(bench, cluster.plan.bootstrap, members)
         ]
-    try:
+    with bench.attempt("queues beside Apache Kafka"), bench.directory() as directory:
         jars = await asyncio.to_thread(apache_kafka.download, CACHE)
-    except Unavailable as error:
-        bench.say(f"left out: {error}")
-        return figures
-    bench.say(f"Apache Kafka {apache_kafka.version(jars)}")
-    with bench.directory() as directory:
-        run = partial(rivals.running, directory, 1, write_certificates(directory))
+        run = partial(rivals.running, directory, 1, None)
         async with run(None) as own, run(jars) as kafka:
-            return figures + await asyncio.to_thread(_compare, bench, own, kafka)
+            title = f"Apache Kafka {apache_kafka.version(jars)}"
+            figures += await asyncio.to_thread(_compare, bench, (own, kafka), title)
+    return figures
 
 
 # -- the SDK --------------------------------------------------------------------------------------
@@ -124,14 +118,7 @@ async def _sdk(bench: Bench, bootstrap: str, members: int) -> list[Figure]:
             sent_at = await workers.run(1, 0.0)
             waits.append((workers.started_at - sent_at) * 1000)
     return [
-        Figure(
-            f"{who}: rate of {TASK_SECONDS * 1000:g} ms tasks",
-            100 * rate * TASK_SECONDS / WORKERS,
-            "% of the ideal",
-            RATE_BOUND,
-            f"{rate:.0f} tasks/s",
-            at_least=True,
-        ),
+        Figure(f"{who}: tasks of {TASK_SECONDS * 1000:g} ms", rate, "tasks/s", RATE_BOUND, at_least=True),
         Figure(f"{who}: from send to start, p50", statistics.median(waits), "ms", START_BOUND),
         Figure(f"{who}: from send to start, p99", percentile(waits, 0.99), "ms"),
     ]
@@ -140,12 +127,11 @@ async def _sdk(bench: Bench, bootstrap: str, members: int) -> list[Figure]:
 # -- beside Apache Kafka --------------------------------------------------------------------------
 
 
-def _compare(bench: Bench, own: Rival, kafka: Rival) -> list[Figure]:
+def _compare(bench: Bench, pair: Sequence[Rival], kafka: str) -> list[Figure]:
     with contextlib.ExitStack() as stack:
         groups = {
             name: [
-                stack.enter_context(share_group(each.bootstrap, f"by-{shape.fetch}", shape))
-                for each in (own, kafka)
+                stack.enter_context(share_group(each.bootstrap, f"by-{shape.fetch}", shape)) for each in pair
             ]
             for name, shape in SHAPES.items()
         }
@@ -156,10 +142,12 @@ def _compare(bench: Bench, own: Rival, kafka: Rival) -> list[Figure]:
                 groups[name][1].fill(shape.turn)
                 fetches += groups[name][1].work(shape.turn) // shape.fetch
         bench.say(f"Kafka has served {fetches:,} fetches")
-        return [each for name in SHAPES for each in _in_turns(bench, name, (own, kafka), groups[name])]
+        return [each for name in SHAPES for each in _in_turns(bench, name, pair, groups[name], kafka)]
 
 
-def _in_turns(bench: Bench, name: str, pair: Sequence[Rival], groups: Sequence[ShareGroup]) -> list[Figure]:
+def _in_turns(
+    bench: Bench, name: str, pair: Sequence[Rival], groups: Sequence[ShareGroup], kafka: str
+) -> list[Figure]:
     """Give each side a round that is not counted, and then the measured rounds."""
     bench.say(name)
     count = SHAPES[name].turn // bench.rounds(1, 4)
@@ -174,12 +162,9 @@ def _in_turns(bench: Bench, name: str, pair: Sequence[Rival], groups: Sequence[S
                 accepted = group.work(count)
             rates[index].append(accepted / measured.seconds)
             costs[index].append(measured.total_cpu / accepted * 1e6)
-    (own_rates, kafka_rates), (own_costs, kafka_costs) = (
-        [each[1:] for each in both] for both in (rates, costs)
-    )
     return [
-        Figure(f"{name}: acknowledged records", statistics.median(own_rates), "records/s"),
-        ratio(f"{name}: rate over Apache Kafka's", own_rates, kafka_rates, "records/s", 1, at_least=True),
-        Figure(f"{name}: broker's CPU for a record", statistics.median(own_costs), "CPU-µs"),
-        ratio(f"{name}: broker's CPU over Apache Kafka's", own_costs, kafka_costs, "CPU-µs", 1),
+        compared(
+            f"{name}: acknowledged records", "records/s", rates[0][1:], kafka, rates[1][1:], 1, at_least=True
+        ),
+        compared(f"{name}: broker's CPU for a record", "µs", costs[0][1:], kafka, costs[1][1:], 1),
     ]

@@ -2,20 +2,19 @@
 
 Three nodes have both roles. Topics with one and with three replicas get the same load in turns: 1,000 single
 records a second to one partition, then values of 100 bytes to 100 partitions at full speed. The CPU is that
-of all nodes. Each ratio is the median of the rounds.
+of all nodes. Each figure is the median of the rounds.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import statistics
 from collections.abc import Mapping, Sequence
 
 from benchmarks import clients, loads
 from benchmarks.bench import Bench, node_pids
 from benchmarks.clients import Load
-from benchmarks.figures import Figure, ratio
+from benchmarks.figures import Figure, compared
 
 BOUND = 4.0
 REPLICAS = (3, 1)
@@ -31,7 +30,6 @@ async def measure(bench: Bench) -> Sequence[Figure]:
 
 def _single(bench: Bench, bootstrap: str, pids: Mapping[str, int]) -> Figure:
     costs: dict[int, list[float]] = {replicas: [] for replicas in REPLICAS}
-    waits: list[float] = []
     with contextlib.ExitStack() as stack:
         senders = {}
         for replicas in REPLICAS:
@@ -44,10 +42,8 @@ def _single(bench: Bench, bootstrap: str, pids: Mapping[str, int]) -> Figure:
                 with bench.metered(f"single records {replicas}", pids) as measured:
                     taken = send(2, loads.SINGLE_RATE)
                 costs[replicas].append(measured.total_cpu / len(taken) * 1e6)
-                waits += taken if replicas > 1 else ()
-    name = f"{loads.SINGLE_RATE:,} single records/s: CPU with 3 replicas over 1"
-    note = f"p50 with 3 replicas {statistics.median(waits) * 1000:.2f} ms"
-    return ratio(name, costs[3], costs[1], "CPU-µs a record", BOUND, note)
+    name = f"{loads.SINGLE_RATE:,} single records/s: CPU with 3 replicas"
+    return compared(name, "CPU-µs a record", costs[3], "one replica", costs[1], BOUND)
 
 
 def _spread(bench: Bench, bootstrap: str, pids: Mapping[str, int]) -> Figure:
@@ -61,5 +57,5 @@ def _spread(bench: Bench, bootstrap: str, pids: Mapping[str, int]) -> Figure:
             with bench.metered(f"spread records {replicas}", pids) as measured:
                 clients.produce(bootstrap, f"spread-{replicas}", load, PARTITIONS)
             costs[replicas].append(measured.total_cpu / load.gigabytes)
-    name = f"100 B values over {PARTITIONS} partitions: CPU with 3 replicas over 1"
-    return ratio(name, costs[3], costs[1], "CPU-s/GB", BOUND)
+    name = f"100 B values over {PARTITIONS} partitions: CPU with 3 replicas"
+    return compared(name, "CPU-s/GB", costs[3], "one replica", costs[1], BOUND)

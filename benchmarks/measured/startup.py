@@ -1,7 +1,7 @@
-"""Time from a cold start to the first acknowledged record, and the memory of idle nodes.
+"""Time from a cold start to the first acknowledged record.
 
 Timing starts when the processes start in an empty directory. It ends when confluent-kafka has created a topic
-replicated on all brokers and all have acknowledged one record. Memory is read from /proc ten seconds later.
+replicated on all brokers and all have acknowledged one record.
 """
 
 from __future__ import annotations
@@ -17,18 +17,15 @@ from confluent_kafka import KafkaError, KafkaException, Message, Producer
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
-from benchmarks.bench import Bench, node_pids
+from benchmarks.bench import Bench
 from benchmarks.clients import ClientFailedError, quiet
 from benchmarks.figures import Figure
-from benchmarks.machine import memory_of
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
 
 ONE_NODE_BOUND = 0.8
 SIX_NODES_BOUND = 4.0
-MEMORY_BOUND = 70.0
-IDLE = 10.0
 TIMEOUT = 30.0
-IMPORT = "from cli.node_import import import_node; import_node()"
+IMPORT = "import kraft.server.node"
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
@@ -39,7 +36,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         bench, 3, "start to first acknowledgement, 3 controllers and 3 brokers", SIX_NODES_BOUND
     )
     floor = Figure("start, floor: the imports of a node", imports, "s", note="the lower bound for a start")
-    return [one[0], floor, *one[1:], *six]
+    return [one, floor, six]
 
 
 def _imports(rounds: int) -> float:
@@ -50,18 +47,15 @@ def _imports(rounds: int) -> float:
     taken = []
     for _ in range(rounds + 1):
         started = time.perf_counter()
-        subprocess.run(
-            (sys.executable, "-c", "from cli.node_import import import_node as i; i()"), check=True
-        )
+        subprocess.run((sys.executable, "-c", IMPORT), check=True)
         taken.append(time.perf_counter() - started)
     return statistics.median(taken[1:])
 
 
-async def _starts(bench: Bench, nodes: int, name: str, bound: float) -> list[Figure]:
+async def _starts(bench: Bench, nodes: int, name: str, bound: float) -> Figure:
     times: list[tuple[float, float]] = []
-    memory: dict[str, tuple[float, float]] = {}
     count = bench.rounds(5, 3)
-    for number in range(count):
+    for _ in range(count):
         with bench.directory() as directory:
             plan = plan_cluster(nodes, nodes, directory)
             started = time.perf_counter()
@@ -71,27 +65,8 @@ async def _starts(bench: Bench, nodes: int, name: str, bound: float) -> list[Fig
                 await asyncio.to_thread(first_record, plan.bootstrap, nodes)
                 times.append((ready, time.perf_counter() - started))
                 bench.say(f"{nodes}+{nodes}: ready in {ready:.2f} s, acknowledged in {times[-1][1]:.2f} s")
-                if number == count - 1:
-                    memory = await _idle_memory(cluster)
     ready_in, acknowledged_in = (statistics.median(column) for column in zip(*times, strict=True))
-    largest = max(memory, key=lambda node: memory[node][0])
-    return [
-        Figure(name, acknowledged_in, "s", bound, f"median of {count}; ready after {ready_in:.2f} s"),
-        Figure(
-            f"idle memory, {'one node' if nodes == 1 else 'largest of 6 nodes'}, RSS",
-            memory[largest][0],
-            "MB",
-            MEMORY_BOUND,
-            ", ".join(f"{node} {rss:.0f} (PSS {pss:.0f})" for node, (rss, pss) in memory.items()),
-        ),
-    ]
-
-
-async def _idle_memory(cluster: LocalCluster) -> dict[str, tuple[float, float]]:
-    """RSS and PSS in 10⁶ bytes of each node."""
-    await asyncio.sleep(IDLE)
-    found = {name: memory_of(pid) for name, pid in node_pids(cluster).items()}
-    return {name: (memory.rss / 1e6, memory.pss / 1e6) for name, memory in found.items()}
+    return Figure(name, acknowledged_in, "s", bound, f"median of {count}; ready after {ready_in:.2f} s")
 
 
 def first_record(bootstrap: str, replicas: int) -> None:

@@ -32,10 +32,9 @@ from confluent_kafka.admin import (
 from cryptography.hazmat.primitives import serialization
 
 from benchmarks import clients
-from benchmarks.baseline import CACHE
-from benchmarks.bench import Bench
+from benchmarks.bench import CACHE, Bench
 from benchmarks.clients import ClientFailedError, Load
-from benchmarks.figures import Figure, percentile
+from benchmarks.figures import Figure, Other, percentile
 from benchmarks.warm_pages import warm_pages
 from interop import apache_kafka
 from interop.targets import Unavailable
@@ -165,16 +164,9 @@ async def _costs(bench: Bench, brokers: Sequence[Broker], authority: Path) -> li
             rounds[broker.title].append(costs)
     figures = []
     for index, work in enumerate(("produce", "consume")):
-        name = f"{work} 1 KiB values over TLS"
-        ours, *others = columns = [[each[index] for each in rounds[broker.title]] for broker in brokers]
-        for broker, column in zip(brokers, columns, strict=True):
-            spread = f"{min(column):.2f} to {max(column):.2f}"
-            figures.append(
-                Figure(f"{name}, {broker.title}", statistics.median(column), "CPU-s/GB", note=spread)
-            )
-        for theirs in others:
-            ratio = statistics.median(own / other for own, other in zip(ours, theirs, strict=True))
-            figures.append(Figure(f"{name}, broker's CPU over Apache Kafka's", ratio, "times", 1))
+        ours, *others = [statistics.median(each[index] for each in rounds[it.title]) for it in brokers]
+        beside = tuple(Other(it.title, cost, 1) for it, cost in zip(brokers[1:], others, strict=True))
+        figures.append(Figure(f"{work} 1 KiB values over TLS, broker", ours, "CPU-s/GB", beside=beside))
     return figures
 
 

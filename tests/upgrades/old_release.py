@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
+import sysconfig
+import zipfile
 from pathlib import Path
 
 import pytest
 
-from benchmarks import baseline
 from kraft.launch.local_cluster import LocalCluster
 
-OLDEST = baseline.COMMIT
+ROOT = Path(__file__).parents[2]
+OLDEST = "a9d6281"
+"""The later build of 0.1.0: the oldest release that mixes with this release in any order."""
 BEFORE_QUEUES = "c148bf16"
 """0.4.0."""
 PREVIOUS = "692f4a10"
@@ -18,12 +23,27 @@ PREVIOUS = "692f4a10"
 
 def unpacked_wheel(folder: Path, commit: str) -> Path:
     """Build and unpack the wheel of a commit. Skips the test if the checkout lacks that commit."""
-    try:
-        return baseline.unpacked_wheel(folder, commit)
-    except baseline.MissingError as error:
-        pytest.skip(str(error))
+    found = subprocess.run(["git", "cat-file", "-e", commit], cwd=ROOT, capture_output=True, check=False)
+    if found.returncode:
+        pytest.skip(f"this checkout does not have the commit {commit}; clone the whole history")
+    source, site = folder / "source", folder / "site"
+    subprocess.run(["git", "archive", "-0", "-o", folder / "source.zip", commit], cwd=ROOT, check=True)
+    _unzip(folder / "source.zip", source)
+    build = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(folder)]
+    subprocess.run(build, cwd=source, check=True, capture_output=True)
+    (wheel,) = folder.glob("*.whl")
+    _unzip(wheel, site)
+    return site
+
+
+def _unzip(archive: Path, folder: Path) -> None:
+    with zipfile.ZipFile(archive) as packed:
+        packed.extractall(folder)
 
 
 def old_twin(cluster: LocalCluster, site: Path) -> LocalCluster:
     """The nodes of `cluster`, with the same ports and directories, run by the release in `site`."""
-    return LocalCluster(cluster.plan, cluster.settings, lambda _: baseline.program_in(site), cluster.secret)
+    path = f"PYTHONPATH={site}:{sysconfig.get_paths()['purelib']}"
+    # `-S` keeps the checkout off the path.
+    program = ("env", "PYTHONDONTWRITEBYTECODE=", path, sys.executable, "-S", "-P", "-m", "kraft")
+    return LocalCluster(cluster.plan, cluster.settings, lambda _: program, cluster.secret)
