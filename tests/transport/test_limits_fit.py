@@ -22,8 +22,8 @@ from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import plan_cluster
 from kraft.process.clock import SystemClock
+from kraft.server.broker.replication.before_0_5 import FETCH
 from kraft.server.broker.replication.fetch_server import FetchServer
-from kraft.server.broker.replication.fetcher_manager import FETCH
 from kraft.server.controller.endpoints import FEED_ITEM
 from kraft.server.node import MAX_METADATA_BATCH
 from kraft.server.quorum.config import MAX_CARRIED_BYTES
@@ -108,7 +108,7 @@ async def test_the_largest_record_that_a_client_can_send_is_replicated(
     batch = build_batch([(NOW_MS, None, bytes(size - 1000))])
     leading.partition.append(memoryview(bytearray(batch)), 1, 0.0, NOW_MS)
     server = loopback.server()
-    server.handlers.handle(FETCH, leading.server.fetch)
+    server.handlers.handle(FETCH, leading.server.calls.fetch)
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
 
     request = ReplicaFetch(3, 0, 0, 1, 0, 1 << 20, [FetchFrom(*KEY, 0, 0, -1, 0)], [])

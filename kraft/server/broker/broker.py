@@ -62,13 +62,11 @@ from kraft.server.broker.network.listener import Listeners
 from kraft.server.broker.network.logins import Logins
 from kraft.server.broker.network.unsupported_clients import UnsupportedClients
 from kraft.server.broker.quotas.client_quotas import ClientQuotas
+from kraft.server.broker.replication.before_0_5 import FETCH, NUDGE
 from kraft.server.broker.replication.fetch_server import FetchServer
-from kraft.server.broker.replication.fetch_streams import STREAM
+from kraft.server.broker.replication.fetch_streams import STREAM, FetchSettings
 from kraft.server.broker.replication.fetcher_manager import (
     CHECKSUMS,
-    FETCH,
-    NUDGE,
-    FetchSettings,
     ReplicaFetcherManager,
 )
 from kraft.server.broker.replication.isr_updates import IsrUpdates
@@ -101,11 +99,6 @@ TICK_INTERVAL = 0.1
 STALL_THRESHOLD = 3.0
 STALL_COOLDOWN = 10.0
 """Seconds for which other brokers lead after a disk operation has hung longer than STALL_THRESHOLD."""
-
-
-def _bulk_from() -> int | None:
-    """For leaders before 0.5.0. None on uvloop, where the WebSocket costs less CPU than sendfile by HTTP."""
-    return 256 * 1024 if isinstance(asyncio.get_running_loop(), asyncio.BaseEventLoop) else None
 
 
 class _Base(msgspec.Struct, frozen=True):
@@ -142,7 +135,6 @@ def _replication(
         wait=configuration.seconds("replica.fetch.wait.max.ms"),
         max_bytes=configuration.number("replica.fetch.response.max.bytes"),
         partition_bytes=configuration.number("replica.fetch.max.bytes"),
-        bulk_from=_bulk_from(),
     )
     return _Replication(
         isr_updates=IsrUpdates(base.identity.node_id, replicas.outbox, base.controller, clock.monotonic),
@@ -445,7 +437,7 @@ class BrokerServer:
     def register(self, handlers: Handlers) -> None:
         """Register the handlers of other brokers' calls."""
         own = Handlers(handlers.limits, handlers.on_bug)
-        own.handle(FETCH, self._replication.fetch_server.fetch)
+        own.handle(FETCH, self._replication.fetch_server.calls.fetch)
         own.handle(CHECKSUMS, self._replication.fetch_server.checksums)
         own.handle(COPY, self._replication.copy_server.copy)
         self.high_watermarks.register(own)
@@ -458,7 +450,7 @@ class BrokerServer:
             handlers.handle(method, self._base.broker_links.registered_only(handler))
         check = self._base.broker_links.check_registered
         handlers.handle_channel(STREAM, partial(self._replication.fetch_server.stream, check))
-        handlers.handle_notify(NUDGE, self._replication.fetch_server.nudge)
+        handlers.handle_notify(NUDGE, self._replication.fetch_server.calls.nudge)
 
     async def _find_spared(self) -> SparedRecords:
         image = self.metadata.image

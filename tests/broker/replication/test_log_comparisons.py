@@ -13,7 +13,8 @@ import cbor2
 from kafkawire.records import build_batch
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.replication.fetch_server import FetchServer
-from kraft.server.broker.replication.fetcher_manager import CHECKSUMS, FetchSettings, ReplicaFetcherManager
+from kraft.server.broker.replication.fetch_streams import FetchSettings
+from kraft.server.broker.replication.fetcher_manager import CHECKSUMS, ReplicaFetcherManager
 from replication.fetches.fetch_messages import ReplicaFetch
 from tests.replication.conftest import WALL_MS, Bench, Broker
 
@@ -37,11 +38,11 @@ async def exchange(bench: Bench, before_fetch: Callable[[], object] = lambda: No
         return SimpleNamespace(value=served.reply.to_wire(), payload=served.content)
 
     peer: Any = SimpleNamespace(call=call)
-    channel = ControllerClient({}, clock.monotonic)
-    channel.broker_epoch = bench.brokers[FOLLOWER].epoch
-    loops = ReplicaFetcherManager(channel, lambda _: peer, clock, FetchSettings(), failures.append)
+    controller = ControllerClient({}, clock.monotonic)
+    controller.broker_epoch = bench.brokers[FOLLOWER].epoch
+    manager = ReplicaFetcherManager(controller, lambda _: peer, clock, FetchSettings(), failures.append)
     bench.lose_connection(FOLLOWER, LEADER)
-    await loops._exchange(bench.brokers[FOLLOWER].replicas.fetchers[LEADER], peer, bulk=False)
+    await manager._calls.exchange(bench.brokers[FOLLOWER].replicas.fetchers[LEADER], peer)
     assert not failures
 
 

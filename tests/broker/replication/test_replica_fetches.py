@@ -59,7 +59,7 @@ class Leading:
     def fetch(self, offset: int) -> CallResult | asyncio.Future[CallResult]:
         asked = FetchFrom(*KEY, 0, offset, 0, 0)
         request = ReplicaFetch(FOLLOWER, 0, 0, 1, 60_000, 1 << 20, [asked], [])
-        return self.server.fetch(self.link, request.to_wire())
+        return self.server.calls.fetch(self.link, request.to_wire())
 
 
 async def test_a_leader_that_can_not_read_its_log_says_so_and_fails() -> None:
@@ -97,9 +97,9 @@ async def test_records_are_sent_at_once_or_when_they_arrive() -> None:
 async def test_a_nudge_that_overtakes_its_fetch_ends_the_wait() -> None:
     """A bulk fetch travels on another connection than the nudge."""
     leading = Leading()
-    leading.server.nudge(leading.link, 1)
+    leading.server.calls.nudge(leading.link, 1)
     assert isinstance(leading.fetch(RECORDS), CallResult)
-    leading.server.nudge(leading.link, 7)
+    leading.server.calls.nudge(leading.link, 7)
     waiting = leading.fetch(RECORDS)
     assert isinstance(waiting, asyncio.Future), "the nudge was for another fetch"
     waiting.cancel()

@@ -11,6 +11,8 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from math import inf
 
+import msgspec
+
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.clock import Clock
 from kraft.server.stepping.budgets import BACKGROUND_TURN
@@ -35,6 +37,18 @@ STREAM = "replica.stream"
 
 _SHORTEST_TIMER = 0.001
 """Seconds. uvloop rounds timers to milliseconds, and would run a shorter timer in every pass."""
+
+
+class FetchSettings(msgspec.Struct, frozen=True):
+    """Times in seconds, sizes in bytes. `wait` is replica.fetch.wait.max.ms.
+
+    `max_bytes` bounds the replies in flight, and `partition_bytes` one partition in a reply.
+    """
+
+    wait: float = 0.5
+    max_bytes: int = 10 * 1024 * 1024
+    partition_bytes: int = 1024 * 1024
+    timeout: float = 5.0
 
 
 async def apply_in_turns(steps: LogSteps[None], clock: Clock) -> None:

@@ -7,50 +7,30 @@ from collections.abc import Callable
 from functools import partial
 from typing import TypeVar
 
-import msgspec
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.cluster.controller_client import ControllerClient
-from kraft.server.broker.replication.fetch_streams import StreamReceiver, apply_in_turns
+from kraft.server.broker.replication.before_0_5 import CallFetcher
+from kraft.server.broker.replication.fetch_streams import FetchSettings, StreamReceiver
 from kraft.server.stepping.pace import in_turns
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerError
 from logstore.disk.storage import StorageError
 from logstore.log import EpochEnd
-from replication.fetches.fetch_messages import ReplicaFetch, ReplicaFetchReply, StreamFetch, decode_as
+from replication.fetches.fetch_messages import ReplicaFetch, StreamFetch, decode_as
 from replication.fetches.fetcher import ReplicaFetcher
 from replication.reused_epochs import NO_CHECKSUM, batch_to_compare, truncate_if_different
 
-FETCH = "replica.fetch"
-NUDGE = "replica.nudge"
-"""The call by which a follower ends its waiting fetch early, to send a new request."""
 CHECKSUMS = "replica.checksums"
 """The call by which a follower compares its logs with the leader's; see `replication.reused_epochs`."""
 
 ERROR_BACKOFF = 1.0
 """Seconds to back off after an unexpected exception."""
-RETRY_BULK_AFTER = 300.0
-"""Seconds to fetch over the link after a failed bulk fetch. New connections may fail while a link works."""
 
 _Fetch = TypeVar("_Fetch", bound=ReplicaFetch)
-
-
-class FetchSettings(msgspec.Struct, frozen=True):
-    """Times in seconds, sizes in bytes. `wait` is replica.fetch.wait.max.ms.
-
-    `max_bytes` bounds the replies in flight, and `partition_bytes` one partition in a reply. A leader before
-    0.5.0 takes calls instead of a stream, and knows only one limit. After its reply of `bulk_from` bytes the
-    next call is a separate HTTP request, served by `sendfile`. None disables bulk fetches.
-    """
-
-    wait: float = 0.5
-    max_bytes: int = 10 * 1024 * 1024
-    partition_bytes: int = 1024 * 1024
-    timeout: float = 5.0
-    bulk_from: int | None = None
 
 
 class ReplicaFetcherManager:
@@ -70,8 +50,7 @@ class ReplicaFetcherManager:
         self._settings = settings
         self._on_storage_failure = on_storage_failure
         self._wakes: dict[int, asyncio.Event] = {}
-        self._to_nudge: dict[int, int] = {}
-        """Session epoch of the fetch in flight to each leader, until that fetch is nudged."""
+        self._calls = CallFetcher(controller, clock, settings, self._compared)
         self._group: asyncio.TaskGroup | None = None
         self._events = Events("fetcher")
 
@@ -89,14 +68,11 @@ class ReplicaFetcherManager:
             wake = self._wakes[fetcher.leader_id] = asyncio.Event()
             self._group.create_task(self._follow(fetcher, wake))
         wake.set()
-        session_epoch = self._to_nudge.pop(fetcher.leader_id, None)
-        if session_epoch is not None and (peer := self._peer_of(fetcher.leader_id)) is not None:
-            peer.notify(NUDGE, session_epoch)
+        self._calls.nudge(fetcher.leader_id)
 
     async def _follow(self, fetcher: ReplicaFetcher, wake: asyncio.Event) -> None:
-        """Run `_stream`, or repeat `_exchange`, for ever. After any failure, start a new session."""
+        """Fetch from one leader for ever. After any failure, start a new session."""
         leader_id = fetcher.leader_id
-        catching_up, retry_bulk_at = False, self._clock.monotonic()
         while True:
             if not fetcher.partitions and not fetcher.has_changes:
                 wake.clear()
@@ -106,15 +82,12 @@ class ReplicaFetcherManager:
                 fetcher.reset()
                 await asyncio.sleep(0.02)
                 continue
-            bulk = catching_up and not peer.has_channels and self._clock.monotonic() >= retry_bulk_at
             try:
                 if peer.has_channels:
                     await self._stream(fetcher, peer, wake)
                 else:
-                    catching_up = await self._exchange(fetcher, peer, bulk=bulk)
+                    await self._calls.exchange(fetcher, peer)
             except PeerError as error:
-                if bulk:
-                    retry_bulk_at = self._clock.monotonic() + RETRY_BULK_AFTER
                 self._events.info("fetch.failed", leader=leader_id, reason=str(error))
                 fetcher.reset()
                 await asyncio.sleep(0.02)
@@ -146,36 +119,16 @@ class ReplicaFetcherManager:
             )
 
         fetcher.reset()  # a stream has a session of its own
-        end = StreamReceiver(fetcher, wake, self._clock, next_fetch, partial(self._compared, fetcher, peer))
-        await end.run(peer, settings.wait + settings.timeout)
-
-    async def _exchange(self, fetcher: ReplicaFetcher, peer: Peer, *, bulk: bool) -> bool:
-        """Send one fetch, and apply its reply. Returns whether the follower is catching up (`bulk_from`)."""
-        settings = self._settings
-        request = fetcher.next_request(
-            self._controller.broker_epoch,
-            self._clock.monotonic(),
-            round(settings.wait * 1000),
-            min(settings.max_bytes, settings.partition_bytes),
+        receiver = StreamReceiver(
+            fetcher, wake, self._clock, next_fetch, partial(self._compared, fetcher, peer)
         )
-        if fetcher.uncompared:  # only logs of an earlier process
-            request = await self._compared(fetcher, peer, request)
-        self._to_nudge[fetcher.leader_id] = request.session_epoch
-        try:
-            timeout = settings.wait + settings.timeout
-            result = await peer.call(FETCH, request.to_wire(), timeout=timeout, bulk=bulk)
-        finally:
-            self._to_nudge.pop(fetcher.leader_id, None)
-        payload = memoryview(result.payload)
-        reply = ReplicaFetchReply.from_wire(result.value)
-        await apply_in_turns(fetcher.apply_steps(reply, payload, self._clock.monotonic()), self._clock)
-        return settings.bulk_from is not None and len(payload) >= settings.bulk_from
+        await receiver.run(peer, settings.wait + settings.timeout)
 
     async def _compared(self, fetcher: ReplicaFetcher, peer: Peer, request: _Fetch) -> _Fetch:
         """Compare the request's uncompared logs. Returns the request without the logs that still differ."""
         await self._compare_logs(fetcher, peer)
         request = fetcher.without_uncompared(request, self._clock.monotonic())
-        return replace(request, wait_ms=0)  # a change during the comparison could not nudge
+        return replace(request, wait_ms=0)  # a change during the comparison could not end the wait
 
     async def _compare_logs(self, fetcher: ReplicaFetcher, peer: Peer) -> None:
         """Compare the logs of an earlier process with the leader's, and truncate logs that differ."""
