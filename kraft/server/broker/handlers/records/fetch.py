@@ -3,7 +3,8 @@
 Versions 4-18, by topic id from 13, with incremental sessions (KIP-227). Records go from the segment file to
 the socket without decoding. A fetch waits for `min_bytes`, at most for `max_wait_ms`. From version 11,
 in-sync followers serve consumers too. Replicas do not use this API: they fetch over the links between nodes.
-Equal fetches wait together (`fetch_crowds`), and many readers at the end of a partition rest (`fetch_rests`).
+Equal fetches wait together (`fetch_coalescing`). Many readers at the end of a partition linger between two
+responses (`fetch_lingers`).
 """
 
 from __future__ import annotations
@@ -28,19 +29,24 @@ from kafkawire.messages import LONG_REQUEST
 from kafkawire.versions.follower_reads import knows_storage_errors, may_fetch_from_follower
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.records.client_reads import ClientReads, EarlyVersionReads, RackAwareReads
-from kraft.server.broker.handlers.records.fetch_crowds import Crowd, Crowds, JoinedFetch, SharedResponse
-from kraft.server.broker.handlers.records.fetch_rests import Rest, Rests
+from kraft.server.broker.handlers.records.fetch_coalescing import (
+    NO_BODY,
+    CoalescedFetches,
+    FetchCoalescer,
+    JoinedFetch,
+    coalescing_key,
+)
+from kraft.server.broker.handlers.records.fetch_lingers import Linger
 from kraft.server.broker.handlers.records.fetch_sessions import (
     CLOSING_EPOCH,
     OPENING_EPOCH,
-    SESSIONLESS,
     FetchSession,
     FetchSessionCache,
     WantedPartitions,
     by_partition,
 )
 from kraft.server.broker.handlers.records.fetched import FetchResults
-from kraft.server.broker.handlers.records.guarded_reads import GuardedReads, ReplicaRefusals, refusal
+from kraft.server.broker.handlers.records.guarded_reads import GuardedReads, ReplicaRefusals
 from kraft.server.broker.handlers.records.leader_hints import endpoints_of_hints, hints_in_steps
 from kraft.server.broker.handlers.request_timeouts import MAX_TIMEOUT
 from kraft.server.broker.network.connection import ClientConnection
@@ -63,7 +69,6 @@ MAX_RESULT_AGE = 10.0
 """Age in seconds after which results are read again before sending, since their files may be gone."""
 FIRST_FETCH_MAX_WAIT = 0.01
 """Longest wait in seconds of a fetch that omits partitions whose offsets the client has just listed."""
-_NO_BODY = memoryview(b"")
 
 _Correlation = tuple[int, int]
 """Version and correlation id of a request, which its response needs."""
@@ -95,8 +100,7 @@ class FetchHandler:
         self.now = context.clock.monotonic
         self.read_turns = ReadTurns(self.now)
         self.waiting_partitions = 0
-        self.crowds = Crowds()
-        self._rests = Rests(self.now)
+        self.coalescer = FetchCoalescer(context, self.read_turns, self._read_alone)
 
     def __call__(self, request: Request) -> Sequence[ResponsePart] | None:
         if len(request.body) >= LONG_REQUEST:
@@ -104,11 +108,6 @@ class FetchHandler:
             slot = request.connection.defer(hold=True)
             steps = self._open_in_steps(request, slot)
             continue_in_turns(self.turns, request.connection, steps, lambda proceed: proceed())
-            return None
-        # A fetch without a session is not even decoded if its bytes are those of a waiting fetch.
-        as_sent = (request.header.api_version, request.connection.session.fetch_limit, bytes(request.body))
-        crowd = self.crowds.joinable(as_sent)
-        if crowd is not None and self._joins(crowd, request, crowd.fetch, crowd.session, crowd.wanted):
             return None
         fetch = decode_fetch_request(request.version, request.body)
         try:
@@ -125,126 +124,42 @@ class FetchHandler:
                 request.connection.defer(hold=True)
             )
             return None
-        return self._handle_few(request, fetch, session, as_sent)
+        return self._handle_few(request, fetch, session)
 
     def _handle_few(
-        self, request: Request, fetch: FetchRequest, session: FetchSession, as_sent: Hashable
+        self, request: Request, fetch: FetchRequest, session: FetchSession
     ) -> Sequence[ResponsePart] | None:
-        """Handle a fetch of few partitions: join a crowd, respond at once, or wait as the head of a crowd."""
+        """Handle a fetch of few partitions: join an equal fetch, respond at once, or wait."""
         connection, wanted = request.connection, session.wanted()
-        keys: list[Hashable] = []
-        if wanted and self._may_share(connection, fetch):
-            limits = (fetch.max_wait_ms, fetch.min_bytes, fetch.max_bytes, connection.session.fetch_limit)
-            keys.append((request.version, fetch.isolation_level, limits, frozenset(wanted)))
-            crowd = self.crowds.joinable(keys[0])
-            if crowd is not None and self._joins(crowd, request, fetch, session, wanted):
-                return None
-            if fetch.session_id == SESSIONLESS and fetch.session_epoch == CLOSING_EPOCH:
-                keys.append(as_sent)
+        key = None if self._is_far(fetch) else coalescing_key(request, fetch, wanted)
+        if key is not None and self.coalescer.join(key, request, fetch, session, wanted, _max_wait(fetch)):
+            return None
         fetched = self.fetched(connection, request.header, fetch, session, wanted)
-        rest = self._rests.of(connection) if keys else None
-        if rest is None:
+        linger = None if key is None else self.coalescer.lingers.of(connection)
+        if linger is None:
             if not self.read_turns.read_now(partial(fetched.read, self.now)):
                 _DelayedFetch(self, request, fetch, session, fetched).continue_in_steps()
                 return None
             if fetched.is_enough or fetch.max_wait_ms <= 0:
-                self.note_served(fetched, (connection,))
+                self.coalescer.note_served(fetched, (connection,))
                 results = session.select_results(fetched.results)
                 return self.encode(connection, _correlation(request), results, 0, session.session_id)
         delayed = _DelayedFetch(self, request, fetch, session, fetched)
-        delayed.wait(keys)
-        if rest is not None:
-            delayed.rest(rest)
+        delayed.wait(key)
+        if linger is not None:
+            delayed.linger(linger)
         return None
-
-    def _may_share(self, connection: ClientConnection, fetch: FetchRequest) -> bool:
-        """Whether the fetch may wait, and neither its results nor its wait depend on the client."""
-        return (
-            fetch.max_wait_ms > 0
-            and fetch.min_bytes > 0
-            and fetch.replica_id < 0
-            and not self._is_far(fetch)
-            and not connection.session.listed_partitions
-        )
 
     def _is_far(self, fetch: FetchRequest) -> bool:
         """Whether a follower in the client's rack may serve the client."""
         return self._selects_by_rack and fetch.rack_id not in ("", self._rack)
 
-    def _joins(
-        self,
-        crowd: Crowd,
-        request: Request,
-        fetch: FetchRequest,
-        session: FetchSession,
-        wanted: Sequence[FetchPartition],
-    ) -> bool:
-        """Add a fetch to its crowd, unless the client needs results or a wait of its own."""
-        connection = request.connection
-        if connection.session.listed_partitions or not self._may_read(request, session, wanted):
-            return False
-        slot = connection.defer(hold=True)
-        slot.when_lost = partial(crowd.joined.pop, connection, None)
-        deadline = asyncio.get_running_loop().time() + _max_wait(fetch)
-        asker = Request(connection, request.header, _NO_BODY)
-        crowd.joined[connection] = JoinedFetch(asker, fetch, session, wanted, slot, deadline)
-        if (rest := self._rests.of(connection)) is not None:
-            crowd.head.rest(rest)
-        return True
-
-    def _may_read(self, request: Request, session: FetchSession, wanted: Sequence[FetchPartition]) -> bool:
-        if (rights := self._rights) is not None:
-            for part in wanted:
-                if refusal(rights, request, part, session.names.get(part.topic)) is not None:
-                    return False
-        return True
-
-    def note_served(self, fetched: FetchResults, connections: Iterable[ClientConnection]) -> None:
-        """Count the connections that get these results towards a rest."""
-        if (partition := fetched.tailed_partition()) is not None:
-            self._rests.served(partition, connections)
-
-    def share(self, crowd: Crowd, head: JoinedFetch, fetched: FetchResults) -> None:
-        """Respond to a closed crowd with the results of its head."""
-        self.note_served(fetched, (head.request.connection, *crowd.joined))
-        response = SharedResponse(head.request.version, fetched.results, self._count)
-        self._send_copy(response, head)
-        send = partial(self._send_copies, response, crowd)
-        if not self.read_turns.read_now(send):
-            self.read_turns.read_later(send)
-
-    def _send_copies(self, response: SharedResponse, crowd: Crowd, until: float) -> bool:
-        """See `TimedRead`."""
-        while crowd.joined:
-            self._send_copy(response, crowd.joined.popitem(last=False)[1])
-            if self.now() > until:
-                break
-        return not crowd.joined
-
-    def _send_copy(self, response: SharedResponse, joined: JoinedFetch) -> None:
-        request = joined.request
-        try:
-            if self._may_read(request, joined.session, joined.wanted):
-                parts = response.copy(request.header.correlation_id, joined.session, joined.wanted)
-                request.connection.send_at_once(joined.slot, parts)
-            else:
-                self._read_alone(joined, None)
-        except Exception as error:  # noqa: BLE001 - the root of a deferred request
-            close_after(request.connection, error)
-
-    def replace_head(self, crowd: Crowd) -> None:
-        """Let the oldest joined fetch read for a crowd whose head has ended without records to share."""
-        if crowd.joined:
-            self._read_alone(crowd.joined.popitem(last=False)[1], crowd)
-        else:
-            self.crowds.close(crowd)
-
-    def _read_alone(self, joined: JoinedFetch, crowd: Crowd | None) -> None:
+    def _read_alone(self, joined: JoinedFetch, coalesced: CoalescedFetches | None) -> None:
         request = joined.request
         fetched = self.fetched(
             request.connection, request.header, joined.fetch, joined.session, joined.wanted
         )
-        _DelayedFetch(self, request, joined.fetch, joined.session, fetched).take_over(joined, crowd)
+        _DelayedFetch(self, request, joined.fetch, joined.session, fetched).take_over(joined, coalesced)
 
     def _open(
         self, request: Request, fetch: FetchRequest, wanted: WantedPartitions | None = None
@@ -294,8 +209,7 @@ class FetchHandler:
             reads = RackAwareReads(self._context, fetch.rack_id, connection.session.listener)
         max_bytes = min(self._max_bytes, connection.session.fetch_limit)
         if self._rights is not None or fetch.replica_id >= 0:
-            # A waiting fetch must not keep the request's buffer.
-            asker = Request(connection, header, _NO_BODY)
+            asker = Request(connection, header, NO_BODY)
             guard = ReplicaRefusals if fetch.replica_id >= 0 else GuardedReads
             guarded = guard(reads, self._context.rights, asker)
             return FetchResults(guarded, fetch, wanted, session.names, max_bytes)
@@ -371,10 +285,10 @@ class _DelayedFetch:
         self._began = 0.0
         self._counted = 0
         """This request's share of the handler's `waiting_partitions`."""
-        self._crowd: Crowd | None = None
-        """The crowd whose head this fetch is."""
+        self._coalesced: CoalescedFetches | None = None
+        """The equal fetches whose head this fetch is."""
         self._scheduled = False
-        """Whether `_try_complete` will be called: in the next pass, or at the end of a rest."""
+        """Whether `_try_complete` will be called: in the next pass, or at the end of a linger."""
         self._is_reading = False
         self._is_expired = False
 
@@ -394,30 +308,29 @@ class _DelayedFetch:
         yield from clear_in_steps(self.fetched.results)
         return parts
 
-    def wait(self, keys: Sequence[Hashable] = ()) -> None:
-        """Respond when `min_bytes` are available or the wait expires. Fetches with one of `keys` may join."""
+    def wait(self, key: Hashable | None = None) -> None:
+        """Respond when `min_bytes` are available or the wait expires. Fetches with this `key` may join."""
         self._watch_all(self._connection.defer(hold=True))
         self._timer = self._loop.call_later(self._longest_wait(), self._expire)
-        if keys:
-            self._crowd = Crowd(keys, self, self._fetch, self._session)
-            self._handler.crowds.open(self._crowd)
+        if key is not None:
+            self._coalesced = self._handler.coalescer.open(key, self)
 
-    def take_over(self, joined: JoinedFetch, crowd: Crowd | None) -> None:
-        """Read for a fetch that had joined a crowd, and go on with its wait, as the head of `crowd`."""
+    def take_over(self, joined: JoinedFetch, coalesced: CoalescedFetches | None) -> None:
+        """Read for a fetch that had joined a head, and go on with its wait, as the head of `coalesced`."""
         self._watch_all(joined.slot)
         if (left := joined.deadline - self._began) > 0:
             self._timer = self._loop.call_later(left, self._expire)
         else:
             self._is_expired = True
-        if crowd is not None:
-            self._crowd, crowd.head = crowd, self
+        if coalesced is not None:
+            self._coalesced, coalesced.head = coalesced, self
         self._read_later()
 
-    def rest(self, rest: Rest) -> None:
-        """Put off reading until the rest is over, or until the wait expires."""
+    def linger(self, linger: Linger) -> None:
+        """Put off reading until the linger is over, or until the wait expires."""
         if not self._scheduled:
             self._scheduled = True
-            rest.append(self._try_complete)
+            linger.append(self._try_complete)
 
     def _watch_all(self, slot: ResponseSlot) -> None:
         self._defer(slot)
@@ -555,30 +468,29 @@ class _DelayedFetch:
             return
         slot = self._stop()
         assert slot is not None
-        crowd, fetched = self._crowd, self.fetched
+        coalesced, fetched = self._coalesced, self.fetched
         if len(fetched.results) > MANY_PARTITIONS:
             continue_in_turns(self._handler.turns, self._connection, self._encode_in_steps(), slot.send)
-        elif crowd is not None and crowd.joined and fetched.is_enough and not fetched.is_urgent:
-            self._crowd = None
-            self._handler.crowds.close(crowd)
-            request = Request(self._connection, self._header, _NO_BODY)
+        elif coalesced is not None and coalesced.joined and fetched.is_enough and not fetched.is_urgent:
+            self._coalesced = None
+            request = Request(self._connection, self._header, NO_BODY)
             head = JoinedFetch(request, self._fetch, self._session, fetched.wanted, slot, self._began)
-            self._handler.share(crowd, head, fetched)
+            self._handler.coalescer.respond(coalesced, head, fetched)
         else:
             try:
                 self._connection.send_at_once(slot, self.encode())
             finally:
-                self._leave_crowd()
-            self._handler.note_served(fetched, (self._connection,))
+                self._end_as_head()
+            self._handler.coalescer.note_served(fetched, (self._connection,))
 
     def _leave(self) -> None:
         self._stop()
-        self._leave_crowd()
+        self._end_as_head()
 
-    def _leave_crowd(self) -> None:
-        crowd, self._crowd = self._crowd, None
-        if crowd is not None:
-            self._handler.replace_head(crowd)
+    def _end_as_head(self) -> None:
+        coalesced, self._coalesced = self._coalesced, None
+        if coalesced is not None:
+            self._handler.coalescer.replace_head(coalesced)
 
     def _stop(self) -> ResponseSlot | None:
         """Stop waiting, because the response is due or the client has left."""

@@ -25,8 +25,8 @@ from kafkawire.records import headers, records
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import HOST, plan_cluster
-from kraft.server.broker.handlers.records import fetch, fetch_crowds, fetch_rests
-from kraft.server.broker.handlers.records.fetch_rests import RESTS_FROM, Rests
+from kraft.server.broker.handlers.records import fetch, fetch_coalescing, fetch_lingers
+from kraft.server.broker.handlers.records.fetch_lingers import LINGERS_FROM, Lingers
 from logstore.segments.slices import LogSlice
 from replication.partition import LocalReplica
 from tests.broker.handlers.test_requests_in_steps import batch
@@ -122,13 +122,12 @@ async def scene(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
             monkeypatch.setattr(owner, attribute, counted)
 
         count("fetch", fetch.FetchHandler, "__call__")
-        count("decode", fetch, "decode_fetch_request")
         count("read", LocalReplica, "read")
         count("file", LogSlice, "bytes")
         count("encode", fetch, "encode_fetch_response")
-        count("encode", fetch_crowds, "encode_fetch_response")
+        count("encode", fetch_coalescing, "encode_fetch_response")
         monkeypatch.setattr(fetch, "MAX_RESULT_AGE", math.inf)  # a stalled machine must not add a read
-        monkeypatch.setattr(fetch_rests, "RESTS_FROM", math.inf)
+        monkeypatch.setattr(fetch_lingers, "LINGERS_FROM", math.inf)
         yield made
 
 
@@ -136,7 +135,7 @@ async def test_one_append_is_read_and_encoded_once_for_all_waiting_fetches(scene
     for offset, version in enumerate((4, 7, 11, 12)):
         scene.calls.clear()
         readers = await scene.waiting(*[request(offset)] * 10, version=version)
-        assert (scene.calls["decode"], scene.calls["read"]) == (1, 1)
+        assert scene.calls["read"] == 1
         scene.calls.clear()
         await scene.append()
         assert [offsets(await reader.response()) for reader in readers] == [[offset]] * 10
@@ -189,7 +188,7 @@ async def test_a_fetch_never_gets_records_that_were_read_before_it_arrived(scene
     assert scene.calls["read"] == 1
 
 
-async def test_the_others_go_on_when_fetches_of_a_crowd_leave(scene: Scene) -> None:
+async def test_the_others_go_on_when_coalesced_fetches_leave(scene: Scene) -> None:
     head, second, third, *others = await scene.waiting(*[request()] * 5)
     scene.calls.clear()
     third.writer.close()
@@ -202,7 +201,7 @@ async def test_the_others_go_on_when_fetches_of_a_crowd_leave(scene: Scene) -> N
     assert offsets(await second.response()) == []
 
 
-async def test_each_fetch_of_a_crowd_waits_for_its_own_time(scene: Scene) -> None:
+async def test_each_coalesced_fetch_waits_for_its_own_time(scene: Scene) -> None:
     loop, wait = asyncio.get_running_loop(), 0.1
 
     async def waited(reader: Reader, delay: float) -> float:
@@ -216,7 +215,7 @@ async def test_each_fetch_of_a_crowd_waits_for_its_own_time(scene: Scene) -> Non
     assert min(waits) > wait - 0.005
 
 
-async def test_an_error_reaches_each_fetch_of_a_crowd(scene: Scene) -> None:
+async def test_an_error_reaches_each_coalesced_fetch(scene: Scene) -> None:
     readers = await scene.waiting(*[request()] * 3)
     await Admin(scene.client).delete_topic(TOPIC)
     for reader in readers:
@@ -260,13 +259,13 @@ async def test_each_copy_counts_towards_its_client_s_quota(scene: Scene) -> None
         assert (await reader.fetch(request(1), name)).throttle_ms > 0
 
 
-@pytest.mark.parametrize(("count", "rests"), [(1, False), (RESTS_FROM - 1, False), (RESTS_FROM, True)])
-async def test_only_many_readers_at_the_end_rest(
-    scene: Scene, monkeypatch: pytest.MonkeyPatch, count: int, rests: bool
+@pytest.mark.parametrize(("count", "lingers"), [(1, False), (LINGERS_FROM - 1, False), (LINGERS_FROM, True)])
+async def test_only_many_readers_at_the_end_linger(
+    scene: Scene, monkeypatch: pytest.MonkeyPatch, count: int, lingers: bool
 ) -> None:
-    monkeypatch.setattr(fetch_rests, "RESTS_FROM", RESTS_FROM)
-    for name in ("WINDOW", "SHORTEST_REST", "LONGEST_REST"):
-        monkeypatch.setattr(fetch_rests, name, 3600)
+    monkeypatch.setattr(fetch_lingers, "LINGERS_FROM", LINGERS_FROM)
+    for name in ("WINDOW", "SHORTEST_LINGER", "LONGEST_LINGER"):
+        monkeypatch.setattr(fetch_lingers, name, 3600)
     readers = [await scene.reader() for _ in range(count)]
     for offset in range(2):
         for reader in readers:
@@ -276,16 +275,16 @@ async def test_only_many_readers_at_the_end_rest(
     await scene.append()
     scene.calls.clear()
     await readers[0].start(request(2))
-    assert scene.calls["read"] == (0 if rests else 1)
+    assert scene.calls["read"] == (0 if lingers else 1)
     behind = await scene.reader()
     assert [offsets(await behind.fetch(request(at, limit=1))) for at in (0, 1, 0, 1)] == [[0], [1]] * 2
-    if rests:
-        assert offsets(await readers[1].fetch(request(2, max_wait_ms=1))) == [2], "the wait ends a rest"
+    if lingers:
+        assert offsets(await readers[1].fetch(request(2, max_wait_ms=1))) == [2], "the wait ends a linger"
 
 
-async def test_resting_readers_get_every_record_once(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(fetch_rests, "RESTS_FROM", RESTS_FROM)
-    monkeypatch.setattr(fetch_rests, "WINDOW", 3600)
+async def test_lingering_readers_get_every_record_once(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(fetch_lingers, "LINGERS_FROM", LINGERS_FROM)
+    monkeypatch.setattr(fetch_lingers, "WINDOW", 3600)
     count = 100
 
     async def read(reader: Reader) -> list[int]:
@@ -301,16 +300,16 @@ async def test_resting_readers_get_every_record_once(scene: Scene, monkeypatch: 
     assert [each.result() for each in reading] == [list(range(count))] * 8
 
 
-async def test_the_readers_of_a_quiet_partition_never_rest() -> None:
+async def test_the_readers_of_a_quiet_partition_never_linger() -> None:
     now = 0.0
-    rests, readers = Rests(lambda: now), [object() for _ in range(100)]
+    lingers, readers = Lingers(lambda: now), [object() for _ in range(100)]
     for _ in range(3):
-        now += 2 * fetch_rests.WINDOW
-        rests.served("partition", readers)
-        assert rests.of(readers[0]) is None
-    rests.served("partition", readers)
-    rest, over = rests.of(readers[0]), asyncio.Event()
-    assert rest is not None
-    rest.append(over.set)
+        now += 2 * fetch_lingers.WINDOW
+        lingers.served("partition", readers)
+        assert lingers.of(readers[0]) is None
+    lingers.served("partition", readers)
+    linger, over = lingers.of(readers[0]), asyncio.Event()
+    assert linger is not None
+    linger.append(over.set)
     await over.wait()
-    assert not any(rests.of(reader) is not None for reader in readers)
+    assert not any(lingers.of(reader) is not None for reader in readers)
