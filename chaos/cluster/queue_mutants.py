@@ -23,12 +23,12 @@ _acknowledge = SharePartitionDriver.acknowledge
 _apply = SharePartition.acknowledge
 _lock = SharePartition._lock
 _read = StatePersister.read
-_add_letter = DeadLetterReader._add
+_add_dead_letter = DeadLetterReader._add
 _begin = StoredBatches.begin
 
 
 class _Nobody:
-    def stored(self, *_: object) -> None:
+    def write_ended(self, *_: object) -> None:
         return None
 
 
@@ -56,8 +56,8 @@ async def _send_nothing(*_: object) -> None:
 
 
 def _add_without_headers(self: DeadLetterReader, *args: Any) -> None:
-    _add_letter(self, *args)
-    headers = self._letters[-1].headers
+    _add_dead_letter(self, *args)
+    headers = self._dead_letters[-1].headers
     headers[:] = [each for each in headers if each[0].startswith(PREFIX)]
 
 

@@ -6,7 +6,7 @@ A shard holds consumer groups of both protocols with their offsets, and share gr
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -52,12 +52,10 @@ from coordinator.group.housekeeping import Housekeeping
 from coordinator.group.offsets import Offsets
 from coordinator.group.outcome import Effects
 from coordinator.group.parts import BYTES_AT_ONCE
+from coordinator.group.share.groups import ShareGroupContext, ShareGroups
 from coordinator.group.topics import KnownTopics
 from kafkawire.errors import ErrorCode, KafkaError
-
-if TYPE_CHECKING:
-    from coordinator.group.share.groups import ShareGroups
-    from metadata.configs.share_settings import ShareSettings
+from metadata.configs.share_settings import ShareSettings
 
 DEFAULT_ROOM: Final = 1_000_000
 """Somewhat less than the default of `max.message.bytes`."""
@@ -97,28 +95,19 @@ class GroupShard:
         self._sessions = self.classic.rebalancing.timers
         self._loading = True
         self._topics = topics
-        self._share_settings = share_settings
-        self._shares: ShareGroups | None = None
+        self.shares = ShareGroups(
+            ShareGroupContext(topics, config.share_max_size, self._is_consumers, share_settings)
+        )
 
     # -- share groups -----------------------------------------------------------------------------
 
-    def shares(self) -> ShareGroups:
-        """The share groups. Their code is loaded at the first call."""
-        if self._shares is None:
-            from coordinator.group.share.groups import ShareGroups, ShareGroupWorld
-
-            size, settings = self.config.share_max_size, self._share_settings
-            self._shares = ShareGroups(ShareGroupWorld(self._topics, size, self._is_consumers, settings))
-        return self._shares
-
     def is_share(self, group_id: str) -> bool:
         """Whether a share group has this id."""
-        return self._shares is not None and group_id in self._shares.groups
+        return group_id in self.shares.groups
 
     def share_members(self) -> dict[str, int]:
         """The number of members of each share group."""
-        groups = {} if self._shares is None else self._shares.groups
-        return {group_id: len(group.members) for group_id, group in groups.items()}
+        return {group_id: len(group.members) for group_id, group in self.shares.groups.items()}
 
     def _is_consumers(self, group_id: str) -> bool:
         return group_id in self.classic.groups or self.consumer.has(group_id) or self.offsets.has(group_id)
@@ -139,7 +128,7 @@ class GroupShard:
         elif isinstance(key, GroupKey):
             self._replay_group(key.group_id, record.value)
         elif key.version in SHARE_KEYS:
-            self.shares().replay(record)
+            self.shares.replay(record)
         else:
             ended = self.consumer.replay(record)
             if ended is not None and self.offsets.has(ended):
@@ -174,15 +163,14 @@ class GroupShard:
         self.classic.loaded(sessions_start, now_ms)
         self.consumer.loaded(sessions_start)
         self._housekeeping.loaded(now)
-        if self._shares is not None:
-            self._shares.loaded(sessions_start)
+        self.shares.loaded(sessions_start)
 
     def next_deadline(self) -> float:
         """See `Shard`."""
         # Called after every request: comparisons are cheaper than `min`.
         earliest = self._sessions.earliest
-        if self._shares is not None:
-            earliest = min(earliest, self._shares.next_deadline())
+        if self.shares.groups:
+            earliest = min(earliest, self.shares.next_deadline())
         consumer, housekeeping = self.consumer.next_deadline(), self._housekeeping.next_deadline()
         if earliest <= consumer and earliest <= housekeeping:
             return earliest
@@ -192,8 +180,7 @@ class GroupShard:
         """See `Shard`."""
         yield from self.classic.tick(now, now_ms)
         yield from self.consumer.tick(now, now_ms, self._bytes_at_once())
-        if self._shares is not None:
-            yield from self._shares.tick(now)
+        yield from self.shares.tick(now)
         yield from self._housekeeping.tick(now, now_ms)
         yield from self.consumer.background.tick(now, now_ms)
 
@@ -201,8 +188,7 @@ class GroupShard:
         """See `Shard`."""
         self.classic.rebalancing.resumed(self.classic.groups, now)
         self.consumer.resumed(now)
-        if self._shares is not None:
-            self._shares.resumed(now)
+        self.shares.resumed(now)
 
     # -- members ----------------------------------------------------------------------------------
 
@@ -373,8 +359,7 @@ class GroupShard:
             for group in self.classic.groups.values()
         ]
         every += self.consumer.listed()
-        if self._shares is not None:
-            every += self._shares.listed()
+        every += self.shares.listed()
         return [
             each
             for each in every
@@ -405,8 +390,8 @@ class GroupShard:
     def topics_deleted(self, topics: Collection[str]) -> None:
         """Schedule the removal of these topics' offsets for the next tick."""
         self._housekeeping.topics_deleted(topics)
-        if topics and self._shares is not None:
-            self._shares.topics_deleted()
+        if topics:
+            self.shares.topics_deleted()
 
     def _bytes_at_once(self) -> int:
         return min(BYTES_AT_ONCE, self.classic.room() // 2)

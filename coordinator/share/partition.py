@@ -360,7 +360,7 @@ class SharePartition:
 
     # -- writes -----------------------------------------------------------------------------------
 
-    def doubt(self) -> None:
+    def revalidate(self) -> None:
         """Hand out nothing until a further write has succeeded: the group's offsets may have been reset."""
         self.is_confirmed = False
 

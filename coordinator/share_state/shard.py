@@ -12,12 +12,13 @@ Kafka's counterpart is `ShareCoordinatorShard`.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
 from coordinator.decision import FOREVER, LogRecord, ShardDecision, TransactionMarker
 from coordinator.share_state.batches import has_archiving, merge, pack, unpack
+from coordinator.share_state.commands import Archiving, PackedState
 from coordinator.share_state.formats import (
     SNAPSHOT_KEY,
     UPDATE_KEY,
@@ -35,9 +36,6 @@ from kafkawire.errors import ErrorCode, KafkaError
 UPDATED_BYTES: Final = 65_536
 """Bytes of batches in updates after which a snapshot is written, however few the updates are."""
 _EPOCHS: Final = 2**31
-
-PackedState: TypeAlias = tuple[int, int, int, int, bytes]
-"""State epoch, leader epoch, start offset, delivery complete count, and packed batches."""
 
 
 class ShareStateConfig(msgspec.Struct, frozen=True):
@@ -94,7 +92,7 @@ class ShareStateShard:
         self._config = config
         self._topic_exists = topic_exists
         self._shares: dict[bytes, _Share] = {}
-        self._with_letters: dict[bytes, None] = {}
+        self._archiving: dict[bytes, None] = {}
         """The names that may have records which await dead letters."""
         self._last_offset = -1
         self._unpruned = 0
@@ -115,14 +113,14 @@ class ShareStateShard:
     ) -> ShardDecision[PackedState | None]:
         """Store a change. Raises KafkaError: FENCED_LEADER_EPOCH, FENCED_STATE_EPOCH."""
         state_epoch, leader_epoch, start_offset, complete, batches = change
-        share = self._led(name, leader_epoch)
+        share = self._find_for_leader(name, leader_epoch)
         if state_epoch != share.snapshot.state_epoch:
             raise KafkaError(ErrorCode.FENCED_STATE_EPOCH)
         if start_offset < share.start_offset:
             start_offset, complete = share.start_offset, share.complete
         elif start_offset == share.start_offset:
             complete = max(complete, share.complete)
-        change = state_epoch, leader_epoch, start_offset, complete, batches
+        change = PackedState(state_epoch, leader_epoch, start_offset, complete, batches)
         return self._decision(self._record(name, share, change, leader_epoch, now_ms), None, now)
 
     def read(
@@ -132,28 +130,29 @@ class ShareStateShard:
 
         The reply has the log epoch as its leader epoch, however often the read is repeated.
         """
-        share = self._led(name, leader_epoch)
+        share = self._find_for_leader(name, leader_epoch)
         state_epoch, _, start_offset, complete, _ = self.summary(name)
-        state = state_epoch, share.log_epoch, start_offset, complete, share.batches(start_offset)
+        state = PackedState(state_epoch, share.log_epoch, start_offset, complete, share.batches(start_offset))
         if leader_epoch == share.leader_epoch:
             return ShardDecision((), state)
-        change = state_epoch, leader_epoch, start_offset, complete, b""
+        change = PackedState(state_epoch, leader_epoch, start_offset, complete, b"")
         return self._decision(self._record(name, share, change, share.log_epoch, now_ms), state, now)
 
     def summary(self, name: bytes) -> PackedState:
         """The state without its batches."""
         share = self._find(name)
-        return share.snapshot.state_epoch, share.leader_epoch, share.start_offset, share.complete, b""
+        state_epoch = share.snapshot.state_epoch
+        return PackedState(state_epoch, share.leader_epoch, share.start_offset, share.complete, b"")
 
-    def waiting_letters(self) -> list[tuple[bytes, int]]:
+    def find_archiving(self) -> Archiving:
         """The names with records that await dead letters, each with the oldest such offset."""
         oldest: dict[bytes, int] = {}
-        for name in self._with_letters:
+        for name in self._archiving:
             share = self._shares[name]
             for first, _, state, _ in unpack(share.batches(share.start_offset)):
                 if state == ARCHIVING:
                     oldest.setdefault(name, first)
-        self._with_letters = dict.fromkeys(oldest)
+        self._archiving = dict.fromkeys(oldest)
         return list(oldest.items())
 
     def initialize(
@@ -194,20 +193,18 @@ class ShareStateShard:
         return self._decision(LogRecord(SNAPSHOT_KEY + name, None), None, now)
 
     def replace(
-        self, name: bytes, change: tuple[int, int | None], now: float, now_ms: int, leader_epoch: int = 0
+        self, name: bytes, seen: int, start_offset: int | None, now: float, now_ms: int, epoch: int = 0
     ) -> ShardDecision[PackedState | None]:
-        """Reset or delete the share partition.
+        """Reset the share partition as `reset` does in leader epoch `epoch`. No start offset means: delete.
 
-        `change` has the state epoch that the sender has seen, or UNSET, and the start offset, or None for a
-        deletion. A late command thus spares a newer state: it raises KafkaError(FENCED_STATE_EPOCH), unless
-        that state is just what the command asks for.
+        `seen` is the state epoch that the sender has seen, or UNSET. A late command thus spares a newer
+        state: it raises KafkaError(FENCED_STATE_EPOCH), unless that state is just what the command asks for.
         """
-        seen, start_offset = change
         share = self._shares.get(name)
         if seen == (UNSET if share is None else share.snapshot.state_epoch):
             if start_offset is None:
                 return self.delete(name, now)
-            return self.reset(name, start_offset, now, now_ms, leader_epoch)
+            return self.reset(name, start_offset, now, now_ms, epoch)
         found = (None, b"") if share is None else (share.start_offset, share.batches(share.start_offset))
         if found != (start_offset, b""):
             raise KafkaError(ErrorCode.FENCED_STATE_EPOCH)
@@ -223,7 +220,7 @@ class ShareStateShard:
             raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "the share partition is not initialized")
         return share
 
-    def _led(self, name: bytes, leader_epoch: int) -> _Share:
+    def _find_for_leader(self, name: bytes, leader_epoch: int) -> _Share:
         share = self._find(name)
         if leader_epoch < share.leader_epoch:
             raise KafkaError(ErrorCode.FENCED_LEADER_EPOCH)
@@ -262,15 +259,15 @@ class ShareStateShard:
                 share.updated += batches
                 share.updates += 1
                 if has_archiving(batches):
-                    self._with_letters[name] = None
+                    self._archiving[name] = None
         elif kind == SNAPSHOT_KEY:
-            self._with_letters.pop(name, None)
+            self._archiving.pop(name, None)
             if value is None:
                 self._shares.pop(name, None)
             else:
                 share = self._shares[name] = _Share(decode_snapshot(value), record.offset)
                 if has_archiving(share.snapshot.batches):
-                    self._with_letters[name] = None
+                    self._archiving[name] = None
 
     def replay_marker(self, marker: TransactionMarker) -> None:
         """See `Shard`. No transaction writes to this topic."""

@@ -24,12 +24,12 @@ class ShareHeartbeat(msgspec.Struct, frozen=True):
 
 
 class ShareHeartbeatReply(msgspec.Struct, frozen=True):
-    """The reply to a heartbeat. `assignment` is None if unchanged. With `has_work`, a `StateWork` waits."""
+    """A heartbeat's reply. `assignment` is None if unchanged. With `has_pending`, `StateChanges` wait."""
 
     epoch: int
     interval_ms: int = 0
     assignment: PartitionSet | None = None
-    has_work: bool = False
+    has_pending: bool = False
 
 
 class DescribedShareGroup(NamedTuple):
@@ -41,8 +41,8 @@ class DescribedShareGroup(NamedTuple):
     members: list[tuple[ShareMember, Current]]
 
 
-class StateWork(NamedTuple):
-    """The changes that the share coordinator owes a group, by topic id.
+class StateChanges(NamedTuple):
+    """The changes that the share coordinator has yet to make for a group, by topic id.
 
     `initialize` has the start offset of each partition. `delete` has each topic's number of partitions.
     """

@@ -54,7 +54,7 @@ class StoredTopics(msgspec.Struct, frozen=True):
     deleting: Mapping[bytes, str] = {}
 
     @property
-    def has_work(self) -> bool:
+    def has_pending(self) -> bool:
         """Whether the share coordinator has yet to create or delete a state."""
         return bool(self.initializing or self.deleting)
 

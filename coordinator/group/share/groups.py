@@ -17,7 +17,7 @@ from coordinator.group.share.commands import (
     DescribedShareGroup,
     ShareHeartbeat,
     ShareHeartbeatReply,
-    StateWork,
+    StateChanges,
 )
 from coordinator.group.share.group import Current, ShareGroup, StoredTopics
 from coordinator.group.share.heartbeats import Beat, check_epoch, check_heartbeat, updated
@@ -30,8 +30,8 @@ MAX_GROUPS: Final = 20_000
 """Share groups of one shard. Share groups never expire, so a client could otherwise fill the memory."""
 
 
-class ShareGroupWorld(msgspec.Struct, frozen=True):
-    """The surroundings of share groups. `is_other` tells whether a group of another type has an id."""
+class ShareGroupContext(msgspec.Struct, frozen=True):
+    """What share groups need of their shard. `is_other` tells whether a group of another type has an id."""
 
     topics: KnownTopics
     max_size: int
@@ -42,14 +42,14 @@ class ShareGroupWorld(msgspec.Struct, frozen=True):
 class ShareGroups:
     """The share groups of a shard. A command for a group of another type raises GROUP_ID_NOT_FOUND."""
 
-    def __init__(self, world: ShareGroupWorld) -> None:
+    def __init__(self, context: ShareGroupContext) -> None:
         self.groups: dict[str, ShareGroup] = {}
-        self._world = world
-        self._topics = world.topics
-        self._settings = world.settings or (lambda _group_id: ShareSettings())
+        self._context = context
+        self._topics = context.topics
+        self._settings = context.settings or (lambda _group_id: ShareSettings())
         self._sessions: Timers[tuple[str, str]] = Timers()
         self._sweeping: list[str] = []
-        """The groups that are left to check for deleted topics and for owed work."""
+        """The groups that are left to check for deleted topics and for pending changes."""
 
     # -- Shard ------------------------------------------------------------------------------------
 
@@ -77,7 +77,7 @@ class ShareGroups:
         return 0.0 if self._sweeping else self._sessions.earliest
 
     def tick(self, now: float) -> Iterator[ShardDecision[str | None] | None]:
-        """See `Shard`. A reply is the id of a group for which a `StateWork` waits."""
+        """See `Shard`. A reply is the id of a group with pending `StateChanges`."""
         for group_id, member_id in self._sessions.due(now):
             group = self.groups.get(group_id)
             if group is not None and member_id in group.members:
@@ -88,8 +88,8 @@ class ShareGroups:
 
     def _sweep(self, group: ShareGroup) -> ShardDecision[str | None]:
         gone = {key for key, name in group.stored.names().items() if not self._topics.has(name, key)}
-        stored = stored_topics.without(group.stored, gone)
-        return _storing(group, stored).decision(group.group_id if stored.has_work else None)
+        stored = stored_topics.forget_topics(group.stored, gone)
+        return _storing(group, stored).decision(group.group_id if stored.has_pending else None)
 
     # -- members ----------------------------------------------------------------------------------
 
@@ -127,7 +127,7 @@ class ShareGroups:
         return ShareHeartbeatReply(current.epoch, interval_ms, current.assigned if is_news else None)
 
     def _joined(self, command: ShareHeartbeat) -> ShareGroup:
-        group, most = self._found_or_new(command.group_id), self._world.max_size
+        group, most = self._found_or_new(command.group_id), self._context.max_size
         if len(group.members) >= most and command.member_id not in group.members:
             raise KafkaError(
                 ErrorCode.GROUP_MAX_SIZE_REACHED,
@@ -168,17 +168,17 @@ class ShareGroups:
 
     # -- the share coordinator's part -------------------------------------------------------------
 
-    def work(self, group_id: str) -> StateWork:
-        """The changes that the share coordinator owes the group."""
+    def pending_changes(self, group_id: str) -> StateChanges:
+        """The changes that the share coordinator has yet to make for the group."""
         group = self.groups.get(group_id)
-        return stored_topics.work_of(StoredTopics() if group is None else group.stored, self._topics)
+        return stored_topics.list_pending(StoredTopics() if group is None else group.stored, self._topics)
 
-    def finish(self, group_id: str, done: StateWork) -> ShardDecision[None]:
+    def finish(self, group_id: str, done: StateChanges) -> ShardDecision[None]:
         """Note the share coordinator's changes. The next heartbeat assigns the new partitions."""
         group = self.groups.get(group_id)
         if group is None:
             return ShardDecision((), None)
-        out = _storing(group, stored_topics.after(group.stored, done))
+        out = _storing(group, stored_topics.mark_done(group.stored, done))
         if out.records and done.initialize and group.members:
             out.records.append(formats.epoch_record(group_id, group.epoch + 1, group.metadata_hash))
             out.note(RebalanceBegan(group_id, SHARE, group.epoch + 1, "partitions were initialized"))
@@ -208,7 +208,7 @@ class ShareGroups:
         group = _empty(self._found_or_new(group_id))
         if any(topic.topic_id in group.stored.deleting for topic, _ in wanted):
             raise _being_deleted()
-        out = _storing(group, stored_topics.with_partitions(group.stored, wanted))
+        out = _storing(group, stored_topics.mark_initializing(group.stored, wanted))
         out.records.append(formats.epoch_record(group_id, group.epoch + 1, group.metadata_hash))
         out.records.append(formats.target_epoch_record(group_id, group.epoch + 1, 0))
         return out.decision(None)
@@ -223,7 +223,7 @@ class ShareGroups:
             key: name for key, name in group.stored.names().items() if topic_ids is None or key in topic_ids
         }
         gone = {key for key, name in names.items() if not self._topics.has(name, key)}
-        stored = stored_topics.without(stored_topics.to_delete(group.stored, names), gone)
+        stored = stored_topics.forget_topics(stored_topics.mark_deleting(group.stored, names), gone)
         return _storing(group, stored).decision(set(names))
 
     def delete(self, group_id: str) -> ShardDecision[None]:
@@ -235,7 +235,7 @@ class ShareGroups:
 
     def _find(self, group_id: str) -> ShareGroup | None:
         group = self.groups.get(group_id)
-        if group is None and self._world.is_other(group_id):
+        if group is None and self._context.is_other(group_id):
             raise KafkaError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id} is not a share group.")
         return group
 

@@ -17,7 +17,7 @@ from coordinator.group.outcome import Effects
 from coordinator.group.share import assignor, formats
 from coordinator.group.share.commands import ShareHeartbeat, ShareHeartbeatReply
 from coordinator.group.share.group import NOTHING, Current, ShareGroup, ShareMember
-from coordinator.group.share.stored_topics import with_partitions
+from coordinator.group.share.stored_topics import mark_initializing
 from coordinator.group.topics import KnownTopics
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.share_settings import ShareSettings
@@ -102,12 +102,12 @@ class Beat:
             self.out.records.append(formats.current_record(group.group_id, command.member_id, current))
             is_news = is_news or target != before.assigned
         interval_ms = settings.heartbeat_interval_ms
-        if self._stored.has_work or target_epoch < self._epoch:
+        if self._stored.has_pending or target_epoch < self._epoch:
             interval_ms = min(interval_ms, SOON_MS)
         elif not target:
             interval_ms = min(interval_ms, UNASSIGNED_MS)
         return ShareHeartbeatReply(
-            target_epoch, interval_ms, target if is_news else None, self._stored.has_work
+            target_epoch, interval_ms, target if is_news else None, self._stored.has_pending
         )
 
     def _put_member(self) -> str:
@@ -134,7 +134,7 @@ class Beat:
         names = set[str]().union(*set(self._subscriptions().values()))
         metadata_hash = topics.hash_of(names)
         wanted = ((each, range(each.partitions)) for each in topics.existing(names))
-        self._stored = with_partitions(group.stored, wanted)
+        self._stored = mark_initializing(group.stored, wanted)
         if reason or metadata_hash != group.metadata_hash:
             self._epoch += 1
             self.out.records.append(formats.epoch_record(group.group_id, self._epoch, metadata_hash))

@@ -6,13 +6,15 @@ from collections.abc import Collection, Iterable, Mapping
 
 from msgspec.structs import replace
 
-from coordinator.group.share.commands import StateWork
+from coordinator.group.share.commands import StateChanges
 from coordinator.group.share.group import StoredTopics, TopicPartitions
 from coordinator.group.topics import KnownTopic, KnownTopics
 from coordinator.share_state.values import UNSET
 
 
-def with_partitions(stored: StoredTopics, wanted: Iterable[tuple[KnownTopic, Iterable[int]]]) -> StoredTopics:
+def mark_initializing(
+    stored: StoredTopics, wanted: Iterable[tuple[KnownTopic, Iterable[int]]]
+) -> StoredTopics:
     """Note the wanted partitions that have no state yet. A topic that is being deleted has to wait."""
     initializing = dict(stored.initializing)
     for topic, partitions in wanted:
@@ -23,7 +25,7 @@ def with_partitions(stored: StoredTopics, wanted: Iterable[tuple[KnownTopic, Ite
     return replace(stored, initializing=initializing)
 
 
-def without(stored: StoredTopics, topic_ids: Collection[bytes]) -> StoredTopics:
+def forget_topics(stored: StoredTopics, topic_ids: Collection[bytes]) -> StoredTopics:
     """Forget these topics."""
     return StoredTopics(
         {key: each for key, each in stored.initializing.items() if key not in topic_ids},
@@ -32,13 +34,13 @@ def without(stored: StoredTopics, topic_ids: Collection[bytes]) -> StoredTopics:
     )
 
 
-def to_delete(stored: StoredTopics, names: Mapping[bytes, str]) -> StoredTopics:
+def mark_deleting(stored: StoredTopics, names: Mapping[bytes, str]) -> StoredTopics:
     """Note that the state of these topics must be deleted."""
-    return replace(without(stored, names), deleting={**stored.deleting, **names})
+    return replace(forget_topics(stored, names), deleting={**stored.deleting, **names})
 
 
-def work_of(stored: StoredTopics, topics: KnownTopics) -> StateWork:
-    """The changes that are owed.
+def list_pending(stored: StoredTopics, topics: KnownTopics) -> StateChanges:
+    """The changes that the share coordinator has yet to make.
 
     A partition that was added to a known topic starts at 0. Its first records would otherwise be skipped by
     `latest` (KAFKA-20742).
@@ -50,10 +52,10 @@ def work_of(stored: StoredTopics, topics: KnownTopics) -> StateWork:
     }
     deleted = topics.existing(stored.deleting.values())
     delete = {each.topic_id: each.partitions for each in deleted if each.topic_id in stored.deleting}
-    return StateWork(initialize, delete)
+    return StateChanges(initialize, delete)
 
 
-def after(stored: StoredTopics, done: StateWork) -> StoredTopics:
+def mark_done(stored: StoredTopics, done: StateChanges) -> StoredTopics:
     """Note the changes that the share coordinator has made."""
     initializing, initialized = dict(stored.initializing), dict(stored.initialized)
     for topic_id, offsets in done.initialize.items():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 
 import msgspec
@@ -41,6 +41,7 @@ from kraft.server.broker.disks.log_cleaner import CleanerSettings, LogCleaner
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.log_moves import LogMoves
 from kraft.server.broker.disks.log_scrubber import POLL_INTERVAL, LogScrubber, ScrubberSettings
+from kraft.server.broker.disks.log_syncs import LogSyncs
 from kraft.server.broker.disks.stalls import StallDetector
 from kraft.server.broker.groups.coordinator import GroupCoordinator
 from kraft.server.broker.groups.wiring import group_coordinator
@@ -72,10 +73,8 @@ from kraft.server.broker.replication.fetcher_manager import (
 from kraft.server.broker.replication.isr_updates import IsrUpdates
 from kraft.server.broker.replication.replica_changes import ReplicaChanges
 from kraft.server.broker.replication.replica_copies import COPY, CopyServer
-from kraft.server.broker.shares.context import TASKS, ShareContext
-from kraft.server.broker.shares.door import WRITE_DEAD_LETTERS, ShareDoor
-from kraft.server.broker.shares.leader.dead_letter_appends import receive_dead_letters
-from kraft.server.broker.shares.shares import ShareCoordination
+from kraft.server.broker.shares.context import ShareContext
+from kraft.server.broker.shares.shares import Shares
 from kraft.server.broker.transactions.producer_ids import ProducerIds
 from kraft.server.broker.transactions.wiring import Transactions, TransactionWorld
 from kraft.server.security.access_control import AccessControl
@@ -84,11 +83,10 @@ from kraft.server.stepping.spread import spread
 from kraft.server.stepping.turns import Turns
 from kraft.server.system.loop_watch import LoopWatch
 from kraft.server.transport.client.client import MakePeer
-from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from metadata.calls import other_metadata
 from metadata.delta import MetadataDelta
-from metadata.image import SHARE_GROUP_STATE, BrokerState, MetadataImage
+from metadata.image import BrokerState, MetadataImage
 from metadata.levels import Level, allows
 from replication.fetches.fetcher import ReplicaFetcher
 from replication.outbox import PendingWork
@@ -156,20 +154,24 @@ class _Maintenance(msgspec.Struct, frozen=True):
     moves: LogMoves
 
 
-def _maintenance(base: _Base, followers: ReplicaFetcherManager) -> _Maintenance:
+def _maintenance(
+    base: _Base, followers: ReplicaFetcherManager, find_spared: Callable[[], Awaitable[SparedRecords]]
+) -> _Maintenance:
     configuration = base.configuration
     durability = Durability(
         base.replicas,
         base.directories,
         base.clock,
-        base.stalls,
+        LogSyncs(
+            base.replicas, base.directories, base.clock, base.stalls, followers.changed, base.on_failure
+        ),
         DurabilitySettings(
             high_watermarks=configuration.seconds("replica.high.watermark.checkpoint.interval.ms"),
             recovery_points=configuration.seconds("log.flush.offset.checkpoint.interval.ms"),
             retention=configuration.seconds("log.retention.check.interval.ms"),
             producers=configuration.seconds("producer.id.expiration.check.interval.ms"),
         ),
-        followers.changed,
+        find_spared,
         base.on_failure,
     )
     cleaner = LogCleaner(
@@ -259,10 +261,11 @@ class _Coordination(msgspec.Struct, frozen=True):
     producer_ids: ProducerIds
     growth: InternalTopicGrowth
     internal_topics: InternalTopics
-    sharing: ShareCoordination
 
 
-def _coordination(base: _Base, isolation: Isolation, durability: Durability) -> _Coordination:
+def _coordination(
+    base: _Base, isolation: Isolation, on_pending_states: Callable[[str], object]
+) -> _Coordination:
     node_id = base.identity.node_id
     groups = group_coordinator(
         base.configuration,
@@ -272,6 +275,7 @@ def _coordination(base: _Base, isolation: Isolation, durability: Durability) -> 
         base.on_failure,
         base.identity.incarnation,
         is_isolated=isolation.is_isolated,
+        on_pending_states=on_pending_states,
     )
     producer_ids = ProducerIds(node_id, base.controller)
     world = TransactionWorld(
@@ -288,20 +292,7 @@ def _coordination(base: _Base, isolation: Isolation, durability: Durability) -> 
     )
     growth = InternalTopicGrowth(node_id, base.configuration, base.metadata, base.controller)
     topics = InternalTopics(base.configuration, base.metadata, base.controller)
-    sharing = ShareContext(
-        base.configuration,
-        base.clock,
-        base.metadata,
-        base.replicas,
-        groups,
-        topics,
-        base.broker_links.peer,
-        durability.sync,
-        base.on_failure,
-    )
-    return _Coordination(
-        groups, Transactions(world), producer_ids, growth, topics, ShareCoordination(sharing)
-    )
+    return _Coordination(groups, Transactions(world), producer_ids, growth, topics)
 
 
 class _Service(msgspec.Struct, frozen=True):
@@ -312,9 +303,37 @@ class _Service(msgspec.Struct, frozen=True):
     listeners: Listeners
 
 
-def _service(base: _Base, coordination: _Coordination, moves: LogMoves) -> _Service:
+def _shares(
+    base: _Base,
+    coordination: _Coordination,
+    durability: Durability,
+    access: AccessControl,
+    traffic: BrokerTraffic,
+) -> Shares:
+    context = ShareContext(
+        node_id=base.identity.node_id,
+        clock=base.clock,
+        configuration=base.configuration,
+        metadata=base.metadata,
+        controller=base.controller,
+        turns=base.turns,
+        access=access,
+        replicas=base.replicas,
+        log_directories=base.directories,
+        traffic=traffic,
+        groups=coordination.groups,
+        internal_topics=coordination.internal_topics,
+        peer=base.broker_links.peer,
+        sync=durability.sync,
+        on_failure=base.on_failure,
+    )
+    return Shares(context)
+
+
+def _service(base: _Base, coordination: _Coordination, maintenance: _Maintenance) -> _Service:
     configuration = base.configuration
     access = AccessControl(configuration.value, lambda: base.metadata.image, base.clock.monotonic)
+    traffic = BrokerTraffic(lambda: base.replicas.topics)
     context = BrokerContext(
         node_id=base.identity.node_id,
         cluster_id=base.identity.cluster_id,
@@ -324,20 +343,19 @@ def _service(base: _Base, coordination: _Coordination, moves: LogMoves) -> _Serv
         replicas=base.replicas,
         controller=base.controller,
         log_directories=base.directories,
-        log_moves=moves,
+        log_moves=maintenance.moves,
         stalls=base.stalls,
         suspected_leaders=SuspectedLeaders(base.broker_links, base.metadata),
         internal_topics=coordination.internal_topics,
-        share_coordination=coordination.sharing,
         groups=coordination.groups,
         transactions=coordination.transactions,
         turns=base.turns,
-        traffic=BrokerTraffic(lambda: base.replicas.topics),
+        traffic=traffic,
         rights=ClientRights(access, base.metadata, lambda: base.replicas.topics),
         quotas=ClientQuotas(configuration, base.turns, base.clock.monotonic),
         unsupported_clients=UnsupportedClients(base.clock.monotonic),
         on_storage_failure=base.on_failure,
-        shares=ShareDoor(base.broker_links.peer),
+        shares=_shares(base, coordination, maintenance.durability, access, traffic),
     )
     sessions = FetchSessionCache(
         configuration.number("max.incremental.fetch.session.cache.slots"), base.clock.wall_ms()
@@ -398,17 +416,21 @@ class BrokerServer:
             replicas=Replicas(identity.node_id, directories, configuration, outbox, self._fetcher_changed),
         )
         self._replication = _replication(base, self._publish, self._roles_changed)
-        self._maintenance = _maintenance(base, self._replication.followers)
+        self._maintenance = _maintenance(base, self._replication.followers, self._find_spared)
         self._membership = _membership(base, self._replication.fetch_server)
         self._directory_watch = _directory_watch(base, self._replication.changes, self._membership.lifecycle)
-        self._coordination = _coordination(base, self._membership.isolation, self._maintenance.durability)
+        self._coordination = _coordination(
+            base,
+            self._membership.isolation,
+            self._share_states_pending,
+        )
         self._feed = MetadataFeed(links.peers, self, self._leader_changed, links.follow)
         self._events = Events("broker")
         self._latest: MetadataImage | None = None
         self._registered_epoch = -1
 
         # The parts that the node, its status and its metrics use.
-        service = _service(base, self._coordination, self._maintenance.moves)
+        service = _service(base, self._coordination, self._maintenance)
         self.context = service.context
         self.dispatcher = service.dispatcher
         self.listeners = service.listeners
@@ -441,29 +463,14 @@ class BrokerServer:
         own.handle(CHECKSUMS, self._replication.fetch_server.checksums)
         own.handle(COPY, self._replication.copy_server.copy)
         self.high_watermarks.register(own)
-        own.handle(TASKS, self._count_tasks)
         own.handle(PING, self._membership.isolation.answer)
         self.transactions.register(own)
-        own.handle(WRITE_DEAD_LETTERS, lambda _link, value: receive_dead_letters(self.context, value))
-        self._coordination.sharing.register(own)
+        self.context.shares.register(own)
         for method, handler in own.calls.items():
             handlers.handle(method, self._base.broker_links.registered_only(handler))
         check = self._base.broker_links.check_registered
         handlers.handle_channel(STREAM, partial(self._replication.fetch_server.stream, check))
         handlers.handle_notify(NUDGE, self._replication.fetch_server.calls.nudge)
-
-    async def _find_spared(self) -> SparedRecords:
-        image = self.metadata.image
-        if SHARE_GROUP_STATE not in image.topics or not allows(image, Level.QUEUES):
-            return SparedRecords({}, is_complete=image.offset >= 0)
-        from kraft.server.broker.shares.leader.waiting_dead_letters import resume_letters
-
-        return await resume_letters(self.context)
-
-    def _count_tasks(self, _link: object, questions: object) -> CallResult:
-        from kraft.server.broker.shares.groups.task_counts import answer_coordinator
-
-        return CallResult(answer_coordinator(self.context, questions))
 
     @property
     def lifecycle(self) -> BrokerLifecycle:
@@ -487,7 +494,6 @@ class BrokerServer:
     async def run(self, addresses: BrokerAddresses, started: Callable[[], None]) -> None:
         """Register, catch up, and serve until cancelled. `started` is called when clients may connect."""
         self.controller_links.start()
-        self._maintenance.durability.find_spared = self._find_spared
         async with asyncio.TaskGroup() as group:
             group.create_task(self.loop_watch.run())
             group.create_task(self._replication.followers.run())
@@ -510,7 +516,7 @@ class BrokerServer:
             group.create_task(self._report_sizes())
             group.create_task(self.groups.runtime.run())
             group.create_task(self.transactions.coordinator.run())
-            group.create_task(self._coordination.sharing.run())
+            group.create_task(self.context.shares.run())
             group.create_task(self.listeners.close_idle())
             await self._membership.lifecycle.unfenced.wait()
             self._maintenance.moves.resume()
@@ -576,7 +582,6 @@ class BrokerServer:
         self.context.rights.audit.flush()
         self.groups.runtime.close()
         self.transactions.coordinator.close()
-        self._coordination.sharing.close()
         await self._base.broker_links.close()
         if allows(self.metadata.image, Level.QUEUES):
             self._base.directories.prepare_summaries(self.replicas)
@@ -608,7 +613,7 @@ class BrokerServer:
     def _roles_changed(self) -> None:
         self.groups.runtime.reconcile()
         self.transactions.coordinator.reconcile()
-        self._coordination.sharing.reconcile()
+        self.context.shares.roles_changed()
         if self.replicas.leaderless.has_due_reports:
             self._membership.lifecycle.nudge()
 
@@ -620,7 +625,6 @@ class BrokerServer:
         self.context.quotas.update(image.client_quotas)
         check_stored_acls(self.context.rights.control, delta)
         self.groups.metadata_changed(delta)
-        self._coordination.sharing.metadata_changed(delta)
         self._membership.full_disks.metadata_changed(delta)
         self._coordination.growth.metadata_changed(image)
         if image.configs is not delta.old.configs:
@@ -646,6 +650,12 @@ class BrokerServer:
     def _controller_connected(self) -> None:
         # The controller counts a link as broken until the next heartbeat, and its grace time is short.
         self._membership.lifecycle.nudge()
+
+    async def _find_spared(self) -> SparedRecords:
+        return await self.context.shares.leader.resume_dead_letters()
+
+    def _share_states_pending(self, group_id: str) -> None:
+        self.context.shares.groups.apply_pending(group_id)
 
     def _outbox_filled(self) -> None:
         if self.replicas.outbox.isr_changes:

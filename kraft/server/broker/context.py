@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -22,14 +21,10 @@ from kraft.server.broker.monitoring.client_instances import ClientInstances
 from kraft.server.broker.monitoring.traffic import BrokerTraffic
 from kraft.server.broker.network.unsupported_clients import UnsupportedClients
 from kraft.server.broker.quotas.client_quotas import ClientQuotas
-from kraft.server.broker.shares.door import ShareDoor
-from kraft.server.broker.shares.shares import ShareCoordination
+from kraft.server.broker.shares.shares import Shares
 from kraft.server.broker.transactions.wiring import Transactions
 from kraft.server.stepping.turns import Turns
 from replication.replicas import Replicas
-
-if TYPE_CHECKING:
-    from kraft.server.broker.shares.state.persister import StatePersister
 
 
 class AdminContext(msgspec.Struct, frozen=True):
@@ -55,15 +50,10 @@ class BrokerContext(AdminContext, frozen=True):
     suspected_leaders: SuspectedLeaders
     internal_topics: InternalTopics
     groups: GroupCoordinator
-    share_coordination: ShareCoordination
+    shares: Shares
     transactions: Transactions
     traffic: BrokerTraffic
     quotas: ClientQuotas
     unsupported_clients: UnsupportedClients
     on_storage_failure: Callable[[BaseException], None]
     telemetry: ClientInstances = msgspec.field(default_factory=ClientInstances)
-    shares: ShareDoor = msgspec.field(default_factory=ShareDoor)
-
-    def share_states(self) -> StatePersister:
-        """The stored state of share partitions. Its code is loaded at the first call."""
-        return self.share_coordination.states()

@@ -1,4 +1,4 @@
-"""Owns the tasks that callbacks start."""
+"""Owns the tasks that callbacks start. The event loop itself keeps only weak references to tasks."""
 
 from __future__ import annotations
 
@@ -8,31 +8,35 @@ from typing import Any
 
 
 class OwnedTasks:
-    """Tasks that end with `close`. A task's exception goes to `on_failure`."""
+    """Running tasks. A task's exception goes to `on_failure`, or else to the event loop's handler."""
 
-    def __init__(self, on_failure: Callable[[BaseException], None]) -> None:
+    def __init__(self, on_failure: Callable[[BaseException], None] | None = None) -> None:
         self.is_closed = False
         self._on_failure = on_failure
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks: dict[asyncio.Task[None], None] = {}  # ordered, to keep simulations deterministic
 
     def start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run `work`. After `close`, the task is cancelled before its first step."""
         task = asyncio.get_running_loop().create_task(work)
-        self._tasks.add(task)
+        self._tasks[task] = None
         task.add_done_callback(self._ended)
         if self.is_closed:
             task.cancel()
         return task
 
     def _ended(self, task: asyncio.Task[None]) -> None:
-        self._tasks.discard(task)
-        if not task.cancelled() and (failure := task.exception()) is not None:
+        del self._tasks[task]
+        if self._on_failure and not task.cancelled() and (failure := task.exception()) is not None:
             self._on_failure(failure)
+
+    async def wait(self) -> None:
+        """Wait for the end of the tasks that run now."""
+        if self._tasks:
+            await asyncio.wait(self._tasks)
 
     async def close(self) -> None:
         """Cancel the tasks, and wait for their end."""
         self.is_closed = True
         for task in self._tasks:
             task.cancel()
-        if self._tasks:
-            await asyncio.wait(self._tasks)
+        await self.wait()

@@ -23,7 +23,7 @@ from kraft.server.broker.disks.durability import (
     SparedRecords,
 )
 from kraft.server.broker.disks.log_directories import Deleted, LogDirectories
-from kraft.server.broker.disks.log_syncs import LOGS_PER_SYNC
+from kraft.server.broker.disks.log_syncs import LOGS_PER_SYNC, LogSyncs
 from kraft.server.broker.disks.stalls import StallDetector
 from logstore.checkpoints import RECOVERY_POINTS, read_offsets
 from logstore.config import LogConfig
@@ -133,15 +133,19 @@ class Broker:
         self.hosted = Hosted(self.directories)
         self.failures: list[BaseException] = []
         self.stalls = StallDetector(STALL, NEVER, lambda _: None, lambda: 0.0)
+        self.spared = SparedRecords({})
         self.durability = Durability(
             self.hosted,  # type: ignore[arg-type]
             self.directories,
             SystemClock(),
-            self.stalls,
+            LogSyncs(self.hosted, self.directories, SystemClock(), self.stalls, lambda _: None, self.failed),  # type: ignore[arg-type]
             DurabilitySettings(NEVER, checkpoints, retention, removal),
-            lambda _: None,
+            self.find_spared,
             self.failed,
         )
+
+    async def find_spared(self) -> SparedRecords:
+        return self.spared
 
     def failed(self, failure: BaseException) -> None:
         self.failures.append(failure)
@@ -378,11 +382,7 @@ async def test_retention_spares_the_records_of_dead_letters(is_complete: bool, s
     broker = Broker()
     queue, other = broker.host("queue", 1), broker.host("other", 2)
     broker.hosted.leave(broker.host("gone", 3))
-
-    async def find_spared() -> SparedRecords:
-        return SparedRecords({queue.key: 0}, is_complete)
-
-    broker.durability.find_spared = find_spared
+    broker.spared = SparedRecords({queue.key: 0}, is_complete)
     async with running(broker):
         await broker.directories.removing.wait()
     assert (queue.log.start_offset, other.log.start_offset, broker.failures) == (0, start, [])

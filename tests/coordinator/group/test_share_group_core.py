@@ -42,7 +42,7 @@ class Coordinator:
             if last[record.key] is record:
                 self.shard.replay(record)
         self.shard.loaded(self.now, 0)
-        self.shares = self.shard.shares()
+        self.shares = self.shard.shares
 
     def apply(self, decision):
         self.log += decision.records
@@ -55,7 +55,7 @@ class Coordinator:
         return self.apply(self.shares.heartbeat(command, self.now, 1 + int(self.now * 1000)))
 
     def work_off(self):
-        work = self.shares.work("g")
+        work = self.shares.pending_changes("g")
         self.apply(self.shares.finish("g", work))
         return work
 
@@ -78,7 +78,7 @@ def refusal(act):
 def test_a_partition_is_assigned_once_its_state_exists():
     node = Coordinator()
     joined = node.beat("a")
-    assert (joined.epoch, joined.assignment, joined.has_work, joined.interval_ms) == (2, set(), True, 250)
+    assert (joined.epoch, joined.assignment, joined.has_pending, joined.interval_ms) == (2, set(), True, 250)
     assert node.work_off().initialize == {JOBS: {0: -1, 1: -1}}
     reply = node.beat("a", 2)
     assert (reply.epoch, reply.assignment, reply.interval_ms) == (3, {(JOBS, 0), (JOBS, 1)}, 5000)

@@ -258,7 +258,7 @@ def test_only_a_later_write_ends_a_doubt() -> None:
     bench.acquire(records=1)
     bench.core.acknowledge("a", [(0, 1, ACCEPT)], 0)
     bench.core.begin_write()
-    bench.core.doubt()
+    bench.core.revalidate()
     bench.core.write_succeeded(0)
     assert bench.acquire() == []
     bench.flush()

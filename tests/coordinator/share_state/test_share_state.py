@@ -171,11 +171,11 @@ def test_late_commands_undo_nothing():
 @pytest.mark.parametrize("start", [0, None], ids=["reset", "deletion"])
 def test_a_late_copy_of_a_reset_or_deletion_spares_the_newer_state(start):
     node = Coordinator()
-    node.apply(node.shard.replace(A, (UNSET, 3), *node.time))
+    node.apply(node.shard.replace(A, UNSET, 3, *node.time))
     seen = node.read(A)[0]
 
     def command():
-        node.apply(node.shard.replace(A, (seen, start), *node.time))
+        node.apply(node.shard.replace(A, seen, start, *node.time))
 
     command()
     command()  # the reply was lost
@@ -283,9 +283,9 @@ def test_a_shard_knows_the_oldest_record_that_awaits_a_letter(updates):
     coordinator.write(B, 0, [(3, 3, AVAILABLE, 3)])
     coordinator.write(C, 0, [(1, 1, ARCHIVING, 1)])
     coordinator.reload()
-    assert coordinator.shard.waiting_letters() == [(A, 2), (C, 1)]
+    assert coordinator.shard.find_archiving() == [(A, 2), (C, 1)]
     coordinator.write(A, 0, [(2, 3, ACKNOWLEDGED, 1)])
     coordinator.apply(coordinator.shard.delete(C, 0.0))
-    assert coordinator.shard.waiting_letters() == [(A, 7)]
+    assert coordinator.shard.find_archiving() == [(A, 7)]
     coordinator.write(A, 8)
-    assert coordinator.shard.waiting_letters() == []
+    assert coordinator.shard.find_archiving() == []

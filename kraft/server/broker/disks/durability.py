@@ -17,14 +17,12 @@ from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.disks.log_directories import Deleted, LogDirectories
 from kraft.server.broker.disks.log_syncs import LogSyncs
-from kraft.server.broker.disks.stalls import StallDetector
 from kraft.server.stepping.budgets import LOGS_PER_INTERVAL, LOGS_PER_STEP
 from kraft.server.stepping.disk_threads import in_disk_thread
 from kraft.server.stepping.pace import in_turns
 from kraft.server.stepping.spread import spread
 from logstore.disk.storage import StorageError
 from logstore.segments.deletion import ExpiredFile
-from replication.fetches.fetcher import ReplicaFetcher
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
@@ -65,9 +63,9 @@ class Durability:
         replicas: Replicas,
         directories: LogDirectories,
         clock: Clock,
-        stalls: StallDetector,
+        syncs: LogSyncs,
         settings: DurabilitySettings,
-        on_synced: Callable[[ReplicaFetcher], None],
+        find_spared: Callable[[], Awaitable[SparedRecords]],
         on_failure: Callable[[BaseException], None],
     ) -> None:
         self._replicas = replicas
@@ -75,12 +73,12 @@ class Durability:
         self._clock = clock
         self._settings = settings
         self._on_failure = on_failure
-        self._syncs = LogSyncs(replicas, directories, clock, stalls, on_synced, on_failure)
+        self._syncs = syncs
         # Both are keyed by whether acknowledgements wait for the sync.
         self._wakes = {True: asyncio.Event(), False: asyncio.Event()}
         self._unsynced: dict[bool, dict[LocalReplica, None]] = {True: {}, False: {}}
         self._events = Events("log")
-        self.find_spared: Callable[[], Awaitable[SparedRecords]] | None = None
+        self._find_spared = find_spared
         """Asked before each round of retention."""
 
     @property
@@ -193,7 +191,7 @@ class Durability:
         return min(end, spared.offsets.get(partition.key, end))
 
     async def _retain(self) -> None:
-        spared = SparedRecords({}) if self.find_spared is None else await self.find_spared()
+        spared = await self._find_spared()
         now_ms = self._directories.expiry.now_ms()
         for partition in self._replicas:
             if not self._exists(partition):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from coordinator.decision import ShardDecision, TransactionMarker
 from coordinator.group.commands import Heartbeat, ListedGroup
@@ -19,11 +19,9 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.coordination.listing import listing
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeWorld
 from kraft.server.broker.groups.group_log import GroupLog
+from metadata.configs.share_settings import ShareSettings
 from metadata.delta import MetadataDelta
 from metadata.image import CONSUMER_OFFSETS, TopicsImage
-
-if TYPE_CHECKING:
-    from metadata.configs.share_settings import ShareSettings
 
 R = TypeVar("R")
 
@@ -31,19 +29,22 @@ R = TypeVar("R")
 _NO_PARTITION: Final = -1
 
 
-class ShareService(Protocol):
-    """The work on share groups that involves the share coordinator; see `ShareGroupService`."""
+class GroupLookups(NamedTuple):
+    """Return what the cluster's metadata say now. The defaults stand for a cluster without overrides."""
 
-    async def delete(self, group_id: str) -> None: ...
-
-    def work_off(self, group_id: str) -> object: ...
+    timing: TimingOf | None = None
+    """The times of a KIP-848 group."""
+    share_settings: Callable[[str], ShareSettings] | None = None
+    every_topic: Callable[[], TopicsImage] = TopicsImage
+    """All known topics, also those that are not published yet."""
+    group_version: Callable[[], int] = lambda: 1
 
 
 class GroupCoordinator:
     """Coordinates groups.
 
-    `partition_count` returns the size of `__consumer_offsets`, 0 before its creation. `timing` has the times
-    of KIP-848 groups. `every_topic` returns all known topics; `topics` are the published topics.
+    `partition_count` returns the size of `__consumer_offsets`, 0 before its creation.
+    `on_pending_states` gets the id of a share group that waits for changes at the share coordinator.
     """
 
     def __init__(
@@ -52,30 +53,27 @@ class GroupCoordinator:
         world: RuntimeWorld,
         partition_count: Callable[[], int],
         new_id: Callable[[], str],
-        timing: TimingOf | None = None,
-        every_topic: Callable[[], TopicsImage] = TopicsImage,
+        lookups: GroupLookups | None = None,
+        on_pending_states: Callable[[str], object] = lambda _group_id: None,
     ) -> None:
         self.config = config
         log = GroupLog(world.clock)
         self.runtime = CoordinatorRuntime(CONSUMER_OFFSETS, self._make_shard, world, self, log.write)
         self._partition_count = partition_count
         self._new_id = new_id
-        self._timing = timing
-        self.topics = KnownTopics(every_topic)
+        self._lookups = lookups or GroupLookups()
+        self._on_pending_states = on_pending_states
+        self.topics = KnownTopics(self._lookups.every_topic)
+        """The published topics."""
         self._deleted_meanwhile: dict[int, set[str]] = {}
         self._shards: dict[int, GroupShard] = {}
-        self.group_version: Callable[[], int] = lambda: 1
-        """Returns the cluster's level of `group.version`."""
-        self.share_settings: Callable[[str], ShareSettings] | None = None
-        self.share_service: Callable[[], ShareService] | None = None
 
     def _make_shard(self, index: int, epoch: int) -> GroupShard:
         del epoch
         self._deleted_meanwhile.pop(index, None)
         room = partial(self.runtime.room, index)
-        return GroupShard(
-            self.config, self._new_id, self.topics, room, self._timing, self._held, self.share_settings
-        )
+        timing, share_settings = self._lookups.timing, self._lookups.share_settings
+        return GroupShard(self.config, self._new_id, self.topics, room, timing, self._held, share_settings)
 
     def _held(self) -> int:
         return sum(shard.classic.held.size for shard in self._shards.values())
@@ -108,7 +106,7 @@ class GroupCoordinator:
                 ErrorCode.UNSUPPORTED_VERSION,
                 "group.coordinator.rebalance.protocols turns KIP-848 off. Use the classic protocol.",
             )
-        if not self.group_version():
+        if not self._lookups.group_version():
             raise KafkaError(
                 ErrorCode.UNSUPPORTED_VERSION, "group.version 0 turns KIP-848 off. Use the classic protocol."
             )
@@ -139,12 +137,13 @@ class GroupCoordinator:
             self.runtime, lambda shard, *now: shard.listed(wanted_states, wanted_kinds, *now)
         )
 
-    async def delete(self, group_id: str) -> None:
-        """Delete a group without members. Raises KafkaError as `GroupShard.delete`."""
+    def is_share(self, group_id: str) -> bool:
+        """Whether this broker coordinates a share group of this id."""
         shard = self.runtime.shard(self.partition_of(group_id))
-        if shard is not None and shard.is_share(group_id) and self.share_service is not None:
-            await self.share_service().delete(group_id)
-            return
+        return shard is not None and shard.is_share(group_id)
+
+    async def delete(self, group_id: str) -> None:
+        """Delete a consumer group without members. Raises KafkaError as `GroupShard.delete`."""
         while not await self.submit(group_id, lambda shard, *now: shard.delete(group_id, *now)):
             pass
 
@@ -180,8 +179,8 @@ class GroupCoordinator:
     def committed(self, index: int, reply: Any) -> None:
         """See `ShardObserver`. The reply is the id of a share group that waits for the share coordinator."""
         del index
-        if isinstance(reply, str) and self.share_service is not None:
-            self.share_service().work_off(reply)
+        if isinstance(reply, str):
+            self._on_pending_states(reply)
 
 
 def _is_loading(observed: asyncio.Future[None]) -> bool:

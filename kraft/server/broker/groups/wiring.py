@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import cache
 from itertools import count
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from uuid import UUID, uuid5
 
 from coordinator.group.config import GroupConfig
@@ -14,18 +13,16 @@ from kraft.process.clock import Clock
 from kraft.server.broker.cluster.isolation import isolation_timeout
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.coordination.runtime import RuntimeWorld
-from kraft.server.broker.groups.coordinator import GroupCoordinator
+from kraft.server.broker.groups.coordinator import GroupCoordinator, GroupLookups
 from kraft.server.broker.metadata.cache import MetadataCache
 from metadata.configs.group_keys import ASSIGNOR_NAMES
 from metadata.configs.keys import GROUP_LIMITS
+from metadata.configs.share_settings import KnownShareSettings
 from metadata.image import CONSUMER_OFFSETS, ConfigsImage, MetadataImage
 from metadata.levels import GROUP_VERSION, level_of
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
-
-if TYPE_CHECKING:
-    from metadata.configs.share_settings import KnownShareSettings
 
 _TIMING_KEYS: Final = (
     "group.consumer.heartbeat.interval.ms",
@@ -44,6 +41,7 @@ def group_coordinator(
     incarnation: UUID,
     *,
     is_isolated: Callable[[float], bool] = lambda _now: False,
+    on_pending_states: Callable[[str], object] = lambda _group_id: None,
 ) -> GroupCoordinator:
     """The coordinator of the groups whose partitions this broker leads.
 
@@ -55,29 +53,26 @@ def group_coordinator(
         topic = metadata.image.topics.by_name.get(CONSUMER_OFFSETS)
         return 0 if topic is None else len(topic.partitions)
 
-    timings = GroupTimings(configuration)
+    timings, share_settings = GroupTimings(configuration), KnownShareSettings(configuration.group_layers)
     world = RuntimeWorld(
         clock, lambda: led_partitions(replicas, CONSUMER_OFFSETS), on_failure, is_isolated=is_isolated
+    )
+    lookups = GroupLookups(
+        timing=lambda group_id: timings.of(metadata.image, group_id),
+        share_settings=lambda group_id: share_settings.of(metadata.image, group_id),
+        every_topic=lambda: replicas.topics,
+        group_version=lambda: level_of(metadata.image, GROUP_VERSION),
     )
     groups = GroupCoordinator(
         group_config(configuration),
         world,
         partition_count,
         lambda: str(uuid5(incarnation, str(next(numbers)))),
-        lambda group_id: timings.of(metadata.image, group_id),
-        lambda: replicas.topics,
+        lookups,
+        on_pending_states,
     )
     groups.topics.has_acls = bool(configuration.value("authorizer.class.name"))
-    groups.group_version = lambda: level_of(metadata.image, GROUP_VERSION)
-    known = cache(lambda: _share_settings(configuration))
-    groups.share_settings = lambda group_id: known().of(metadata.image, group_id)
     return groups
-
-
-def _share_settings(configuration: BrokerConfiguration) -> KnownShareSettings:
-    from metadata.configs.share_settings import KnownShareSettings
-
-    return KnownShareSettings(configuration.group_layers)
 
 
 def led_partitions(replicas: Replicas, topic: str) -> list[LocalReplica]:

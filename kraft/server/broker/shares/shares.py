@@ -1,80 +1,74 @@
-"""The share coordinator and the share groups' shell, wired to one broker and loaded at their first use."""
+"""The share groups (KIP-932) of one broker. A broker has three roles for them, each with its folder:
+
+    folder     role                                          core
+    leader/    a partition's leader: the records in flight   coordinator/share/
+    groups/    a group's coordinator: members and offsets    coordinator/group/share/
+    state/     the share coordinator: the stored state       coordinator/share_state/
+
+Clients' requests come from `handlers/shares/`.
+"""
 
 from __future__ import annotations
 
-import asyncio
-from typing import TYPE_CHECKING
-
-from kraft.server.broker.shares.context import APPLY, FORGET, RESTORE, ShareContext
+from kraft.server.broker.part import Part
+from kraft.server.broker.shares.context import ShareContext
+from kraft.server.broker.shares.groups.service import FORGET, RESTORE, ShareGroupService
+from kraft.server.broker.shares.groups.task_counts import TASKS, TaskCounter
+from kraft.server.broker.shares.leader.context import LeaderContext
+from kraft.server.broker.shares.leader.dead_letter_appends import WRITE_DEAD_LETTERS, receive_dead_letters
+from kraft.server.broker.shares.leader.manager import SharePartitionManager
+from kraft.server.broker.shares.state.coordinator import APPLY, ShareCoordinator
+from kraft.server.broker.shares.state.persister import StatePersister
+from kraft.server.stepping.owned_tasks import OwnedTasks
+from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from metadata.delta import MetadataDelta
-from metadata.image import SHARE_GROUP_STATE
-from metadata.levels import Level, allows
-
-if TYPE_CHECKING:
-    from kraft.server.broker.shares.groups.service import ShareGroupService
-    from kraft.server.broker.shares.state.persister import StatePersister
 
 
-class ShareCoordination:
-    """Forwards the broker's events to the parts that are loaded."""
+class Shares(Part):
+    """The broker's part for share groups. Handlers use `leader`, `groups` and `task_counter`."""
 
-    def __init__(self, world: ShareContext) -> None:
-        self._world = world
-        self._states: StatePersister | None = None
-        self._groups: ShareGroupService | None = None
-        self._is_used = asyncio.Event()
-        world.groups.share_service = self.groups
-
-    def states(self) -> StatePersister:
-        """The stored state of all share partitions, wherever their coordinators are."""
-        if self._states is None:
-            from kraft.server.broker.shares.state.persister import StatePersister
-
-            self._states = StatePersister(self._world)
-            self._is_used.set()
-        return self._states
-
-    def groups(self) -> ShareGroupService:
-        """The share groups that this broker coordinates."""
-        if self._groups is None:
-            from kraft.server.broker.shares.groups.service import ShareGroupService
-
-            self._groups = ShareGroupService(self._world, self.states())
-        return self._groups
+    def __init__(self, context: ShareContext) -> None:
+        self._context = context
+        self._tasks = tasks = OwnedTasks(context.on_failure)
+        self._coordinator = ShareCoordinator(context, tasks)
+        persister = StatePersister(context, self._coordinator, tasks)
+        self.groups: ShareGroupService = ShareGroupService(context, persister, tasks, self._revalidate)
+        self.leader = SharePartitionManager(
+            LeaderContext(context, persister, tasks, self.groups.report_missing)
+        )
+        self.task_counter = TaskCounter(context, persister, self.leader)
 
     def register(self, handlers: Handlers) -> None:
-        """Register the handlers of other brokers' calls."""
-        handlers.handle(APPLY, lambda _link, value: self.states().coordinator.handle(value))
-        handlers.handle(FORGET, lambda _link, value: self.states().forget_locally(value))
-        handlers.handle(RESTORE, lambda _link, name: self.groups().restore(name))
+        """See `Part`."""
+        handlers.handle(APPLY, lambda _link, commands: self._coordinator.apply_all(commands))
+        handlers.handle(RESTORE, lambda _link, name: self.groups.restore(name))
+        handlers.handle(FORGET, lambda _link, names: self._revalidate(names))
+        handlers.handle(TASKS, lambda _link, questions: self.task_counter.answer(questions))
+        handlers.handle(WRITE_DEAD_LETTERS, lambda _link, value: receive_dead_letters(self._context, value))
 
-    def reconcile(self) -> None:
-        """See `CoordinatorRuntime.reconcile`."""
-        world = self._world
-        # Below the level, a topic of that name is a client's. `metadata_changed` notices the new level.
-        if self._states is not None or (
-            SHARE_GROUP_STATE in world.replicas.topics and allows(world.metadata.image, Level.QUEUES)
-        ):
-            self.states().coordinator.runtime.reconcile()
-
-    def metadata_changed(self, delta: MetadataDelta) -> None:
-        """Apply a published image."""
-        if delta.old.features is not delta.new.features:
-            self.reconcile()
-        if self._states is not None and delta.deleted_topics:
-            self._states.coordinator.topics_deleted()
+    def _revalidate(self, names: list[bytes]) -> CallResult:
+        self.leader.revalidate(names)
+        return CallResult(None)
 
     async def run(self) -> None:
-        """Work from the first use until cancelled."""
+        """See `Part`."""
         try:
-            await self._is_used.wait()
-            await self.states().coordinator.runtime.run()
+            await self._coordinator.runtime.run()
         finally:
-            if self._states is not None:
-                await self._states.tasks.close()
+            await self._tasks.close()
 
-    def close(self) -> None:
-        """Unload all shards at shutdown."""
-        if self._states is not None:
-            self._states.coordinator.runtime.close()
+    def metadata_changed(self, delta: MetadataDelta) -> None:
+        """See `Part`."""
+        self._coordinator.metadata_changed(delta)
+        self.leader.metadata_changed(delta)
+
+    def roles_changed(self) -> None:
+        """See `Part`. A share partition watches its replica's role by itself."""
+        self._coordinator.runtime.reconcile()
+
+    async def close(self) -> None:
+        """See `Part`. Must precede the end of the connections, which would count as lost members."""
+        self.leader.close()
+        self._coordinator.runtime.close()
+        await self._tasks.close()

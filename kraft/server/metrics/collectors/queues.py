@@ -8,7 +8,6 @@ from collections.abc import Mapping
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.private.queues import PartitionTasks
 from kraft.server.broker.broker import BrokerServer
-from kraft.server.broker.shares.groups.task_counts import count_tasks
 from kraft.server.metrics.catalogue import QueueMetrics
 from kraft.server.metrics.exposition import Exposition, label
 from kraft.server.metrics.naming import MetricSpec
@@ -17,7 +16,7 @@ from metadata.configs.share_settings import share_settings
 
 async def collect_queues(broker: BrokerServer, workers: Mapping[str, int], out: Exposition) -> None:
     """Add the series of share groups, whose `workers` are given by id. An unknown number has no series."""
-    for group in await count_tasks(broker.context, list(workers)):
+    for group in await broker.context.shares.task_counter.count(list(workers)):
         if group.error_code and not group.partitions:
             continue
         named = label("queue", group.group_id)

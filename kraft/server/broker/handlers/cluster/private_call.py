@@ -68,16 +68,14 @@ class PrivateCallHandler:
         return await self._context.controller.forward_private(call.name, argument, timeout)
 
     async def _tasks(self, request: Request, group_ids: list[str]) -> list[GroupTasks]:
-        from kraft.server.broker.shares.groups.task_counts import count_tasks
-
         if len(group_ids) > MAX_GROUPS:
             raise KafkaError(ErrorCode.INVALID_REQUEST, f"a call names at most {MAX_GROUPS} groups")
         rights = self._context.rights
         allowed = {
             each: rights.allows(request, DESCRIBE_TASKS.needs, ResourceType.GROUP, each) for each in group_ids
         }
-        found = await count_tasks(
-            self._context, list(filter(allowed.get, allowed)), rights.topic_filter(request)
+        found = await self._context.shares.task_counter.count(
+            list(filter(allowed.get, allowed)), rights.topic_filter(request)
         )
         denied = ErrorCode.GROUP_AUTHORIZATION_FAILED
         return found + [GroupTasks(each, denied) for each, is_allowed in allowed.items() if not is_allowed]

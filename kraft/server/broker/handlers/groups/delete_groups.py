@@ -14,6 +14,7 @@ class DeleteGroupsHandler:
 
     def __init__(self, context: BrokerContext) -> None:
         self._groups = context.groups
+        self._share_groups = context.shares.groups
 
     async def __call__(self, request: Request, message: DeleteGroupsRequest) -> DeleteGroupsResponse:
         results = await process_each_id(message.groups_names, self._delete, request.connection)
@@ -21,7 +22,7 @@ class DeleteGroupsHandler:
 
     async def _delete(self, group_id: str) -> DeleteGroupsResponse.DeletableGroupResult:
         try:
-            await self._groups.delete(group_id)
+            await (self._share_groups if self._groups.is_share(group_id) else self._groups).delete(group_id)
         except KafkaError as error:
             return DeleteGroupsResponse.DeletableGroupResult(group_id, error.code, error.message or None)
         return DeleteGroupsResponse.DeletableGroupResult(group_id)

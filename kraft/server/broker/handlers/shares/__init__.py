@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import cache
 
 from kafkawire.apis import ApiKey
 from kraft.server.broker.context import BrokerContext
@@ -12,16 +11,13 @@ from kraft.server.broker.handlers.shares.delete_share_group_offsets import Delet
 from kraft.server.broker.handlers.shares.describe_share_group_offsets import DescribeShareGroupOffsetsHandler
 from kraft.server.broker.handlers.shares.share_group_describe import ShareGroupDescribeHandler
 from kraft.server.broker.handlers.shares.share_group_heartbeat import ShareGroupHeartbeatHandler
-from kraft.server.broker.handlers.shares.share_requests import ShareRequests
+from kraft.server.broker.handlers.shares.share_requests import ShareRequestHandler
 from kraft.server.broker.network.dispatch import FrameHandler, MessageHandler
 
 
 def frame_handlers(context: BrokerContext) -> Mapping[ApiKey, FrameHandler]:
     """Frequent requests: their handlers read and write the bytes themselves."""
-    requests = cache(lambda: ShareRequests(context))
-    return dict.fromkeys(
-        (ApiKey.SHARE_FETCH, ApiKey.SHARE_ACKNOWLEDGE), lambda request: requests().handle(request)
-    )
+    return dict.fromkeys((ApiKey.SHARE_FETCH, ApiKey.SHARE_ACKNOWLEDGE), ShareRequestHandler(context))
 
 
 def message_handlers(context: BrokerContext) -> Mapping[ApiKey, MessageHandler]:

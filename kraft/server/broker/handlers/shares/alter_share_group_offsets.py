@@ -39,7 +39,7 @@ class AlterShareGroupOffsetsHandler:
             if not message.group_id:
                 return AlterShareGroupOffsetsResponse(error_code=ErrorCode.INVALID_GROUP_ID)
             topics = await context.turns.finish(self._sort(message, offsets), request.connection)
-            await context.share_coordination.groups().reset(message.group_id, offsets)
+            await context.shares.groups.reset(message.group_id, offsets)
         except KafkaError as error:
             return AlterShareGroupOffsetsResponse(error_code=error.code, error_message=error.message or None)
         return AlterShareGroupOffsetsResponse(responses=topics)

@@ -36,7 +36,7 @@ class DeleteShareGroupOffsetsHandler:
                 (each.topic_name, context.groups.topics.get(each.topic_name)) for each in message.topics
             )
             topic_ids = {topic.topic_id for _, topic in asked if topic is not None}
-            deleted = await context.share_coordination.groups().delete_offsets(message.group_id, topic_ids)
+            deleted = await context.shares.groups.delete_offsets(message.group_id, topic_ids)
         except KafkaError as error:
             return DeleteShareGroupOffsetsResponse(error_code=error.code, error_message=error.message or None)
         topics = await context.turns.collect(_result(name, topic, deleted) for name, topic in asked)

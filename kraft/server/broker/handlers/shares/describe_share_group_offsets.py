@@ -50,7 +50,7 @@ class DescribeShareGroupOffsetsHandler:
         except KafkaError as error:
             return _Group(asked.group_id, [], error.code, error.message or None)
         keys = await context.turns.finish(_existing(wanted))
-        offsets = await context.share_coordination.groups().offsets(asked.group_id, keys)
+        offsets = await context.shares.groups.offsets(asked.group_id, keys)
         topics = await context.turns.finish(_topics(wanted, dict(zip(keys, offsets, strict=True))))
         return _Group(asked.group_id, topics)
 
@@ -61,7 +61,7 @@ class DescribeShareGroupOffsetsHandler:
                 (each.topic_name, groups.topics.get(each.topic_name), each.partitions)
                 for each in asked.topics
             )
-        stored = await groups.observe(asked.group_id, lambda shard, *_: shard.shares().stored(asked.group_id))
+        stored = await groups.observe(asked.group_id, lambda shard, *_: shard.shares.stored(asked.group_id))
         return [
             (name, topic, partitions)
             for topic_id, (name, partitions) in stored.initialized.items()

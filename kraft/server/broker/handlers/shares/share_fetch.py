@@ -20,13 +20,13 @@ from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frequent.share_responses import ShareResult
 from kafkawire.protocol.share_groups.share_fetch import ShareFetchRequest
+from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.records.leader_hints import leader_hint
 from kraft.server.broker.handlers.request_timeouts import MAX_TIMEOUT
-from kraft.server.broker.handlers.shares.share_acknowledge import ShareCall
+from kraft.server.broker.handlers.shares.share_acknowledge import DelayedAcknowledge
 from kraft.server.broker.network.dispatch import Request, close_after
 from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.broker.shares.leader.driver import SharePartitionDriver
-from kraft.server.broker.shares.leader.manager import SharePartitionManager
 from logstore.log import LogSlice
 
 WAIT_AFTER_ERROR: Final = 0.1
@@ -42,33 +42,33 @@ def longest_wait(message: ShareFetchRequest) -> float:
     return min(max(message.max_wait_ms, 0) / 1000, MAX_TIMEOUT)
 
 
-class ShareFetch(ShareCall):
+class DelayedShareFetch(DelayedAcknowledge):
     """One ShareFetch, which may acquire `max_bytes`; see `WaitingFetch`."""
 
     def __init__(
         self,
-        leader: SharePartitionManager,
+        context: BrokerContext,
         request: Request,
         session: ShareSession,
         slot: ResponseSlot,
         message: ShareFetchRequest,
         max_bytes: int,
     ) -> None:
-        super().__init__(leader, request, session, slot)
+        super().__init__(context, request, session, slot)
         self._max_bytes = max_bytes
         self._min_bytes = min(message.min_bytes, max_bytes)
         self._max_records = message.max_records
         self._is_exact = message.share_acquire_mode == _RECORD_LIMIT
         self._wait = longest_wait(message)
-        self._arrived = leader.world.now()
+        self._arrived = context.clock.monotonic()
         self._lacks_lease = False
         self.only_watches = message.max_records <= 0
         self._errors: dict[TopicIdPartition, ErrorCode] = {}
-        self._partitions: list[SharePartitionDriver] = []
+        self._drivers: list[SharePartitionDriver] = []
         self._watched: dict[SharePartitionDriver, None] = {}
         self._timer: asyncio.TimerHandle | None = None
         self.is_over = False
-        self.successor: ShareFetch | None = None
+        self.successor: DelayedShareFetch | None = None
         """The connection's next fetch, whose response could not overtake this response."""
         slot.when_lost = self._stop
 
@@ -76,14 +76,17 @@ class ShareFetch(ShareCall):
         """Put each partition of the share session into the response, also one without news."""
         self._results = {key: ShareResult() for key in self._session.partitions}
 
-    def _proceed(self) -> None:
+    def proceed(self) -> None:
+        """Begin to acquire records, unless a write is awaited."""
+        if self._awaited_writes:
+            return
         if self._has_failed_acknowledgement:
             self._wait = 0.0
         self._session.fetches += 1
         self._slot.end_hold()
         self.attempt()
 
-    def hurry(self) -> None:
+    def end_wait(self) -> None:
         """End the wait, because a later request of the connection needs its response."""
         self._wait = 0.0
         if self._timer is not None and not self.is_over:
@@ -104,28 +107,28 @@ class ShareFetch(ShareCall):
         if not session.partitions or not self._may_read_group():
             self._finish()
             return
-        self._errors, self._partitions, self._lacks_lease = {}, [], False
+        self._errors, self._drivers, self._lacks_lease = {}, [], False
         for key in session.rotated():
             try:
                 self._check_topic(key)
-                self._partitions.append(self._leader.lead(session, key))
+                self._drivers.append(self._manager.find_for_fetch(session, key))
             except KafkaError as error:
                 self._errors[key] = error.code
         if self.only_watches:
-            has_found = any(led.has_records_for(session.member_id) for led in self._partitions)
+            has_found = any(driver.has_records_for(session.member_id) for driver in self._drivers)
         else:
             has_found = self._has_enough() and self._acquire()
         wait = self._wait
         if not wait and self._lacks_lease:
-            wait = self._arrived + LEASE_WAIT - self._leader.world.now()
+            wait = self._arrived + LEASE_WAIT - self._context.clock.monotonic()
         if has_found or wait <= 0 or (self._errors and not self._errors.items() <= session.reported.items()):
             self._finish()
             return
-        for led in self._partitions:
-            led.waiting[self] = self._watched[led] = None
+        for driver in self._drivers:
+            driver.waiting[self] = self._watched[driver] = None
         if self._timer is None:
             wait = min(wait, WAIT_AFTER_ERROR) if self._errors else wait
-            self._timer = self._leader.world.loop.call_later(wait, self._expire)
+            self._timer = asyncio.get_running_loop().call_later(wait, self._expire)
 
     def _may_read_group(self) -> bool:
         """The ACLs may have changed during the wait. The next request then gets the error."""
@@ -139,22 +142,22 @@ class ShareFetch(ShareCall):
         return (
             enough <= 1
             or not self._wait
-            or sum(led.bytes_ahead(enough) for led in self._partitions) >= enough
+            or sum(driver.bytes_ahead(enough) for driver in self._drivers) >= enough
         )
 
     def _acquire(self) -> bool:
         allowance = Allowance(self._max_records, self._max_bytes, self._is_exact)
-        for led in self._partitions:
+        for driver in self._drivers:
             if allowance.records <= 0 or allowance.size <= 0:
                 break
-            if led.is_due and led.waiting and self._wait and self not in led.waiting:
+            if driver.is_awake and driver.waiting and self._wait and self not in driver.waiting:
                 continue  # older fetches are about to be served, and this fetch queues behind them
-            if led.lacks_lease(self, self._arrived):
+            if driver.lacks_lease(self, self._arrived):
                 self._lacks_lease = True
                 continue
-            key = led.replica.key
+            key = driver.replica.key
             try:
-                found = led.acquire(self._session.member_id, allowance)
+                found = driver.acquire(self._session.member_id, allowance)
             except KafkaError as error:
                 self._errors[key] = error.code
                 continue
@@ -173,9 +176,9 @@ class ShareFetch(ShareCall):
 
     def _finish(self) -> None:
         errors = self._session.reported = self._errors
-        for led in self._partitions:
-            if led.load_error:
-                errors[led.replica.key] = led.load_error
+        for driver in self._drivers:
+            if driver.load_error:
+                errors[driver.replica.key] = driver.load_error
         for key, code in errors.items():
             result = self._results.setdefault(key, ShareResult())
             result.error_code = code
@@ -183,7 +186,7 @@ class ShareFetch(ShareCall):
         self._stop()
         self._respond()
         if self.successor is not None:
-            self._leader.world.loop.call_soon(self.successor.begin)
+            asyncio.get_running_loop().call_soon(self.successor.proceed)
             self.successor = None
 
     def _stop(self) -> None:
@@ -192,7 +195,7 @@ class ShareFetch(ShareCall):
         self._slot.when_lost = None
         if self._timer is not None:
             self._timer.cancel()
-        for led in self._watched:
-            del led.waiting[self]
-            led.unleased.pop(self, None)
-        self._watched, self._partitions = {}, []
+        for driver in self._watched:
+            del driver.waiting[self]
+            driver.unleased.pop(self, None)
+        self._watched, self._drivers = {}, []

@@ -43,9 +43,7 @@ class ShareGroupDescribeHandler:
             require_share_groups(context.metadata.image)
             if not group_id:
                 return _Group(ErrorCode.INVALID_GROUP_ID)
-            group = await context.groups.observe(
-                group_id, lambda shard, *_: shard.shares().describe(group_id)
-            )
+            group = await context.groups.observe(group_id, lambda shard, *_: shard.shares.describe(group_id))
         except KafkaError as error:
             return _Group(error.code, error.message or None, group_id)
         return _Group(

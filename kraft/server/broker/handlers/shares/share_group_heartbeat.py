@@ -39,7 +39,7 @@ class ShareGroupHeartbeatHandler:
         )
         try:
             require_share_groups(self._context.metadata.image)
-            reply = await self._context.share_coordination.groups().heartbeat(command)
+            reply = await self._context.shares.groups.heartbeat(command)
         except KafkaError as error:
             return ShareGroupHeartbeatResponse(error_code=error.code, error_message=error.message or None)
         response = ShareGroupHeartbeatResponse(

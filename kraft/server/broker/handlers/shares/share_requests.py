@@ -6,6 +6,7 @@ own response can leave. A later fetch that only wants to wait starts after the e
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, cast
@@ -24,12 +25,11 @@ from kafkawire.messages import LONG_REQUEST, decode_request, decode_request_in_s
 from kafkawire.protocol.share_groups.share_acknowledge import ShareAcknowledgeRequest
 from kafkawire.protocol.share_groups.share_fetch import ShareFetchRequest
 from kraft.server.broker.context import BrokerContext
-from kraft.server.broker.handlers.shares.share_acknowledge import ShareCall
-from kraft.server.broker.handlers.shares.share_fetch import ShareFetch, longest_wait
+from kraft.server.broker.handlers.shares.share_acknowledge import DelayedAcknowledge
+from kraft.server.broker.handlers.shares.share_fetch import DelayedShareFetch, longest_wait
 from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.dispatch import Request, continue_in_turns
 from kraft.server.broker.network.response_slot import ResponseSlot
-from kraft.server.broker.shares.leader.manager import leader_of
 from metadata.levels import require_share_groups
 
 MAX_MEMBER_ID_LENGTH: Final = 36
@@ -42,87 +42,102 @@ _ShareRequest = ShareFetchRequest | ShareAcknowledgeRequest
 _Listed = dict[TopicIdPartition, Sequence[AcknowledgementBatch]]
 
 
-class ShareRequests:
+class ShareRequestHandler:
     """Handles the ShareFetch and ShareAcknowledge requests of one broker."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._leader = leader_of(context)
+        self._manager = context.shares.leader
         self._max_bytes = min(context.configuration.number("fetch.max.bytes"), MAX_RESPONSE_BYTES)
-        self._latest: dict[ClientConnection, ref[ShareFetch] | None] = {}
+        self._latest: dict[ClientConnection, ref[DelayedShareFetch] | None] = {}
         """The latest fetch of each connection whose loss is watched. A finished fetch is not kept."""
 
-    def handle(self, request: Request) -> None:
-        """See `FrameHandler`."""
+    def __call__(self, request: Request) -> None:
+        """Decode a request, in steps if it is long, and start the request."""
         connection, header = request.connection, request.header
-        asker = Request(connection, header, _NO_BODY)
+        bodiless = Request(connection, header, _NO_BODY)
         if len(request.body) < LONG_REQUEST:
-            self._start(asker, None, decode_request(header.api_key, header.api_version, request.body))
+            self._start(bodiless, None, decode_request(header.api_key, header.api_version, request.body))
             return
         connection.keep_frame()
         steps = decode_request_in_steps(header.api_key, header.api_version, request.body)
-        start = partial(self._start, asker, connection.defer(hold=True))
+        start = partial(self._start, bodiless, connection.defer(hold=True))
         continue_in_turns(self._context.turns, connection, steps, start)
 
     def _start(self, request: Request, slot: ResponseSlot | None, decoded: Message) -> None:
-        message, connection = cast("_ShareRequest", decoded), request.connection
+        """Reserve the response's slot, and apply the acknowledgements. The delayed request responds."""
+        message = cast("_ShareRequest", decoded)
         listed = _listed(message)
-        latest = self._latest.get(connection)
-        earlier = None if latest is None else latest()
-        if earlier is not None and (earlier.is_over or not _only_waits(request, message, listed)):
-            earlier.hurry()
-            earlier = None
-        slot = slot or connection.defer(hold=earlier is not None)
+        earlier = self._fetch_to_follow(request, message, listed)
+        slot = slot or request.connection.defer(hold=earlier is not None)
         try:
-            session = self._session(request, message, listed)
+            session = self._advance_session(request, message, listed)
         except KafkaError as error:
             self._refuse(request, slot, message, error)
             return
-        call: ShareCall
+        delayed: DelayedAcknowledge
         if isinstance(message, ShareFetchRequest) and _wants_records(request, message):
-            max_bytes = min(message.max_bytes, self._max_bytes, connection.session.fetch_limit)
-            call = fetch = ShareFetch(self._leader, request, session, slot, message, max_bytes)
-            self._watch(connection)
-            self._latest[connection] = ref(fetch)
-            if message.share_session_epoch == OPENING_EPOCH and not fetch.only_watches:
-                fetch.name_all_partitions()
+            delayed = fetch = self._new_fetch(request, session, slot, message)
             if earlier is not None:
-                earlier.successor = fetch
+                earlier.successor = fetch  # this fetch acknowledges nothing
                 return
         else:
-            call = ShareCall(self._leader, request, session, slot)
-        if isinstance(message, ShareFetchRequest):
+            delayed = DelayedAcknowledge(self._context, request, session, slot)
+        if isinstance(message, ShareFetchRequest):  # a fetch also lists partitions only to add them
             listed = {key: batches for key, batches in listed.items() if batches}
-        call.acknowledge(listed, may_renew=message.is_renew_ack)
+        delayed.acknowledge(listed, may_renew=message.is_renew_ack)
         if message.share_session_epoch == CLOSING_EPOCH:
-            self._leader.close_session(session)
-        call.begin()
+            self._manager.close_session(session)
+        delayed.proceed()
 
-    def _session(self, request: Request, message: _ShareRequest, listed: _Listed) -> ShareSession:
+    def _fetch_to_follow(
+        self, request: Request, message: _ShareRequest, listed: _Listed
+    ) -> DelayedShareFetch | None:
+        """The connection's waiting fetch, if the request only waits too. Any other request ends that wait."""
+        latest = self._latest.get(request.connection)
+        earlier = None if latest is None else latest()
+        if earlier is not None and (earlier.is_over or not _only_waits(request, message, listed)):
+            earlier.end_wait()
+            return None
+        return earlier
+
+    def _new_fetch(
+        self, request: Request, session: ShareSession, slot: ResponseSlot, message: ShareFetchRequest
+    ) -> DelayedShareFetch:
+        connection = request.connection
+        max_bytes = min(message.max_bytes, self._max_bytes, connection.session.fetch_limit)
+        fetch = DelayedShareFetch(self._context, request, session, slot, message, max_bytes)
+        self._watch(connection)
+        self._latest[connection] = ref(fetch)
+        if message.share_session_epoch == OPENING_EPOCH and not fetch.only_watches:
+            fetch.name_all_partitions()
+        return fetch
+
+    def _advance_session(self, request: Request, message: _ShareRequest, listed: _Listed) -> ShareSession:
         """Check the request, and bring its share session up to date. Raises KafkaError."""
         group_id, member_id = self._check(request, message)
-        leader, epoch = self._leader, message.share_session_epoch
+        manager, epoch = self._manager, message.share_session_epoch
         if not isinstance(message, ShareFetchRequest):
-            return leader.sessions.advance(group_id, member_id, epoch)
+            return manager.sessions.advance(group_id, member_id, epoch)
         if message.is_renew_ack and (
             message.max_wait_ms or message.min_bytes or message.max_bytes or message.max_records
         ):
             raise invalid("with IsRenewAck, MaxWaitMs, MinBytes, MaxBytes and MaxRecords must be 0")
         if epoch != OPENING_EPOCH:
-            session = leader.sessions.advance(group_id, member_id, epoch)
+            session = manager.sessions.advance(group_id, member_id, epoch)
         elif any(listed.values()):
             raise invalid("the request that opens a share session cannot acknowledge records")
         else:
-            session = leader.open_session(group_id, member_id, request.connection)
+            session = manager.open_session(group_id, member_id, request.connection)
             self._watch(request.connection)
         try:
-            leader.sessions.add(session, listed)
+            manager.sessions.add(session, listed)
         except KafkaError:
-            leader.close_session(session)
+            manager.close_session(session)
             raise
         for topic in message.forgotten_topics_data:
             for index in topic.partitions:
-                leader.forget_partition(session, (_bytes_of(topic.topic_id), index))
+                manager.forget_partition(session, (_bytes_of(topic.topic_id), index))
         return session
 
     def _check(self, request: Request, message: _ShareRequest) -> tuple[str, str]:
@@ -144,7 +159,7 @@ class ShareRequests:
         response = encode_share_response(request.header[:3], 0, {}, error=error)
         is_full = error.code is ErrorCode.SHARE_SESSION_LIMIT_REACHED
         if is_full and isinstance(message, ShareFetchRequest) and (wait := longest_wait(message)):
-            slot.when_lost = self._leader.world.loop.call_later(wait, slot.send, response).cancel
+            slot.when_lost = asyncio.get_running_loop().call_later(wait, slot.send, response).cancel
         else:
             slot.send(response)
 
@@ -156,8 +171,8 @@ class ShareRequests:
     def _lost(self, connection: ClientConnection, then: Callable[[], object] | None) -> None:
         del self._latest[connection]
         connection.when_lost = then
-        for session in self._leader.sessions.of_origin(connection):
-            self._leader.close_session(session, is_lost=True)
+        for session in self._manager.sessions.of_origin(connection):
+            self._manager.close_session(session, is_lost=True)
         if then is not None:
             then()
 

@@ -1,4 +1,4 @@
-"""The shell of share groups: carries out, at the share coordinator, what a group's records say is owed.
+"""The shell of share groups: makes the changes at the share coordinator that a group's records announce.
 
 1. The group coordinator commits a record that names the partitions to initialize or delete.
 2. This module sends the commands to the share coordinators.
@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import Final, NamedTuple
 from uuid import UUID
@@ -22,7 +22,7 @@ from uuid import UUID
 from msgspec.structs import replace
 
 from coordinator.group.consumer.members import JOINING
-from coordinator.group.share.commands import ShareHeartbeat, ShareHeartbeatReply, StateWork
+from coordinator.group.share.commands import ShareHeartbeat, ShareHeartbeatReply, StateChanges
 from coordinator.group.topics import KnownTopic
 from coordinator.share_state.formats import key_of, name_of
 from coordinator.share_state.values import UNSET, ShareKey
@@ -30,17 +30,24 @@ from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.events import Events
 from kraft.server.broker.monitoring.high_watermarks import HighWatermarks, OffsetRange
-from kraft.server.broker.shares.context import RESTORE, ShareContext
-from kraft.server.broker.shares.state.coordinator import DELETE, INITIALIZE, RESET
+from kraft.server.broker.shares.context import ShareContext
+from kraft.server.broker.shares.state.coordinator import COMMANDS_PER_CALL
 from kraft.server.broker.shares.state.persister import StatePersister
+from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
 from metadata.image import CONSUMER_OFFSETS, SHARE_GROUP_STATE
 
+FORGET: Final = "shares.forget"
+"""The call that tells a partition's leader that states were reset or deleted. It carries their names."""
+RESTORE: Final = "shares.restore"
+"""The call that tells a group's coordinator that a partition's leader has found no state."""
+
 JOIN_WAIT: Final = 1.0
 """Seconds for which a joining member waits for the initialization of its partitions."""
-FIRST_PAUSE: Final = 0.1
-LONGEST_PAUSE: Final = 5.0
+FIRST_BACKOFF: Final = 0.1
+LONGEST_BACKOFF: Final = 5.0
+FORGET_TIMEOUT: Final = 1.0
 RESTORE_TIMEOUT: Final = 10.0
 _LOGGED_ID: Final = 300
 
@@ -55,13 +62,24 @@ class ShareOffset(NamedTuple):
 
 
 class ShareGroupService:
-    """The share groups that this broker coordinates. Methods raise KafkaError as `ShareGroups` does."""
+    """The share groups that this broker coordinates. Methods raise KafkaError as `ShareGroups` does.
 
-    def __init__(self, world: ShareContext, states: StatePersister) -> None:
-        self._world = world
-        self._groups = world.groups
-        self._states = states
-        self._ends = HighWatermarks(world.replicas, world.peer)
+    `on_reset` is this broker's own end of FORGET.
+    """
+
+    def __init__(
+        self,
+        context: ShareContext,
+        persister: StatePersister,
+        tasks: OwnedTasks,
+        on_reset: Callable[[list[bytes]], object],
+    ) -> None:
+        self._context = context
+        self._groups = context.groups
+        self._persister = persister
+        self._tasks = tasks
+        self._on_reset = on_reset
+        self._high_watermarks = HighWatermarks(context.replicas, context.peer)
         self._workers: dict[str, asyncio.Task[None]] = {}
         self._locks: dict[str, asyncio.Lock] = {}
         self._lock_users: Counter[str] = Counter()
@@ -71,22 +89,22 @@ class ShareGroupService:
 
     async def heartbeat(self, command: ShareHeartbeat) -> ShareHeartbeatReply:
         """Handle a heartbeat. The first member of a group gets its partitions with its first reply."""
-        reply = await self._beat(command)
-        if not reply.has_work:
+        reply = await self._submit_heartbeat(command)
+        if not reply.has_pending:
             return reply
-        worker = self.work_off(command.group_id)
+        worker = self.apply_pending(command.group_id)
         if command.epoch == JOINING and (await asyncio.wait([worker], timeout=JOIN_WAIT))[0]:
             with suppress(KafkaError):  # the member meets the error again with its next heartbeat
-                return await self._beat(replace(command, epoch=reply.epoch))
+                return await self._submit_heartbeat(replace(command, epoch=reply.epoch))
         return reply
 
-    def _beat(self, command: ShareHeartbeat) -> asyncio.Future[ShareHeartbeatReply]:
+    def _submit_heartbeat(self, command: ShareHeartbeat) -> asyncio.Future[ShareHeartbeatReply]:
         runtime, index = self._groups.runtime, self._groups.partition_of(command.group_id)
         runtime.check_contact(index)
         return runtime.submit(
             index,
-            lambda shard, *now: shard.shares().heartbeat(command, *now),
-            lambda shard, now, _: shard.shares().heartbeat_unwritten(command, now),
+            lambda shard, *now: shard.shares.heartbeat(command, *now),
+            lambda shard, now, _: shard.shares.heartbeat_unwritten(command, now),
         )
 
     # -- offsets ----------------------------------------------------------------------------------
@@ -94,7 +112,7 @@ class ShareGroupService:
     async def offsets(self, group_id: str, partitions: Sequence[TopicIdPartition]) -> list[ShareOffset]:
         """The start offset and the lag in each partition."""
         keys = [ShareKey(group_id, UUID(bytes=topic_id), index) for topic_id, index in partitions]
-        states = await self._states.summaries(keys)
+        states = await self._persister.summaries(keys)
         ranges = await self._ranges(
             [key for key, state in zip(partitions, states, strict=True) if not isinstance(state, ErrorCode)]
         )
@@ -114,18 +132,18 @@ class ShareGroupService:
     async def _ranges(self, keys: Sequence[TopicIdPartition]) -> dict[TopicIdPartition, OffsetRange | None]:
         by_leader: dict[int, list[TopicIdPartition]] = {}
         for key in keys:
-            if (partition := self._world.metadata.image.topics.partition(*key)) is not None:
+            if (partition := self._context.metadata.image.topics.partition(*key)) is not None:
                 by_leader.setdefault(partition.leader, []).append(key)
-        return await self._ends.ask_each(by_leader)
+        return await self._high_watermarks.ask_each(by_leader)
 
     async def reset(self, group_id: str, offsets: Mapping[KnownTopic, Mapping[int, int]]) -> None:
         """Set the start offsets of an empty group, by topic and partition."""
         async with self._changing(group_id):
             await self._groups.submit(
-                group_id, lambda shard, *_: shard.shares().begin_reset(group_id, offsets.items())
+                group_id, lambda shard, *_: shard.shares.begin_reset(group_id, offsets.items())
             )
-            work = StateWork({topic.topic_id: each for topic, each in offsets.items()}, {})
-            await self._carry_out(group_id, work, RESET)
+            changes = StateChanges({topic.topic_id: each for topic, each in offsets.items()}, {})
+            await self._change_states(group_id, changes, is_reset=True)
 
     async def delete_offsets(self, group_id: str, topic_ids: Collection[bytes]) -> set[bytes]:
         """Delete an empty group's state in these topics. Returns the topics that had a state."""
@@ -136,13 +154,13 @@ class ShareGroupService:
         """Delete an empty group with its state."""
         async with self._changing(group_id):
             await self._delete_state(group_id, None)
-            await self._groups.submit(group_id, lambda shard, *_: shard.shares().delete(group_id))
+            await self._groups.submit(group_id, lambda shard, *_: shard.shares.delete(group_id))
 
     async def _delete_state(self, group_id: str, topic_ids: Collection[bytes] | None) -> set[bytes]:
         found: set[bytes] = await self._groups.submit(
-            group_id, lambda shard, *_: shard.shares().begin_deletion(group_id, topic_ids)
+            group_id, lambda shard, *_: shard.shares.begin_deletion(group_id, topic_ids)
         )
-        await self._settle(group_id)
+        await self._try_pending(group_id)
         return found
 
     @asynccontextmanager
@@ -152,8 +170,8 @@ class ShareGroupService:
             async with self._locked(group_id):
                 yield
         finally:
-            if self._is_owed(group_id):
-                self.work_off(group_id)
+            if self._has_pending(group_id):
+                self.apply_pending(group_id)
 
     @asynccontextmanager
     async def _locked(self, group_id: str) -> AsyncIterator[None]:
@@ -170,15 +188,15 @@ class ShareGroupService:
 
     async def report_missing(self, key: ShareKey) -> bool:
         """Tell the group's coordinator, on any broker, of a missing state. Returns whether it exists now."""
-        world, name = self._world, name_of(key)
-        if (topic := world.metadata.image.topics.get(CONSUMER_OFFSETS)) is None:
+        context, name = self._context, name_of(key)
+        if (topic := context.metadata.image.topics.get(CONSUMER_OFFSETS)) is None:
             return False
         index = self._groups.partition_of(key.group_id)
         coordinator = topic.partitions[index].leader if 0 <= index < len(topic.partitions) else -1
         with suppress(PeerError, KafkaError):
-            if coordinator == world.replicas.local_id:
+            if coordinator == context.node_id:
                 return bool((await self.restore(name)).value)
-            if (peer := world.peer(coordinator)) is not None:
+            if (peer := context.peer(coordinator)) is not None:
                 return bool((await peer.call(RESTORE, name, timeout=RESTORE_TIMEOUT)).value)
         return False
 
@@ -187,73 +205,98 @@ class ShareGroupService:
         key = key_of(name)
         group_id = key.group_id
         async with self._locked(group_id):
-            stored = await self._groups.observe(group_id, lambda shard, *_: shard.shares().stored(group_id))
+            stored = await self._groups.observe(group_id, lambda shard, *_: shard.shares.stored(group_id))
             topic = stored.initialized.get(key.topic_id.bytes)
             if topic is None or key.partition not in topic.partitions:
                 return CallResult(False)
-            await self._world.internal_topics.ensure(SHARE_GROUP_STATE)
-            (state,) = await self._states.summaries([key])
+            await self._context.internal_topics.ensure(SHARE_GROUP_STATE)
+            (state,) = await self._persister.summaries([key])
             if state is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 return CallResult(not isinstance(state, ErrorCode))
             self._events.warning(
                 "share_state.lost", group=group_id[:_LOGGED_ID], topic=topic.name, partition=key.partition
             )
-            (code,) = await self._states.change([(INITIALIZE, key, 0)])
-            return CallResult(not code)
+            return CallResult(not await self._persister.initialize({key: 0}))
 
-    # -- owed work --------------------------------------------------------------------------------
+    # -- pending changes --------------------------------------------------------------------------
 
-    def work_off(self, group_id: str) -> asyncio.Task[None]:
-        """The task that works until nothing is owed to the group, or the group's coordinator moves."""
+    def apply_pending(self, group_id: str) -> asyncio.Task[None]:
+        """The task that works until the group has no pending change, or the group's coordinator moves."""
         if group_id not in self._workers:
-            self._workers[group_id] = self._states.tasks.start(self._work(group_id))
+            self._workers[group_id] = self._tasks.start(self._retry_pending(group_id))
         return self._workers[group_id]
 
-    def _is_owed(self, group_id: str) -> bool:
+    def _has_pending(self, group_id: str) -> bool:
         shard = self._groups.runtime.shard(self._groups.partition_of(group_id))
-        return shard is not None and shard.is_share(group_id) and shard.shares().stored(group_id).has_work
+        return shard is not None and shard.is_share(group_id) and shard.shares.stored(group_id).has_pending
 
-    async def _work(self, group_id: str) -> None:
-        pause = FIRST_PAUSE
+    async def _retry_pending(self, group_id: str) -> None:
+        backoff = FIRST_BACKOFF
         try:
-            while self._is_owed(group_id):
+            while self._has_pending(group_id):
                 try:
                     async with self._locked(group_id):
-                        await self._settle(group_id)
+                        await self._try_pending(group_id)
                 except KafkaError as error:
-                    if pause < LONGEST_PAUSE <= 2 * pause:
+                    if backoff < LONGEST_BACKOFF <= 2 * backoff:
                         self._events.warning(
                             "share_state.delayed", group=group_id[:_LOGGED_ID], reason=str(error)
                         )
-                if self._is_owed(group_id):
-                    await asyncio.sleep(pause)
-                    pause = min(2 * pause, LONGEST_PAUSE)
+                if self._has_pending(group_id):
+                    await asyncio.sleep(backoff)
+                    backoff = min(2 * backoff, LONGEST_BACKOFF)
         finally:
             del self._workers[group_id]
 
-    async def _settle(self, group_id: str) -> None:
-        work = await self._groups.observe(group_id, lambda shard, *_: shard.shares().work(group_id))
-        await self._carry_out(group_id, work, INITIALIZE)
-
-    async def _carry_out(self, group_id: str, work: StateWork, kind: int) -> None:
-        """Send the commands, and note the topics that are complete. Raises KafkaError if others remain."""
-        commands: list[tuple[int, ShareKey, int | None]] = []
-        for topic_id, offsets in work.initialize.items():
-            topic = UUID(bytes=topic_id)
-            commands += [(kind, ShareKey(group_id, topic, index), start) for index, start in offsets.items()]
-        for topic_id, count in work.delete.items():
-            topic = UUID(bytes=topic_id)
-            commands += [(DELETE, ShareKey(group_id, topic, index), None) for index in range(count)]
-        if not commands:
-            return
-        await self._world.internal_topics.ensure(SHARE_GROUP_STATE)
-        codes = await self._states.change(commands)
-        await self._states.forget([key for sent, key, _ in commands if sent != INITIALIZE])
-        failed = {key.topic_id.bytes for (_, key, _), code in zip(commands, codes, strict=True) if code}
-        done = StateWork(
-            {key: each for key, each in work.initialize.items() if key not in failed},
-            {key: each for key, each in work.delete.items() if key not in failed},
+    async def _try_pending(self, group_id: str) -> None:
+        changes = await self._groups.observe(
+            group_id, lambda shard, *_: shard.shares.pending_changes(group_id)
         )
-        await self._groups.submit(group_id, lambda shard, *_: shard.shares().finish(group_id, done))
+        await self._change_states(group_id, changes, is_reset=False)
+
+    async def _change_states(self, group_id: str, changes: StateChanges, *, is_reset: bool) -> None:
+        """Send the commands, and note the topics that are complete. Raises KafkaError if others remain."""
+        starts = {
+            ShareKey(group_id, UUID(bytes=topic_id), index): start
+            for topic_id, offsets in changes.initialize.items()
+            for index, start in offsets.items()
+        }
+        replaced: dict[ShareKey, int | None] = {
+            ShareKey(group_id, UUID(bytes=topic_id), index): None
+            for topic_id, count in changes.delete.items()
+            for index in range(count)
+        }
+        if is_reset:
+            starts, replaced = {}, {**starts, **replaced}
+        if not starts and not replaced:
+            return
+        await self._context.internal_topics.ensure(SHARE_GROUP_STATE)
+        failed_keys = await self._persister.initialize(starts) | await self._persister.replace(replaced)
+        await self._tell_leaders(replaced)
+        failed = {key.topic_id.bytes for key in failed_keys}
+        done = StateChanges(
+            {key: each for key, each in changes.initialize.items() if key not in failed},
+            {key: each for key, each in changes.delete.items() if key not in failed},
+        )
+        await self._groups.submit(group_id, lambda shard, *_: shard.shares.finish(group_id, done))
         if failed:
             raise KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "The share coordinator is not available.")
+
+    async def _tell_leaders(self, keys: Collection[ShareKey]) -> None:
+        """Send FORGET. A leader that misses the call is fenced at its next write."""
+        by_leader: dict[int, list[bytes]] = {}
+        for key in keys:
+            partition = self._context.metadata.image.topics.partition(key.topic_id.bytes, key.partition)
+            if partition is not None:
+                by_leader.setdefault(partition.leader, []).append(name_of(key))
+        await asyncio.gather(*(self._tell_leader(*each) for each in by_leader.items()))
+
+    async def _tell_leader(self, broker_id: int, names: list[bytes]) -> None:
+        with suppress(PeerError, KafkaError):
+            for start in range(0, len(names), COMMANDS_PER_CALL):
+                part = names[start : start + COMMANDS_PER_CALL]
+                if broker_id == self._context.node_id:
+                    self._on_reset(part)
+                    await asyncio.sleep(0)
+                elif (peer := self._context.peer(broker_id)) is not None:
+                    await peer.call(FORGET, part, timeout=FORGET_TIMEOUT)

@@ -1,4 +1,4 @@
-"""Counts the tasks of the share groups that this broker coordinates. Imported at first use.
+"""Counts the tasks of the share groups that this broker coordinates.
 
 1. The group's coordinator reads the stored state of each share partition.
 2. It passes that state to the partition's leader, in the call TASKS.
@@ -11,26 +11,28 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 from uuid import UUID
 
 import msgspec
 from msgspec.structs import replace
 
 from coordinator.group.shard import GroupShard
+from coordinator.share.summary import ShareSummary
 from coordinator.share_state.values import UNSET, ShareKey, StoredState
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.queues import GroupTasks, PartitionTasks, TaskCounts
-from kraft.server.broker.context import BrokerContext
-from kraft.server.broker.shares.context import TASKS
+from kraft.server.broker.shares.context import ShareContext
+from kraft.server.broker.shares.leader.manager import SharePartitionManager
 from kraft.server.broker.shares.leader.oldest import timestamp_at
+from kraft.server.broker.shares.state.persister import StatePersister
 from kraft.server.transport.errors import PeerError
+from kraft.server.transport.messages import CallResult
 from metadata.configs.share_settings import ShareSettings, share_settings
+from replication.partition import LocalReplica
 
-if TYPE_CHECKING:
-    from coordinator.share.summary import ShareSummary
-    from replication.partition import LocalReplica
-
+TASKS: Final = "shares.tasks"
+"""The call that asks a partition's leader for the figures of share partitions."""
 PARTITIONS_PER_CALL: Final = 100
 """A leader reads a batch of each partition with tasks, without a pause."""
 TIMEOUT: Final = 1.0
@@ -52,121 +54,132 @@ class _Question(NamedTuple):
         return PartitionTasks(self.topic, self.partition, start)
 
 
-async def count_tasks(
-    context: BrokerContext, group_ids: Sequence[str], is_visible: Callable[[str], bool] = lambda _: True
-) -> list[GroupTasks]:
-    """The tasks of each group in its visible topics, and an error if a coordinator has not answered."""
-    owned = await asyncio.gather(*(_partitions_of(context, each) for each in group_ids))
-    errors = {name: each for name, each in zip(group_ids, owned, strict=True) if isinstance(each, ErrorCode)}
-    keys = [key for each in owned if isinstance(each, list) for key in each]
-    states = await _stored_states(context, keys)
-    by_leader: dict[int, list[_Question]] = defaultdict(list)
-    for key, stored in zip(keys, states, strict=True):
-        topic = context.metadata.image.topics.by_id.get(key.topic_id)
-        partition = None if topic is None else topic.partition(key.partition)
-        if topic is not None and partition is not None and is_visible(topic.name):
-            question = _Question(key.group_id, topic.name, key.topic_id.bytes, key.partition, *stored)
-            by_leader[partition.leader].append(question)
-    found: dict[str, list[PartitionTasks]] = defaultdict(list)
-    replies = await asyncio.gather(*(_ask(context, *each) for each in by_leader.items()))
-    for questions, answers in zip(by_leader.values(), replies, strict=True):
-        for question, answer in zip(questions, answers, strict=True):
-            found[question.group_id].append(answer)
-            if question.start_offset is None and answer.start_offset is None:
-                errors[question.group_id] = ErrorCode.COORDINATOR_NOT_AVAILABLE
-    return [GroupTasks(each, errors.get(each, 0), tuple(found[each])) for each in group_ids]
+class TaskCounter:
+    """Both ends of the call TASKS."""
 
+    def __init__(
+        self, context: ShareContext, persister: StatePersister, manager: SharePartitionManager
+    ) -> None:
+        self._context = context
+        self._persister = persister
+        self._manager = manager
 
-async def _partitions_of(context: BrokerContext, group_id: str) -> list[ShareKey] | ErrorCode:
-    """The initialized share partitions of a group. Any other group has none."""
+    async def count(
+        self, group_ids: Sequence[str], is_visible: Callable[[str], bool] = lambda _: True
+    ) -> list[GroupTasks]:
+        """The tasks of each group in its visible topics, and an error if a coordinator has not answered."""
+        owned = await asyncio.gather(*(self._partitions_of(each) for each in group_ids))
+        errors = {
+            name: each for name, each in zip(group_ids, owned, strict=True) if isinstance(each, ErrorCode)
+        }
+        keys = [key for each in owned if isinstance(each, list) for key in each]
+        states = await self._stored_states(keys)
+        by_leader: dict[int, list[_Question]] = defaultdict(list)
+        for key, stored in zip(keys, states, strict=True):
+            topic = self._context.metadata.image.topics.by_id.get(key.topic_id)
+            partition = None if topic is None else topic.partition(key.partition)
+            if topic is not None and partition is not None and is_visible(topic.name):
+                question = _Question(key.group_id, topic.name, key.topic_id.bytes, key.partition, *stored)
+                by_leader[partition.leader].append(question)
+        found: dict[str, list[PartitionTasks]] = defaultdict(list)
+        replies = await asyncio.gather(*(self._ask(*each) for each in by_leader.items()))
+        for questions, answers in zip(by_leader.values(), replies, strict=True):
+            for question, answer in zip(questions, answers, strict=True):
+                found[question.group_id].append(answer)
+                if question.start_offset is None and answer.start_offset is None:
+                    errors[question.group_id] = ErrorCode.COORDINATOR_NOT_AVAILABLE
+        return [GroupTasks(each, errors.get(each, 0), tuple(found[each])) for each in group_ids]
 
-    def read(shard: GroupShard, *_: float) -> list[ShareKey]:
-        topics = shard.shares().stored(group_id).initialized if shard.is_share(group_id) else {}
-        ids = {UUID(bytes=topic_id): each.partitions for topic_id, each in topics.items()}
-        return [ShareKey(group_id, topic_id, index) for topic_id, indexes in ids.items() for index in indexes]
+    async def _partitions_of(self, group_id: str) -> list[ShareKey] | ErrorCode:
+        """The initialized share partitions of a group. Any other group has none."""
 
-    try:
-        async with asyncio.timeout(TIMEOUT):
-            return await context.groups.observe(group_id, read)
-    except TimeoutError:
-        return ErrorCode.COORDINATOR_NOT_AVAILABLE
-    except KafkaError as error:
-        return error.code
+        def read(shard: GroupShard, *_: float) -> list[ShareKey]:
+            topics = shard.shares.stored(group_id).initialized if shard.is_share(group_id) else {}
+            ids = {UUID(bytes=topic_id): each.partitions for topic_id, each in topics.items()}
+            return [
+                ShareKey(group_id, topic_id, index) for topic_id, indexes in ids.items() for index in indexes
+            ]
 
-
-async def _stored_states(context: BrokerContext, keys: Sequence[ShareKey]) -> list[tuple[int | None, int]]:
-    """The start offset of each key, None if it is unknown, and the finished tasks from that offset on."""
-    try:
-        async with asyncio.timeout(TIMEOUT):
-            states = await context.share_states().summaries(keys) if keys else []
-    except TimeoutError:
-        return [(None, 0)] * len(keys)
-    return [
-        (each.start_offset, max(0, each.delivery_complete_count))
-        if isinstance(each, StoredState)
-        else (UNSET if each is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION else None, 0)
-        for each in states
-    ]
-
-
-async def _ask(context: BrokerContext, leader: int, questions: list[_Question]) -> list[PartitionTasks]:
-    """An answer for each question. After a failed call, the remaining questions stay unanswered."""
-    answers: list[PartitionTasks] = []
-    for start in range(0, len(questions), PARTITIONS_PER_CALL):
-        some = questions[start : start + PARTITIONS_PER_CALL]
-        if leader == context.node_id:
-            await asyncio.sleep(0)
-            answers += _answers(context, some)
-        elif (peer := context.shares.peer(leader)) is not None:
-            try:
-                reply = await peer.call(TASKS, list(map(tuple, some)), timeout=TIMEOUT)
-            except (PeerError, KafkaError):
-                break
-            answers += msgspec.convert(reply.value, list[PartitionTasks])
-        else:
-            break
-    return answers + [each.unanswered() for each in questions[len(answers) :]]
-
-
-def answer_coordinator(context: BrokerContext, questions: object) -> object:
-    """The leader's reply to TASKS. Raises KafkaError."""
-    try:
-        asked = msgspec.convert(questions, list[_Question])
-    except msgspec.ValidationError as error:
-        raise KafkaError(ErrorCode.INVALID_REQUEST, str(error)) from None
-    if len(asked) > PARTITIONS_PER_CALL:
-        raise KafkaError(ErrorCode.INVALID_REQUEST, f"more than {PARTITIONS_PER_CALL} partitions")
-    return msgspec.to_builtins(_answers(context, asked))
-
-
-def _answers(context: BrokerContext, questions: Sequence[_Question]) -> list[PartitionTasks]:
-    answers = []
-    for question in questions:
-        replica = context.replicas.by_key((question.topic_id, question.partition))
         try:
-            answers.append(question.unanswered() if replica is None else _answer(context, replica, question))
-        except KafkaError:  # the leader has changed
-            answers.append(question.unanswered())
-    return answers
+            async with asyncio.timeout(TIMEOUT):
+                return await self._context.groups.observe(group_id, read)
+        except TimeoutError:
+            return ErrorCode.COORDINATOR_NOT_AVAILABLE
+        except KafkaError as error:
+            return error.code
 
+    async def _stored_states(self, keys: Sequence[ShareKey]) -> list[tuple[int | None, int]]:
+        """The start offset of each key, None if it is unknown, and the finished tasks from that offset on."""
+        try:
+            async with asyncio.timeout(TIMEOUT):
+                states = await self._persister.summaries(keys) if keys else []
+        except TimeoutError:
+            return [(None, 0)] * len(keys)
+        return [
+            (each.start_offset, max(0, each.delivery_complete_count))
+            if isinstance(each, StoredState)
+            else (UNSET if each is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION else None, 0)
+            for each in states
+        ]
 
-def _answer(context: BrokerContext, replica: LocalReplica, question: _Question) -> PartitionTasks:
-    now_ms = context.clock.wall_ms()
-    if (
-        summary := context.shares.summary(question.group_id, question.topic_id, question.partition)
-    ) is not None:
-        return _of_loaded(summary, now_ms)
-    settings = share_settings(context.configuration.group_layers(context.metadata.image, question.group_id))
-    end, log_start = replica.latest_offset(read_committed=settings.read_committed), replica.log.start_offset
-    stored = _stored_start(question, settings, range(log_start, end))
-    if stored is None:
-        return replace(question.unanswered(), counts=TaskCounts(0, 0))
-    start = max(stored, log_start)
-    finished = max(0, question.finished - (start - stored))  # retention may have deleted finished tasks
-    depth = max(0, end - start - finished)
-    oldest_ms = _age(timestamp_at(replica, start), now_ms) if depth else 0
-    shown = None if question.start_offset == UNSET else start
-    return PartitionTasks(question.topic, question.partition, shown, depth, oldest_ms, TaskCounts(0, 0))
+    async def _ask(self, leader: int, questions: list[_Question]) -> list[PartitionTasks]:
+        """An answer for each question. After a failed call, the remaining questions stay unanswered."""
+        answers: list[PartitionTasks] = []
+        for start in range(0, len(questions), PARTITIONS_PER_CALL):
+            some = questions[start : start + PARTITIONS_PER_CALL]
+            if leader == self._context.node_id:
+                await asyncio.sleep(0)
+                answers += self._answers(some)
+            elif (peer := self._context.peer(leader)) is not None:
+                try:
+                    reply = await peer.call(TASKS, list(map(tuple, some)), timeout=TIMEOUT)
+                except (PeerError, KafkaError):
+                    break
+                answers += msgspec.convert(reply.value, list[PartitionTasks])
+            else:
+                break
+        return answers + [each.unanswered() for each in questions[len(answers) :]]
+
+    def answer(self, questions: object) -> CallResult:
+        """The leader's reply to TASKS. Raises KafkaError."""
+        try:
+            asked = msgspec.convert(questions, list[_Question])
+        except msgspec.ValidationError as error:
+            raise KafkaError(ErrorCode.INVALID_REQUEST, str(error)) from None
+        if len(asked) > PARTITIONS_PER_CALL:
+            raise KafkaError(ErrorCode.INVALID_REQUEST, f"more than {PARTITIONS_PER_CALL} partitions")
+        return CallResult(msgspec.to_builtins(self._answers(asked)))
+
+    def _answers(self, questions: Sequence[_Question]) -> list[PartitionTasks]:
+        answers = []
+        for question in questions:
+            replica = self._context.replicas.by_key((question.topic_id, question.partition))
+            try:
+                answers.append(question.unanswered() if replica is None else self._answer(replica, question))
+            except KafkaError:  # the leader has changed
+                answers.append(question.unanswered())
+        return answers
+
+    def _answer(self, replica: LocalReplica, question: _Question) -> PartitionTasks:
+        context, now_ms = self._context, self._context.clock.wall_ms()
+        if (summary := self._manager.summary(question.group_id, replica.key)) is not None:
+            return _of_loaded(summary, now_ms)
+        settings = share_settings(
+            context.configuration.group_layers(context.metadata.image, question.group_id)
+        )
+        end, log_start = (
+            replica.latest_offset(read_committed=settings.read_committed),
+            replica.log.start_offset,
+        )
+        stored = _stored_start(question, settings, range(log_start, end))
+        if stored is None:
+            return replace(question.unanswered(), counts=TaskCounts(0, 0))
+        start = max(stored, log_start)
+        finished = max(0, question.finished - (start - stored))  # retention may have deleted finished tasks
+        depth = max(0, end - start - finished)
+        oldest_ms = _age(timestamp_at(replica, start), now_ms) if depth else 0
+        shown = None if question.start_offset == UNSET else start
+        return PartitionTasks(question.topic, question.partition, shown, depth, oldest_ms, TaskCounts(0, 0))
 
 
 def _stored_start(question: _Question, settings: ShareSettings, log: range) -> int | None:

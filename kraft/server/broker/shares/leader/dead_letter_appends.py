@@ -2,7 +2,7 @@
 
 A call is [topic id, partition, batch]. The sender has checked the rights.
 
-Waiting letters hold back retention, so a full disk takes letters from its reserve, as it takes markers.
+Waiting dead letters hold back retention, so a full disk takes them from its reserve, as it takes markers.
 """
 
 from __future__ import annotations
@@ -10,9 +10,8 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.record_work import RecordWork
-from kraft.server.broker.shares.door import WRITE_DEAD_LETTERS
+from kraft.server.broker.shares.context import ShareContext
 from kraft.server.broker.transactions.markers import AwaitedCommit
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
@@ -24,22 +23,23 @@ from replication.full_replicas import why_no_room
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
+WRITE_DEAD_LETTERS: Final = "shares.write_dead_letters"
 COMMIT_TIMEOUT: Final = 10.0
-"""Seconds to wait for all in-sync replicas. The letters are then sent again."""
+"""Seconds to wait for all in-sync replicas. The dead letters are then sent again."""
 RESERVE_PARTS: Final = 8
-"""Letters take at most one of this many parts of the reserve. The internal topics need the rest."""
+"""Dead letters take at most one of this many parts of the reserve. The internal topics need the rest."""
 NO_ROOM: Final = ErrorCode.THROTTLING_QUOTA_EXCEEDED
-"""The error of letters that a full disk cannot take from its reserve either."""
+"""The error of dead letters that a full disk cannot take from its reserve either."""
 _ACKS_ALL: Final = -1
 
 
-async def send_dead_letters(context: BrokerContext, topic: TopicImage, index: int, batch: bytes) -> None:
+async def send_dead_letters(context: ShareContext, topic: TopicImage, index: int, batch: bytes) -> None:
     """Return when the batch is committed. Raises KafkaError."""
     leader = topic.partitions[index].leader
     if leader == context.node_id:
         await _write(context, topic.topic_id.bytes, index, batch)
         return
-    peer = context.shares.peer(leader)
+    peer = context.peer(leader)
     if peer is None:
         raise KafkaError(ErrorCode.LEADER_NOT_AVAILABLE, f"{topic.name}-{index} has no leader")
     try:
@@ -48,14 +48,14 @@ async def send_dead_letters(context: BrokerContext, topic: TopicImage, index: in
         raise KafkaError(ErrorCode.NETWORK_EXCEPTION, f"broker {leader} does not answer") from error
 
 
-async def receive_dead_letters(context: BrokerContext, value: Any) -> CallResult:
+async def receive_dead_letters(context: ShareContext, value: Any) -> CallResult:
     """Answer WRITE_DEAD_LETTERS."""
     topic_id, index, batch = value
     await _write(context, topic_id, index, batch)
     return CallResult(None)
 
 
-async def _write(context: BrokerContext, topic_id: bytes, index: int, batch: bytes) -> None:
+async def _write(context: ShareContext, topic_id: bytes, index: int, batch: bytes) -> None:
     replica = context.replicas.find(topic_id, index)
     if replica.topic in INTERNAL_TOPICS:
         raise KafkaError(ErrorCode.INVALID_TOPIC_EXCEPTION)
@@ -76,7 +76,7 @@ async def _write(context: BrokerContext, topic_id: bytes, index: int, batch: byt
 
 
 def _append(
-    context: BrokerContext, replica: LocalReplica, batch: bytes | memoryview, origin: Origin
+    context: ShareContext, replica: LocalReplica, batch: bytes | memoryview, origin: Origin
 ) -> LogAppendInfo | LongPreparation:
     leader = replica.check_append(_ACKS_ALL)
     if shortage := why_no_room(leader, replica.settings.min_insync_replicas):
@@ -87,14 +87,14 @@ def _append(
     except StorageFullError as error:
         raise KafkaError(NO_ROOM if shortage else ErrorCode.KAFKA_STORAGE_ERROR, str(error)) from error
     except StorageError as error:
-        context.on_storage_failure(error)
+        context.on_failure(error)
         raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, str(error)) from error
     if shortage and isinstance(appended, LogAppendInfo):
         leader.reserve_taken += len(batch)
     return appended
 
 
-def _check_reserve(context: BrokerContext, replica: LocalReplica, size: int, shortage: str) -> None:
+def _check_reserve(context: ShareContext, replica: LocalReplica, size: int, shortage: str) -> None:
     taken = sum(each.role.reserve_taken for each in context.replicas if isinstance(each.role, LeaderRole))
     volume = context.log_directories.reserve.volume_of(replica.log.directory)
     if volume.is_exhausted or taken + size > volume.reserve // RESERVE_PARTS:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kafkawire.access.acls import CLUSTER_NAME, AclOperation, ResourceType
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.server.broker.context import BrokerContext
+from kraft.server.broker.shares.context import ShareContext
 from kraft.server.security.audit import Action
 from metadata.configs.sponsors import sponsor_of
 
@@ -12,23 +12,23 @@ from metadata.configs.sponsors import sponsor_of
 class DeadLetterRights:
     """The present rights of a group's sponsor. A group without a sponsor has all rights."""
 
-    def __init__(self, context: BrokerContext, group_id: str) -> None:
-        self._control = context.rights.control
+    def __init__(self, context: ShareContext, group_id: str) -> None:
+        self._control = context.access
         self._sponsor = sponsor_of(context.metadata.image.configs.group(group_id))
 
     def may_hold(self, topic: str) -> bool:
-        """Whether waiting letters may hold back the retention of the records' topic."""
+        """Whether waiting dead letters may hold back the retention of the records' topic."""
         return self._allows(AclOperation.ALTER_CONFIGS, topic)
 
-    def check_letters(self, topic: str, letter_topic: str) -> None:
-        """Raise KafkaError unless records of `topic` may be copied to `letter_topic`."""
+    def check_copying(self, topic: str, dead_letter_topic: str) -> None:
+        """Raise KafkaError unless records of `topic` may be copied to `dead_letter_topic`."""
         self._check(AclOperation.READ, topic)
-        self._check(AclOperation.WRITE, letter_topic)
+        self._check(AclOperation.WRITE, dead_letter_topic)
 
-    def check_creation(self, letter_topic: str) -> None:
-        """Raise KafkaError unless `letter_topic` may be created."""
+    def check_creation(self, dead_letter_topic: str) -> None:
+        """Raise KafkaError unless `dead_letter_topic` may be created."""
         if not self._allows(AclOperation.CREATE, CLUSTER_NAME, ResourceType.CLUSTER):
-            self._check(AclOperation.CREATE, letter_topic)
+            self._check(AclOperation.CREATE, dead_letter_topic)
 
     def _allows(self, operation: AclOperation, name: str, kind: ResourceType = ResourceType.TOPIC) -> bool:
         sponsor = self._sponsor

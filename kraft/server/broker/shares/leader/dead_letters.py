@@ -24,13 +24,13 @@ EXHAUSTED: Final = "Offset delivery count exceeded the threshold."
 """Kafka's texts of the header `message`."""
 
 MAX_READ_BYTES: Final = 1024 * 1024
-"""Bytes of letters after which a read ends."""
+"""Bytes of dead letters after which a read ends."""
 _RECORD_OVERHEAD: Final = 32
 _HEADER_OVERHEAD: Final = 10
 """Upper bounds of the bytes that encode lengths and deltas."""
 
 
-class Letter(NamedTuple):
+class DeadLetter(NamedTuple):
     """The dead letter of the record at `offset`. It encodes to at most `size` bytes."""
 
     offset: int
@@ -43,9 +43,9 @@ class Letter(NamedTuple):
 
 
 class DeadLetterReader:
-    """Reads the letters of ascending records. With `copies`, the letters get keys and values.
+    """Makes the dead letters of ascending records. With `copies`, the dead letters get keys and values.
 
-    With `read_committed`, no letter has a record that may be aborted, since a replay would commit the record.
+    With `read_committed`, no dead letter has a record that may be aborted: a replay would commit the record.
     """
 
     def __init__(
@@ -58,7 +58,7 @@ class DeadLetterReader:
         read_committed: bool,
     ) -> None:
         self.next_offset = 0
-        """The records before this offset have their letters, or await a repair."""
+        """The records before this offset have their dead letters, or await a repair."""
         self.damage: KafkaError | None = None
         """The reason why records await a repair."""
         self._read_committed = read_committed
@@ -66,10 +66,10 @@ class DeadLetterReader:
         self._group_id = group_id
         self._copies = copies
         self._dead = deque(dead)
-        self._letters: list[Letter] = []
+        self._dead_letters: list[DeadLetter] = []
         self._size = 0
 
-    def read(self) -> LogSteps[list[Letter]]:
+    def read(self) -> LogSteps[list[DeadLetter]]:
         """Deal with one or more of the first records. Raises KafkaError, StorageError."""
         replica = self._replica
         while self._dead and self._size < MAX_READ_BYTES:
@@ -86,7 +86,7 @@ class DeadLetterReader:
                 else:
                     yield from self._read_batch(batch)
             yield None
-        return self._letters
+        return self._dead_letters
 
     def _batch_at(self, offset: int) -> bytes | None:
         """None if the record is gone. Raises KafkaError if the record is unreadable; StorageError."""
@@ -122,7 +122,7 @@ class DeadLetterReader:
                 self._add(record, header)
             return not dead or dead[0].offset >= header.next_offset or self._size >= MAX_READ_BYTES
 
-        # A producer has sent records that nobody can decode. Their letters still name them.
+        # A producer has sent records that nobody can decode. Their dead letters still name them.
         with contextlib.suppress(KafkaError):
             if (yield from visit_records(header, batch, visit)):
                 return
@@ -151,19 +151,19 @@ class DeadLetterReader:
         size = _RECORD_OVERHEAD + len(key or b"") + len(value or b"")
         size += sum(_HEADER_OVERHEAD + len(name.encode()) + len(text or b"") for name, text in headers)
         codec = batch.compression if batch else Compression.NONE
-        self._letters.append(Letter(offset, key, value, headers, size, codec))
+        self._dead_letters.append(DeadLetter(offset, key, value, headers, size, codec))
         self._size += size
 
 
-def grouped(letters: Iterable[Letter], room: int) -> Iterator[list[Letter]]:
-    """Groups of at most `room` bytes. A larger letter is a group of its own."""
-    group: list[Letter] = []
+def grouped(dead_letters: Iterable[DeadLetter], room: int) -> Iterator[list[DeadLetter]]:
+    """Groups of at most `room` bytes. A larger dead letter is a group of its own."""
+    group: list[DeadLetter] = []
     size = 0
-    for letter in letters:
-        if group and size + letter.size > room:
+    for each in dead_letters:
+        if group and size + each.size > room:
             yield group
             group, size = [], 0
-        group.append(letter)
-        size += letter.size
+        group.append(each)
+        size += each.size
     if group:
         yield group

@@ -1,7 +1,7 @@
 """The shell of one share partition: loads and writes its state, keeps its timer, and serves waiting fetches.
 
-A driver lasts for one leader epoch and one state epoch. It is unloaded when no share session names it
-and the stored state has everything.
+`driver_states.py` has the states of a driver. Each event only notes its change, and calls `wake`. In the next
+pass of the event loop, `_work` does what has become due.
 
 A deposed leader must not hand out a record that its successor has finished, so acquisitions need a *lease*:
 
@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from functools import partial
 from math import inf
 from typing import Final, Protocol
 from uuid import UUID
@@ -26,12 +27,14 @@ from coordinator.share.partition import SharePartition
 from coordinator.share.runs import Phase
 from coordinator.share.sessions import ShareSession
 from coordinator.share.summary import ShareSummary
+from coordinator.share_state.commands import Outcome
 from coordinator.share_state.values import UNSET, ShareKey, StoredState
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.events import Events
 from kraft.server.broker.shares.leader.context import LeaderContext
-from kraft.server.broker.shares.leader.dead_letter_writer import DeadLetters
+from kraft.server.broker.shares.leader.dead_letter_writer import DeadLetterWriter
+from kraft.server.broker.shares.leader.driver_states import Event, State, next_state
 from kraft.server.broker.shares.leader.oldest import NO_TIMESTAMP, timestamp_at
 from kraft.server.broker.shares.leader.stored_batches import Payload, StoredBatches
 from logstore.disk.storage import StorageError
@@ -39,8 +42,8 @@ from logstore.steps import guarded
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
-FIRST_PAUSE: Final = 0.05
-LONGEST_PAUSE: Final = 1.0
+FIRST_BACKOFF: Final = 0.05
+LONGEST_BACKOFF: Final = 1.0
 """Seconds before a failed read or write of the state is repeated."""
 TIMER_GRAIN: Final = 0.01
 """Shortest time in seconds between two searches for ended locks, and between two rounds of watches."""
@@ -72,7 +75,7 @@ class WaitingFetch(Protocol):
 class AwaitedWrite(Protocol):
     """A request whose acknowledgements await their write."""
 
-    def stored(self, key: TopicIdPartition, code: ErrorCode) -> None: ...
+    def write_ended(self, key: TopicIdPartition, code: ErrorCode) -> None: ...
 
 
 class SharePartitionDriver:
@@ -80,7 +83,7 @@ class SharePartitionDriver:
 
     def __init__(
         self,
-        world: LeaderContext,
+        context: LeaderContext,
         group_id: str,
         replica: LocalReplica,
         on_closed: Callable[[SharePartitionDriver], None],
@@ -89,30 +92,31 @@ class SharePartitionDriver:
         self.replica = replica
         self.role = replica.role
         self.core: SharePartition | None = None
-        """None until the state is loaded."""
+        """The records' states. None until the stored state is loaded."""
         self.load_error = ErrorCode.NONE
         self.sessions: dict[ShareSession, None] = {}
         self.waiting: dict[WaitingFetch, None] = {}
         """Oldest first."""
-        self.is_due = False
-        """Whether `_work` is scheduled."""
-        self._is_closed = False
-        self._world = world
-        self._on_closed = on_closed
-        self._batches = StoredBatches(replica, world.kept, world.context.on_storage_failure)
-        self._unwritten: list[AwaitedWrite] = []
-        self._in_write: list[AwaitedWrite] = []
-        self._task: asyncio.Task[None] | None = None
-        """Loads the state, and later writes dead letters."""
-        self._letters: DeadLetters | None = None
-        self._timer: asyncio.TimerHandle | None = None
-        self._timer_at = inf
-        self._pause: asyncio.TimerHandle | None = None
-        self._next_pause = FIRST_PAUSE
         self.unleased: dict[WaitingFetch, None] = {}
         """Fetches that would have records, and wait for the end of a write."""
+        self.is_awake = False
+        """Whether `_work` is scheduled."""
+        self._state = State.UNLOADED
+        self._context = context
+        self._now = context.broker.clock.monotonic
+        self._loop = asyncio.get_running_loop()
+        self._on_closed = on_closed
+        self._batches = StoredBatches(replica, context.kept, context.broker.on_failure)
+        self._for_next_write: list[AwaitedWrite] = []
+        self._in_write: list[AwaitedWrite] = []
+        """The requests whose acknowledgements are in the write in flight."""
+        self._load_or_backoff: asyncio.Task[None] | asyncio.TimerHandle | None = None
+        """The task of LOADING, or the timer of a backoff, for `close` to cancel."""
+        self._next_backoff = FIRST_BACKOFF
+        self._dead_letters: DeadLetterWriter | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_at = inf
         self._lease_end = self._reports_at = -inf
-        self._write_began: float | None = None
         replica.watchers[self] = None
 
     def _events(self) -> Events:
@@ -131,13 +135,8 @@ class SharePartitionDriver:
         """Note a share session that fetches here. A new member may follow a reset of the group's offsets."""
         if session not in self.sessions:
             self.sessions[session] = None
-            self.doubt()
-        if self.core is None:
-            self._begin_load()
-
-    def load_alone(self) -> None:
-        """Load the state without a share session. The share partition then lasts until it is at rest."""
-        self._begin_load()
+            self.revalidate()
+        self.load()
 
     def detach(self, session: ShareSession) -> None:
         """Undo `attach`."""
@@ -145,10 +144,10 @@ class SharePartitionDriver:
         if not self.sessions:
             self.wake()
 
-    def doubt(self) -> None:
+    def revalidate(self) -> None:
         """Ask the share coordinator whether the loaded state is still valid, before the next acquisition."""
         if self.core is not None:
-            self.core.doubt()
+            self.core.revalidate()
             self.wake()
 
     def has_records_for(self, member: str) -> bool:
@@ -187,7 +186,7 @@ class SharePartitionDriver:
             return None
         batches.begin(end, read_committed=core.settings.read_committed)
         acquisition = Acquisition(batches, allowance)
-        core.acquire(member, acquisition, self._world.now())
+        core.acquire(member, acquisition, self._now())
         payloads = [batches.payload(batch, ranges) for batch, ranges in acquisition.pieces]
         batches.finish(core.start)
         self._set_timer(core.next_deadline)
@@ -202,20 +201,23 @@ class SharePartitionDriver:
         return None
 
     def _report_unreadable(self, first: int, end: int) -> None:
-        if (now := self._world.now()) >= self._reports_at:
+        if (now := self._now()) >= self._reports_at:
             self._reports_at = now + REPORT_INTERVAL
             self._events().warning(
                 "share.unreadable", offset=first, end=end, awaits_repair=self._batches.can_be_repaired
             )
 
     def acknowledge(self, member: str, ranges: Sequence[Acknowledged], request: AwaitedWrite) -> bool:
-        """Returns whether `request.stored` will be called. Raises KafkaError; nothing has changed then."""
+        """Note acknowledgements for the next write. Raises KafkaError; nothing has changed then.
+
+        Returns whether `request.write_ended` will be called. Renewals alone need no write.
+        """
         if self.core is None:
             raise KafkaError(ErrorCode.INVALID_RECORD_STATE, "no record is acquired")
-        if not self.core.acknowledge(member, ranges, self._world.now()):
+        if not self.core.acknowledge(member, ranges, self._now()):
             self._set_timer(self.core.next_deadline)
             return False
-        self._unwritten.append(request)
+        self._for_next_write.append(request)
         self.wake()
         return True
 
@@ -226,22 +228,24 @@ class SharePartitionDriver:
 
     def follow_settings(self) -> None:
         """Apply the group's current settings."""
-        if self.core is not None and self.core.settings != (settings := self._world.settings(self.group_id)):
+        if self.core is not None and self.core.settings != (
+            settings := self._context.settings(self.group_id)
+        ):
             self.core.settings = settings
             self.wake()
 
     @property
-    def letters_give_way(self) -> bool:
-        """See `DeadLetters.gives_way`."""
-        return self._letters is not None and self._letters.gives_way
+    def yields_retention(self) -> bool:
+        """See `DeadLetterWriter.yields_retention`."""
+        return self._dead_letters is not None and self._dead_letters.yields_retention
 
     def summary(self) -> ShareSummary | None:
         """The figures; None unless the state is loaded."""
         core, replica = self.core, self.replica
-        if core is None or self._is_closed or replica.role is not self.role:
+        if core is None or self._state is State.CLOSED or replica.role is not self.role:
             return None
         start, end = max(core.start, replica.log.start_offset), self._log_end(core)
-        depth, problem = core.depth(start, end), self._letters and self._letters.problem
+        depth, problem = core.depth(start, end), self._dead_letters and self._dead_letters.problem
         return ShareSummary(
             self.group_id,
             replica.topic,
@@ -267,38 +271,76 @@ class SharePartitionDriver:
 
     def wake(self) -> None:
         """Schedule `_work`. The acknowledgements of one pass of the event loop thus share one write."""
-        if not self.is_due:
-            self.is_due = True
-            self._world.loop.call_soon(self._work)
+        if not self.is_awake:
+            self.is_awake = True
+            self._loop.call_soon(self._work)
 
     def _work(self) -> None:
-        self.is_due = False
+        self.is_awake = False
         core = self.core
-        if self._is_closed:
+        if self._state is State.CLOSED:
             return
         if self.replica.role is not self.role or (not self.sessions and (core is None or core.is_at_rest)):
             self.close()
         elif core is None:
             if self.waiting:
-                self._begin_load()
+                self.load()
         else:
-            if (core.needs_write or (self.unleased and self._write_began is None)) and self._pause is None:
-                self._write_began = self._world.now()
-                self._in_write, self._unwritten = self._unwritten, []
-                self._world.states.write(core.begin_write(), self._written)
-            if core.awaiting_dead_letter and (self._task is None or self._task.done()):
-                self._letters = DeadLetters(self._world, self.replica, core, self._events(), self.wake)
-                self._task = self._world.spawn(self._letters.run())
+            if self._state is State.LOADED and (core.needs_write or self.unleased):
+                self._begin_write(core)
+            if core.awaiting_dead_letter and (self._dead_letters is None or self._dead_letters.task.done()):
+                self._dead_letters = DeadLetterWriter(
+                    self._context, self.replica, core, self._events(), self.wake
+                )
             self._set_timer(core.next_deadline)
             if self.waiting:
                 self._serve(core)
+
+    def _begin_write(self, core: SharePartition) -> None:
+        """Send all changes so far to the share coordinator."""
+        self._state = next_state(self._state, Event.BEGAN)
+        self._in_write, self._for_next_write = self._for_next_write, []
+        self._context.persister.write(core.begin_write(), partial(self._end_write, core, self._now()))
+
+    def _end_write(self, core: SharePartition, began: float, outcome: Outcome) -> None:
+        """Let the write's changes take effect, or undo them. Then tell the requests that await the write."""
+        code = outcome if isinstance(outcome, ErrorCode) else ErrorCode.NONE
+        if code in _FINAL_ERRORS:
+            self.close(_FINAL_ERRORS[code])
+        if self._state is State.CLOSED:
+            return  # `close` has told the requests
+        if code:
+            core.write_failed()
+            self._back_off()
+        else:
+            self._state, self._next_backoff = next_state(self._state, Event.SUCCEEDED), FIRST_BACKOFF
+            self._lease_end = began + LEASE
+            core.write_succeeded(self._now())
+            self._batches.finish(core.start)
+        self.wake()
+        unleased, self.unleased = self.unleased, {}
+        for fetch in unleased:
+            self._loop.call_soon(fetch.attempt)
+        requests, self._in_write = self._in_write, []
+        for request in requests:
+            request.write_ended(self.replica.key, code)
+
+    def _back_off(self) -> None:
+        """Wait after a failed read or write, longer each time."""
+        self._state = next_state(self._state, Event.FAILED)
+        self._load_or_backoff = self._loop.call_later(self._next_backoff, self._end_backoff)
+        self._next_backoff = min(2 * self._next_backoff, LONGEST_BACKOFF)
+
+    def _end_backoff(self) -> None:
+        self._state = next_state(self._state, Event.BACKOFF_ENDED)
+        self.wake()
 
     def _serve(self, core: SharePartition) -> None:
         """Offer the records to the oldest fetches, until no record is left."""
         end, served, told = self._log_end(core), 0, 0
         for fetch in tuple(self.waiting) if core.supply(end) else ():
             supply = core.supply(end)
-            if not supply or self._is_closed:
+            if not supply or self._state is State.CLOSED:
                 return
             if served == FETCHES_PER_STEP:
                 self.wake()
@@ -315,23 +357,25 @@ class SharePartitionDriver:
             if self._timer is not None:
                 self._timer.cancel()
             self._timer_at = deadline
-            delay = max(deadline - self._world.now(), TIMER_GRAIN)
-            self._timer = self._world.loop.call_later(delay, self._timer_fired)
+            delay = max(deadline - self._now(), TIMER_GRAIN)
+            self._timer = self._loop.call_later(delay, self._timer_fired)
 
     def _timer_fired(self) -> None:
         self._timer, self._timer_at = None, inf
-        if self.core is not None and self.core.next_deadline <= (now := self._world.now()):
+        if self.core is not None and self.core.next_deadline <= (now := self._now()):
             self.core.expire(now)
         self.wake()
 
-    # -- the stored state -------------------------------------------------------------------------
+    # -- loading and closing ----------------------------------------------------------------------
 
-    def _begin_load(self) -> None:
-        if self._task is None and self._pause is None:
-            self._task = self._world.spawn(self._load())
+    def load(self) -> None:
+        """Begin to read the stored state, unless that has begun."""
+        if self._state is State.UNLOADED:
+            self._state = next_state(self._state, Event.BEGAN)
+            self._load_or_backoff = self._context.tasks.start(self._load())
 
     async def _load(self) -> None:
-        world, replica = self._world, self.replica
+        context, replica = self._context, self.replica
         key = ShareKey(self.group_id, UUID(bytes=replica.key[0]), replica.index)
         try:
             stored = await self._read_state(key)
@@ -341,36 +385,36 @@ class SharePartitionDriver:
             start = await self._first_offset() if stored.start_offset == UNSET else stored.start_offset
         except KafkaError as error:
             self.load_error = _FINAL_ERRORS.get(error.code, ErrorCode.NONE)
-            if self._next_pause < LONGEST_PAUSE <= 2 * self._next_pause:
+            if self._next_backoff < LONGEST_BACKOFF <= 2 * self._next_backoff:
                 self._events().warning("share.load_delayed", reason=str(error))
-            self._begin_pause()
+            self._back_off()
         except StorageError as error:
-            world.context.on_storage_failure(error)
-            self._begin_pause()
+            context.broker.on_failure(error)
+            self._back_off()
         else:
-            settings = world.settings(self.group_id)
-            self.core = SharePartition(key, self.role.epoch, settings, stored, start, world.now())
+            settings = context.settings(self.group_id)
+            self.core = SharePartition(key, self.role.epoch, settings, stored, start, self._now())
             if has_predecessor:
-                self.core.doubt()  # the offsets may have been reset during the wait
-            self.load_error, self._next_pause = ErrorCode.NONE, FIRST_PAUSE
+                self.core.revalidate()  # the offsets may have been reset during the wait
+            self._state, self._next_backoff = next_state(self._state, Event.SUCCEEDED), FIRST_BACKOFF
+            self.load_error = ErrorCode.NONE
             if self.core.end > replica.log.end_offset:
                 self._events().warning("share.ahead_of_log", offset=self.core.end, end=replica.log.end_offset)
             self.wake()
-        self._task = None
 
     async def _read_state(self, key: ShareKey) -> StoredState:
         """Read the state, and rewind it if it covers records that the log has lost. Raises KafkaError.
 
         Other records take the lost offsets, and would count as finished.
         """
-        states, log = self._world.states, self.replica.log
+        persister, log = self._context.persister, self.replica.log
         try:
-            stored = await states.read(key, self.role.epoch)
+            stored = await persister.read(key, self.role.epoch)
         except KafkaError as error:
-            groups = self._world.context.share_coordination.groups()
-            if error.code is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION or not await groups.report_missing(key):
+            is_missing = error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+            if not is_missing or not await self._context.report_missing(key):
                 raise
-            stored = await states.read(key, self.role.epoch)
+            stored = await persister.read(key, self.role.epoch)
         if stored.leader_epoch == self.role.epoch or stored.start_offset == UNSET:
             return stored
         reached = stored.batches[-1][1] + 1 if stored.batches else stored.start_offset
@@ -381,73 +425,42 @@ class SharePartitionDriver:
         self._check_role()
         start = min(stored.start_offset, kept)
         self._events().warning("share.rewound", offset=reached, start=start)
-        await states.rewind(key, stored.state_epoch, start)
-        return await states.read(key, self.role.epoch)
+        await persister.rewind(key, stored.state_epoch, start)
+        return await persister.read(key, self.role.epoch)
 
     async def _first_offset(self) -> int:
         """Resolve `share.auto.offset.reset`. Raises KafkaError, StorageError."""
-        world, replica = self._world, self.replica
+        context, replica = self._context, self.replica
         self._check_role()
-        reset = world.settings(self.group_id).auto_offset_reset
+        reset = context.settings(self.group_id).auto_offset_reset
         if reset == "earliest":
             return replica.log.start_offset
         end = replica.latest_offset(read_committed=False)
         if reset == "latest":
             return end
-        search = replica.log.offset_for_time(max(0, world.context.clock.wall_ms() - reset), up_to=end)
-        found = await world.records.search(guarded(search, self._check_role))
+        search = replica.log.offset_for_time(max(0, context.broker.clock.wall_ms() - reset), up_to=end)
+        found = await context.records.search(guarded(search, self._check_role))
         return end if found is None else found.offset
 
     def _check_role(self) -> None:
         if self.replica.role is not self.role:
             raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
-    def _written(self, code: ErrorCode) -> None:
-        if self._is_closed or self.core is None:
-            return
-        if code in _FINAL_ERRORS:
-            self.close(_FINAL_ERRORS[code])
-            return
-        began, self._write_began = self._write_began, None
-        assert began is not None
-        if code:
-            self.core.write_failed()
-            self._begin_pause()
-        else:
-            self._lease_end = began + LEASE
-            self.core.write_succeeded(self._world.now())
-            self._batches.finish(self.core.start)
-            self._next_pause = FIRST_PAUSE
-        self.wake()
-        unleased, self.unleased = self.unleased, {}
-        for fetch in unleased:
-            self._world.loop.call_soon(fetch.attempt)
-        requests, self._in_write = self._in_write, []
-        for request in requests:
-            request.stored(self.replica.key, code)
-
-    def _begin_pause(self) -> None:
-        self._pause = self._world.loop.call_later(self._next_pause, self._end_pause)
-        self._next_pause = min(2 * self._next_pause, LONGEST_PAUSE)
-
-    def _end_pause(self) -> None:
-        self._pause = None
-        self.wake()
-
     def close(self, code: ErrorCode = ErrorCode.NOT_LEADER_OR_FOLLOWER) -> None:
         """Forget the locks, fail the pending acknowledgements, and let the waiting fetches look again."""
-        if self._is_closed:
+        if self._state is State.CLOSED:
             return
-        self._is_closed = True
+        self._state = next_state(self._state, Event.ENDED)
         self.replica.watchers.pop(self, None)
-        for pending in (self._timer, self._pause, self._task):
+        writing = None if self._dead_letters is None else self._dead_letters.task
+        for pending in (self._timer, self._load_or_backoff, writing):
             if pending is not None:
                 pending.cancel()
         self._batches.clear()
         self._on_closed(self)
         # Not at once: a request may be closing this share partition in the middle of its own attempt.
-        for request in (*self._in_write, *self._unwritten):
-            self._world.loop.call_soon(request.stored, self.replica.key, code)
+        for request in (*self._in_write, *self._for_next_write):
+            self._loop.call_soon(request.write_ended, self.replica.key, code)
         for fetch in self.waiting:
-            self._world.loop.call_soon(fetch.attempt)
-        self._in_write, self._unwritten = [], []
+            self._loop.call_soon(fetch.attempt)
+        self._in_write, self._for_next_write = [], []

@@ -2,77 +2,109 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterator
+from collections.abc import Hashable, Iterable, Iterator
+from contextlib import suppress
+from typing import Final
 
 from coordinator.share.sessions import ShareSession, ShareSessions
 from coordinator.share.summary import ShareSummary
-from coordinator.share_state.values import ShareKey
+from coordinator.share_state.formats import key_of
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.server.broker.context import BrokerContext
+from kraft.process.events import Events
+from kraft.server.broker.disks.durability import SparedRecords
 from kraft.server.broker.shares.leader.context import LeaderContext
+from kraft.server.broker.shares.leader.dead_letter_rights import DeadLetterRights
 from kraft.server.broker.shares.leader.driver import SharePartitionDriver
 from metadata.delta import MetadataDelta
+from metadata.image import SHARE_GROUP_STATE
+from metadata.levels import Level, allows
+
+_DEAD_LETTER_TOPIC: Final = "errors.deadletterqueue.topic.name"
+_EVENTS: Final = Events("shares")
 
 
 class SharePartitionManager:
     """Finds, creates and drops the share partitions, and connects them with the share sessions."""
 
-    def __init__(self, context: BrokerContext) -> None:
-        self.world = LeaderContext(context)
-        self.sessions = ShareSessions(context.configuration.number("group.share.max.share.sessions"))
-        self._replicas = context.replicas
+    def __init__(self, context: LeaderContext) -> None:
+        self.context = context
+        self.sessions = ShareSessions(context.broker.configuration.number("group.share.max.share.sessions"))
+        self._replicas = context.broker.replicas
         self._groups: dict[str, dict[TopicIdPartition, SharePartitionDriver]] = {}
         self._is_closed = False
-        self.world.states.on_reset.append(self._reset)
 
     # -- share partitions -------------------------------------------------------------------------
 
-    def loaded(self, group_id: str, key: TopicIdPartition) -> SharePartitionDriver | None:
-        """The share partition, if it exists. Raises KafkaError unless this broker leads the partition."""
+    def find(self, group_id: str, key: TopicIdPartition) -> SharePartitionDriver | None:
+        """The share partition's driver, if any. Raises KafkaError unless this broker leads the partition."""
         role = self._replicas.find(*key).leads()
         if self._is_closed:
             raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
-        led = self._get(group_id, key)
-        if led is not None and led.role is not role:
-            led.close()
+        driver = self._get(group_id, key)
+        if driver is not None and driver.role is not role:
+            driver.close()
             return None
-        return led
+        return driver
 
-    def lead(self, session: ShareSession, key: TopicIdPartition) -> SharePartitionDriver:
-        """The share partition for a fetch, which may be loading. Raises like `loaded`."""
-        led = self.loaded(session.group_id, key) or self._create(session.group_id, key)
-        led.attach(session)
-        return led
-
-    def resume(self, group_id: str, key: TopicIdPartition) -> SharePartitionDriver:
-        """Load a share partition for the sake of its dead letters. Raises like `loaded`."""
-        if (led := self.loaded(group_id, key)) is None:
-            led = self._create(group_id, key)
-            led.load_alone()
-        return led
+    def find_for_fetch(self, session: ShareSession, key: TopicIdPartition) -> SharePartitionDriver:
+        """The driver for a fetch. A missing driver is created, and begins to load. Raises like `find`."""
+        driver = self.find(session.group_id, key) or self._create(session.group_id, key)
+        driver.attach(session)
+        return driver
 
     def _create(self, group_id: str, key: TopicIdPartition) -> SharePartitionDriver:
-        led = SharePartitionDriver(self.world, group_id, self._replicas.find(*key), self._forget)
-        self._groups.setdefault(group_id, {})[key] = led
-        return led
+        driver = SharePartitionDriver(self.context, group_id, self._replicas.find(*key), self._forget)
+        self._groups.setdefault(group_id, {})[key] = driver
+        return driver
 
     def _get(self, group_id: str, key: TopicIdPartition) -> SharePartitionDriver | None:
         group = self._groups.get(group_id)
         return None if group is None else group.get(key)
 
     def _all(self) -> list[SharePartitionDriver]:
-        return [led for group in self._groups.values() for led in group.values()]
+        return [driver for group in self._groups.values() for driver in group.values()]
 
-    def _forget(self, led: SharePartitionDriver) -> None:
-        group = self._groups[led.group_id]
-        del group[led.replica.key]
+    def _forget(self, driver: SharePartitionDriver) -> None:
+        group = self._groups[driver.group_id]
+        del group[driver.replica.key]
         if not group:
-            del self._groups[led.group_id]
+            del self._groups[driver.group_id]
 
-    def _reset(self, key: ShareKey) -> None:
-        if (led := self._get(key.group_id, (key.topic_id.bytes, key.partition))) is not None:
-            led.doubt()  # the notice may be late, and the new state loaded already
+    def revalidate(self, names: Iterable[bytes]) -> None:
+        """Note that these states were reset or deleted. The notice may be late, so the drivers only check."""
+        for key in map(key_of, names):
+            if (driver := self._get(key.group_id, (key.topic_id.bytes, key.partition))) is not None:
+                driver.revalidate()
+
+    async def resume_dead_letters(self) -> SparedRecords:
+        """Load the share partitions whose records await dead letters. Returns what retention must spare.
+
+        Each broker asks all share coordinators before each round of retention. So followers spare those
+        records too, and a new leader resumes the dead letters of a group that has no members.
+        """
+        broker, image = self.context.broker, self.context.broker.metadata.image
+        if SHARE_GROUP_STATE not in image.topics or not allows(image, Level.QUEUES):
+            return SparedRecords({}, is_complete=image.offset >= 0)
+        if not any(each.get(_DEAD_LETTER_TOPIC) for each in image.configs.by_resource.values()):
+            return SparedRecords({})
+        archiving, is_complete = await self.context.persister.find_archiving()
+        if not is_complete:
+            _EVENTS.warning("share.dead_letters.unknown")
+        offsets: dict[TopicIdPartition, int] = {}
+        for share, offset in archiving.items():
+            key = share.topic_id.bytes, share.partition
+            if (replica := self._replicas.by_key(key)) is None:
+                continue
+            holds = DeadLetterRights(broker, share.group_id).may_hold(replica.topic)
+            with suppress(KafkaError):  # another broker leads the partition
+                if (driver := self.find(share.group_id, key)) is None:
+                    driver = self._create(share.group_id, key)
+                    driver.load()
+                holds &= not driver.yields_retention
+            if holds:
+                offsets[key] = min(offset, offsets.get(key, offset))
+        return SparedRecords(offsets, is_complete)
 
     # -- share sessions ---------------------------------------------------------------------------
 
@@ -85,49 +117,40 @@ class SharePartitionManager:
     def forget_partition(self, session: ShareSession, key: TopicIdPartition) -> None:
         """Take a partition out of a session. The member keeps its records there."""
         self.sessions.forget(session, key)
-        if (led := self._get(session.group_id, key)) is not None:
-            led.detach(session)
+        if (driver := self._get(session.group_id, key)) is not None:
+            driver.detach(session)
 
     def close_session(self, session: ShareSession, *, is_lost: bool = False) -> None:
         """Remove a session, and release its member's records."""
         self._remove(session)
-        for led in self._groups.get(session.group_id, {}).values():
-            led.release_member(session.member_id, is_lost=is_lost)
+        for driver in self._groups.get(session.group_id, {}).values():
+            driver.release_member(session.member_id, is_lost=is_lost)
 
     def _remove(self, session: ShareSession) -> None:
         for key in session.partitions:
-            if (led := self._get(session.group_id, key)) is not None:
-                led.detach(session)
+            if (driver := self._get(session.group_id, key)) is not None:
+                driver.detach(session)
         self.sessions.close(session)
 
-    # -- see `ShareDoor` --------------------------------------------------------------------------
+    # -- figures and events-----------------------------------------------------------------------
 
     def summaries(self) -> Iterator[ShareSummary]:
         """The figures of the loaded share partitions."""
-        return (summary for led in self._all() if (summary := led.summary()) is not None)
+        return (summary for driver in self._all() if (summary := driver.summary()) is not None)
 
-    def summary(self, group_id: str, topic_id: bytes, partition: int) -> ShareSummary | None:
+    def summary(self, group_id: str, key: TopicIdPartition) -> ShareSummary | None:
         """The figures of one share partition."""
-        led = self._get(group_id, (topic_id, partition))
-        return None if led is None else led.summary()
+        driver = self._get(group_id, key)
+        return None if driver is None else driver.summary()
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
         """Apply changed settings."""
         if delta.new.configs is not delta.old.configs or delta.new.features is not delta.old.features:
-            for led in self._all():
-                led.follow_settings()
+            for driver in self._all():
+                driver.follow_settings()
 
-    async def close(self) -> None:
+    def close(self) -> None:
         """Drop all share partitions. Running deliveries are not counted, as in any change of the leader."""
         self._is_closed = True
-        for led in self._all():
-            led.close()
-        await self.world.tasks_ended()
-
-
-def leader_of(context: BrokerContext) -> SharePartitionManager:
-    """The broker's `SharePartitionManager`, which is created at its first use."""
-    leader = context.shares.leader
-    if not isinstance(leader, SharePartitionManager):
-        leader = context.shares.leader = SharePartitionManager(context)
-    return leader
+        for driver in self._all():
+            driver.close()

@@ -1,0 +1,139 @@
+"""The commands to a share coordinator, their outcomes, and their form between brokers.
+
+The commands stand for Kafka's five ShareGroupState requests. A command names its share partition as in
+`formats`. Between brokers a command is [kind, partition of `__share_group_state`, name, argument], and an
+outcome is an error code or the reply. Brokers of 0.5.0 read and write the same form.
+"""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple, TypeAlias
+
+import msgspec
+
+from kafkawire.errors import ErrorCode
+
+
+class PackedState(NamedTuple):
+    """A `StoredState`, or a change of it, with packed batches (see `batches`)."""
+
+    state_epoch: int
+    leader_epoch: int
+    start_offset: int
+    complete: int
+    batches: bytes
+
+
+class WriteState(msgspec.Struct, frozen=True):
+    """Store a leader's change."""
+
+    name: bytes
+    change: PackedState
+
+
+class ReadState(msgspec.Struct, frozen=True):
+    """Reply with the state, and fence the leaders before `leader_epoch`."""
+
+    name: bytes
+    leader_epoch: int
+
+
+class ReadSummary(msgspec.Struct, frozen=True):
+    """Reply with the state, without its batches."""
+
+    name: bytes
+
+
+class InitializeState(msgspec.Struct, frozen=True):
+    """Create the state, unless it exists."""
+
+    name: bytes
+    start_offset: int
+
+
+class ResetState(msgspec.Struct, frozen=True):
+    """Replace the state of `state_epoch` by a new state."""
+
+    name: bytes
+    state_epoch: int
+    start_offset: int
+
+
+class DeleteState(msgspec.Struct, frozen=True):
+    """Delete the state of `state_epoch`."""
+
+    name: bytes
+    state_epoch: int
+
+
+class FindArchiving(msgspec.Struct, frozen=True):
+    """Reply with the shard's share partitions whose records await dead letters."""
+
+    shard: int
+
+
+StateCommand: TypeAlias = (
+    WriteState | ReadState | ReadSummary | InitializeState | ResetState | DeleteState | FindArchiving
+)
+Archiving: TypeAlias = list[tuple[bytes, int]]
+"""Names, each with the oldest offset that awaits a dead letter."""
+Outcome: TypeAlias = ErrorCode | PackedState | Archiving | None
+"""A command's error, or its reply. A change has the reply None."""
+
+
+def encode_command(shard: int, command: StateCommand) -> tuple[int, int, bytes, object]:
+    """The command for another broker."""
+    match command:
+        case WriteState(name, change):
+            return 0, shard, name, tuple(change)
+        case ReadState(name, leader_epoch):
+            return 1, shard, name, leader_epoch
+        case ReadSummary(name):
+            return 2, shard, name, None
+        case InitializeState(name, start_offset):
+            return 3, shard, name, start_offset
+        case ResetState(name, state_epoch, start_offset):
+            return 4, shard, name, (state_epoch, start_offset)
+        case DeleteState(name, state_epoch):
+            return 5, shard, name, (state_epoch, None)
+        case FindArchiving():
+            return 6, shard, b"", None
+
+
+def decode_command(value: Any) -> tuple[int, StateCommand | None]:
+    """The inverse of `encode_command`. None stands for a command that this version does not know."""
+    kind, shard, name, argument = value
+    command: StateCommand | None = None
+    match kind, argument:
+        case 0, [*change]:
+            command = WriteState(name, PackedState(*change))
+        case 1, leader_epoch:
+            command = ReadState(name, leader_epoch)
+        case 2, _:
+            command = ReadSummary(name)
+        case 3, start_offset:
+            command = InitializeState(name, start_offset)
+        case 4, [state_epoch, start_offset]:
+            command = ResetState(name, state_epoch, start_offset)
+        case 5, [state_epoch, _]:
+            command = DeleteState(name, state_epoch)
+        case 6, _:
+            command = FindArchiving(shard)
+    return shard, command
+
+
+def encode_outcome(outcome: Outcome) -> object:
+    """The outcome for another broker."""
+    return int(outcome) if isinstance(outcome, ErrorCode) else outcome
+
+
+def decode_outcome(command: StateCommand, value: Any) -> Outcome:
+    """The inverse of `encode_outcome`."""
+    if isinstance(value, int):
+        return ErrorCode(value)
+    match command:
+        case ReadState() | ReadSummary():
+            return PackedState(*value)
+        case FindArchiving():
+            return [(name, offset) for name, offset in value]
+    return None
