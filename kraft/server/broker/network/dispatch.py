@@ -30,6 +30,7 @@ from kraft.server.broker.network.request_memory import RebalanceMemory
 from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.broker.network.unsupported_clients import STREAMS_REMEDY, UnsupportedClients
 from kraft.server.stepping.budgets import ITEMS_PER_STEP
+from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.stepping.steps import Steps
 from kraft.server.stepping.turns import Turns
 from logstore.disk.storage import StorageError
@@ -111,7 +112,7 @@ class Dispatcher:
         self._turns = turns
         self._unsupported_clients = unsupported_clients
         self._on_storage_failure = on_storage_failure
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = OwnedTasks()
         self._rebalances = RebalanceMemory()
 
     def __call__(self, connection: ClientConnection, frame: memoryview) -> Sequence[ResponsePart] | None:
@@ -198,9 +199,7 @@ class Dispatcher:
     def _respond_later(self, api: Api, request: Request, response: Awaitable[Message] | None) -> None:
         """Send `response` when it is ready. None stands for a long request that is not decoded yet."""
         slot = request.connection.defer(hold=True)
-        task = asyncio.ensure_future(self._respond(api, request, response, slot))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._tasks.start(self._respond(api, request, response, slot))
 
     async def _respond(
         self, api: Api, request: Request, response: Awaitable[Message] | None, slot: ResponseSlot
@@ -223,10 +222,7 @@ class Dispatcher:
         """Cancel all requests in progress."""
         await asyncio.sleep(0)  # a task that is cancelled before its first step drops its handler's coroutine
         self._turns.close()
-        for task in tuple(self._tasks):
-            task.cancel()
-        if self._tasks:
-            await asyncio.wait(self._tasks)
+        await self._tasks.close()
 
 
 def continue_in_turns(

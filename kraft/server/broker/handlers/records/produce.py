@@ -48,6 +48,7 @@ from kraft.server.broker.network.outgoing import ResponsePart
 from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.broker.transactions.verification import PartitionCheck, TransactionVerification
 from kraft.server.stepping.budgets import PASS_BUDGET, PRODUCED_PARTITIONS_PER_STEP
+from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.stepping.steps import Steps, clear_in_steps, in_chunks
 from logstore.preparation import LongPreparation
 from replication.leader import ReplicaRole
@@ -92,7 +93,7 @@ class ProduceHandler:
         self.failed = self._appender.failed
         self.turns = context.turns
         self._one_at_a_time = asyncio.Lock()
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = OwnedTasks()
 
     def __call__(self, request: Request) -> Sequence[ResponsePart] | None:
         """Decode a request. Append a single plain batch here, and pass all else to the general path.
@@ -250,9 +251,7 @@ class ProduceHandler:
             finally:
                 connection.resume(Pause.LONG_REQUEST)
 
-        task = asyncio.ensure_future(run())
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._tasks.start(run())
 
     async def _finish(self, progress: _Progress, slot: ResponseSlot) -> None:
         """Verify, append the remaining batches, and respond.
