@@ -18,7 +18,7 @@ from chaos.simulation.disk import CuttableStorage, DiskConditions, SimulatedDisk
 from chaos.simulation.network import SimulatedNetwork
 from chaos.simulation.virtual_time import Scheduler, Timer
 from kraft.server.quorum.config import QuorumConfig
-from kraft.server.quorum.driver import QuorumDriver
+from kraft.server.quorum.driver import DriverEvents, QuorumDriver
 from kraft.server.quorum.identity import SupersededError
 from kraft.server.quorum.links import RaftMessage
 from kraft.server.quorum.members import Address
@@ -50,16 +50,14 @@ class SimulatedLinks:
     The network links all nodes. The driver sees only the links to peers whose present address it has.
     """
 
-    def __init__(self, context: QuorumContext, node_id: int) -> None:
+    def __init__(self, context: QuorumContext, node_id: int, on_change: Callable[[int, bool], None]) -> None:
+        self._on_change = on_change
         self.context = context
         self._network = context.network
         self._node_id = node_id
         self._wanted: Mapping[int, Address] = {}
         self._up: set[int] = set()
         self._open: set[int] = set()
-        self.on_connected: Callable[[int], None] = _ignore
-        self.on_disconnected: Callable[[int], None] = _ignore
-        self.on_message: Callable[[int, RaftMessage], None] = _ignore
 
     def send(self, peer_id: int, message: RaftMessage) -> bool:
         """See `QuorumLinks`."""
@@ -85,11 +83,7 @@ class SimulatedLinks:
         is_open = is_up and self._wanted.get(peer) == self.context.address_of(peer)
         if is_open != (peer in self._open):
             self._open ^= {peer}
-            (self.on_connected if is_open else self.on_disconnected)(peer)
-
-
-def _ignore(*args: Any) -> None:
-    """Placeholder until a listener is set."""
+            self._on_change(peer, is_open)
 
 
 class SimulatedNode:
@@ -109,10 +103,11 @@ class SimulatedNode:
         self.paused = False
         self.speculative_offset: int | None = None
         self.terms_led: list[int] = []
+        self.refusals: list[tuple[int, str]] = []
         self._mailbox: list[Callable[[], object]] = []
         self._timer: Timer | None = None
         self._timer_at = 0.0
-        self._links = SimulatedLinks(context, self.node_id)
+        self._links = SimulatedLinks(context, self.node_id, self._link_changed)
 
     @property
     def is_up(self) -> bool:
@@ -133,18 +128,29 @@ class SimulatedNode:
             self.storage, DIRECTORY, config, int(context.scheduler.time()), context.rng
         )
         context.invariants.restarted(self.node_id)
-        links = self._links = SimulatedLinks(context, self.node_id)
-        driver = QuorumDriver(config, store, self, links, _DiskOf(self), context.scheduler.time, context.rng)
+        links = self._links = SimulatedLinks(context, self.node_id, self._link_changed)
+        events = DriverEvents(
+            listener=self,
+            on_reschedule=lambda: self._arm(driver),
+            on_addresses=lambda: links.follow(driver.addresses),
+            on_voters=lambda: None,
+            on_refusal=lambda peer, reason: self.refusals.append((peer, reason)),
+            on_failure=self._failed,
+        )
+        driver: QuorumDriver = QuorumDriver(
+            config, store, events, links, _DiskOf(self), context.scheduler.time, context.rng
+        )
         self.driver, self.is_superseded = driver, False
-        driver.on_reschedule = partial(self._arm, driver)
-        driver.on_failure = self._failed
-        driver.on_addresses = lambda: links.follow(driver.addresses)
         if not driver.voters.is_dynamic:
             driver.suggest({voter: context.address_of(voter) for voter in config.voters})
         links.follow(driver.addresses)
         driver.start()
         context.invariants.started(self.node_id, driver)
         context.network.join(self.node_id, self)
+
+    def _link_changed(self, peer: int, is_open: bool) -> None:
+        if self.driver is not None:
+            (self.driver.link_opened if is_open else self.driver.link_closed)(peer)
 
     def replace_disk(self, *, keeps_voters: bool = False) -> None:
         """Give a stopped node an empty disk, and by default a configuration without voters."""
@@ -225,7 +231,8 @@ class SimulatedNode:
 
     def received(self, peer: int, payload: bytes) -> None:
         self.context.invariants.trace.add(self.node_id, payload)
-        self.do(partial(self._links.on_message, peer, cbor2.loads(payload)))
+        if self.driver is not None:
+            self.do(partial(self.driver.receive, peer, cbor2.loads(payload)))
 
     # The listener.
 

@@ -139,7 +139,13 @@ class Controller:
     """
 
     def __init__(
-        self, config: ControllerConfig, image: MetadataImage, term: int, now: float, random: RandomSource
+        self,
+        config: ControllerConfig,
+        image: MetadataImage,
+        term: int,
+        now: float,
+        random: RandomSource,
+        controller_support: Callable[[], ControllerSupport] = dict,
     ) -> None:
         self.config = config
         self.term = term
@@ -154,8 +160,8 @@ class Controller:
         self._links = LinkReports()
         self._copies = BestCopies()
         self._clocks = MachineClocks(config.session_timeout)
-        self.controller_support: Callable[[], ControllerSupport] = dict
-        """Returns the levels of the other controllers. Set it before `begin`."""
+        self.controller_support = controller_support
+        """Returns the levels of the other controllers."""
 
     def begin(self, image: MetadataImage) -> Deciding:
         """The first decision of this term."""

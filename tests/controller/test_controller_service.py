@@ -17,6 +17,7 @@ from chaos.simulation.virtual_time import EventQueue
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.controller import pipeline
 from kraft.server.controller import service as service_module
+from kraft.server.controller.endpoints import ControllerEndpoints
 from kraft.server.controller.service import ControllerService
 from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.driver import QuorumDriver
@@ -71,7 +72,14 @@ class ControllerNode(SimulatedNode):
         super().__init__(context, config, DiskConditions())
         static = {"min.insync.replicas": str(config.node_id)}
         rng = random.Random(config.node_id)
-        self.service = ControllerService(ControllerConfig(CLUSTER, static=static), clock, rng)
+        self.service = ControllerService(
+            ControllerConfig(CLUSTER, static=static), clock, rng, self.newest_driver, dict
+        )
+
+    def newest_driver(self) -> QuorumDriver:
+        """The driver, also after its crash."""
+        self._newest: QuorumDriver = self.driver or self._newest
+        return self._newest
 
     @property
     def origin(self) -> str | None:
@@ -87,12 +95,17 @@ class ControllerNode(SimulatedNode):
         return self.service.load_snapshot(snapshot, next_offset)
 
     def on_leadership(self, leadership: Leadership) -> None:
-        assert self.driver is not None
-        self.service.attach(self.driver)
         self.service.on_leadership(leadership)
 
     def take_snapshot(self) -> Callable[[], bytes]:
         return self.service.take_snapshot()
+
+
+def endpoints_of(node: ControllerNode) -> ControllerEndpoints:
+    """Endpoints of a quorum that was never recovered, and that nobody describes."""
+    return ControllerEndpoints(
+        node.service, lambda: pytest.fail("described"), int, lambda _: None, lambda _: None
+    )
 
 
 class Quorum:
@@ -401,7 +414,7 @@ async def test_a_restarted_controller_does_not_log_old_changes(caplog: pytest.Lo
     standby = next(node for node in quorum.nodes if node is not active)
     standby.crash(power_lost=False)
     standby.service = ControllerService(
-        ControllerConfig(CLUSTER), VirtualClock(quorum.queue), random.Random(1)
+        ControllerConfig(CLUSTER), VirtualClock(quorum.queue), random.Random(1), standby.newest_driver, dict
     )
     standby.start()
     await quorum.until(lambda: standby.service.image.is_active(1))

@@ -12,7 +12,6 @@ import pytest
 
 from kraft.server.broker.metadata.feed import MetadataFeed
 from kraft.server.controller import endpoints
-from kraft.server.controller.endpoints import ControllerEndpoints
 from kraft.server.transport.handshake import Identity, PeerSession
 from kraft.server.transport.limits import DEFAULT_LIMITS
 from kraft.server.transport.messages import CallReply
@@ -24,7 +23,7 @@ from metadata.delta import MetadataDelta
 from metadata.levels import CLUSTER_VERSION
 from metadata.records import FeatureLevelRecord
 from metadata.serde import UnknownRecordError, encode_record
-from tests.controller.test_controller_service import ControllerNode, with_broker
+from tests.controller.test_controller_service import ControllerNode, endpoints_of, with_broker
 
 TOPICS = 6
 PARTITIONS = 400
@@ -53,7 +52,7 @@ class Follower:
 async def items_of(node: ControllerNode) -> list[Any]:
     """The feed's items up to the newest record or the end of a snapshot."""
     handlers = Handlers(DEFAULT_LIMITS, on_bug=lambda error: None)
-    ControllerEndpoints(node.service, describe_quorum=lambda: None).register(handlers)  # type: ignore[arg-type,return-value]
+    endpoints_of(node).register(handlers)
     link = Link(PeerSession(bytes(16), b"", Identity(1, "a-cluster", "broker")), lambda: None)
     items: list[Any] = []
     async with aclosing(handlers.streams[METADATA_FEED](link, 0)) as replies:  # type: ignore[type-var]

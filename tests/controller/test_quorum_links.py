@@ -10,12 +10,26 @@ from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
 
 
+class Driver:
+    """Keeps the messages. These tests have no outgoing links."""
+
+    def __init__(self) -> None:
+        self.received: list[RaftMessage] = []
+
+    def link_opened(self, peer: int) -> None:
+        raise AssertionError(peer)
+
+    link_closed = link_opened
+
+    def receive(self, peer: int, message: RaftMessage) -> None:
+        self.received.append(message)
+
+
 async def test_what_is_left_in_a_link_after_its_peer_dialled_anew_is_dropped() -> None:
     handlers = Handlers(DEFAULT_LIMITS, on_bug=lambda error: None)
-    links = TransportLinks()
-    links.register(handlers)
-    received: list[RaftMessage] = []
-    links.on_message = lambda peer_id, message: received.append(message)
+    driver = Driver()
+    TransportLinks(lambda: driver).register(handlers)
+    received = driver.received
     cut: list[str] = []
 
     def link(name: str) -> Link:
@@ -33,10 +47,9 @@ async def test_what_is_left_in_a_link_after_its_peer_dialled_anew_is_dropped() -
 
 async def test_a_second_process_with_the_same_vote_is_ignored_while_the_first_is_there() -> None:
     handlers = Handlers(DEFAULT_LIMITS, on_bug=lambda error: None)
-    links = TransportLinks()
-    links.register(handlers)
-    received: list[RaftMessage] = []
-    links.on_message = lambda peer_id, message: received.append(message)
+    driver = Driver()
+    TransportLinks(lambda: driver).register(handlers)
+    received = driver.received
     cut: list[str] = []
 
     def link(name: str) -> Link:

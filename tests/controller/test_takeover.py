@@ -4,14 +4,19 @@ from __future__ import annotations
 
 import asyncio
 
-from kraft.server.controller.endpoints import ControllerEndpoints
 from kraft.server.transport.handshake import Identity, PeerSession
 from kraft.server.transport.limits import DEFAULT_LIMITS
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
 from metadata.controller.commands.all_commands import BrokerHeartbeat, RegisterBrokerReply, Tick
 from metadata.controller.decision import ControllerConfig
-from tests.controller.test_controller_service import CLUSTER, ControllerNode, Quorum, registration
+from tests.controller.test_controller_service import (
+    CLUSTER,
+    ControllerNode,
+    Quorum,
+    endpoints_of,
+    registration,
+)
 
 CONFIG = ControllerConfig(CLUSTER)
 DEAD, ALIVE = 11, 12
@@ -23,7 +28,7 @@ class Standby:
     def __init__(self, node: ControllerNode) -> None:
         self.node = node
         self.handlers = Handlers(DEFAULT_LIMITS, on_bug=lambda error: None)
-        ControllerEndpoints(node.service, lambda: None).register(self.handlers)  # type: ignore[arg-type,return-value]
+        endpoints_of(node).register(self.handlers)
         self._numbers = iter(range(1, 100))
 
     def link(self, peer_id: int, incarnation: str = "") -> Link:

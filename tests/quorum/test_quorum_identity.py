@@ -47,12 +47,6 @@ def begin_another_log(cluster, ids, voters):
     return strangers
 
 
-def refusals_of(node):
-    said = []
-    node.log.identity.on_refusal = lambda *refusal: said.append(refusal)
-    return said
-
-
 @pytest.mark.parametrize(
     ("count", "voters"), [(1, (1, 2, 3)), (3, (1,)), (3, (1, 2)), (3, (1, 2, 4)), (3, (1, 2, 3, 4, 5))]
 )
@@ -87,7 +81,7 @@ def test_an_empty_majority_does_not_overwrite_the_log(make_cluster, snapshots, r
         forget_identity(node)
     strangers = begin_another_log(cluster, (2, 3), (1, 2, 3))
     node.start()
-    said = refusals_of(node)
+    said = node.refusals
     cluster.run(3.0)
     assert len(said) == 1, "one line, about the leader"
     assert "its metadata log has the id" in said[0][1]
@@ -134,7 +128,7 @@ def test_peers_with_other_voters_refuse_each_other_once(make_cluster):
         node.start((1, 2, 3, 4) if node.node_id == 3 else None)
     newcomer = cluster.new_node(4, (1, 2, 3, 4))
     newcomer.start()
-    said = refusals_of(cluster.node(1))
+    said = cluster.node(1).refusals
     cluster.commit([b"d"])
     cluster.run(3.0)
     assert sorted(said) == [(peer, "its voters are 1,2,3,4, not 1,2,3") for peer in (3, 4)]

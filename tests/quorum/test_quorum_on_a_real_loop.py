@@ -14,7 +14,7 @@ import pytest
 from pysyncobj import syncobj
 
 from kraft.server.quorum.config import QuorumConfig
-from kraft.server.quorum.driver import QuorumDriver
+from kraft.server.quorum.driver import DriverEvents, QuorumDriver
 from kraft.server.quorum.raft import ambient
 from kraft.server.quorum.storage.disk import ThreadDiskWorker
 from kraft.server.quorum.storage.stored import QuorumStore
@@ -34,15 +34,15 @@ PATIENT = {
 class LoopbackLinks:
     """Every voter of the process is connected; messages arrive in the loop's next pass."""
 
-    def __init__(self, node_id, everybody):
+    def __init__(self, node_id, everybody, on_message):
         self._node_id = node_id
         self._everybody = everybody
         everybody[node_id] = self
-        self.on_connected = self.on_disconnected = self.on_message = None
+        self.on_message = on_message
 
     def send(self, peer_id, message):
         peer = self._everybody.get(peer_id)
-        if peer is None or peer.on_message is None:
+        if peer is None:
             return False
         data = cbor2.dumps(message)
         asyncio.get_running_loop().call_soon(lambda: peer.on_message(self._node_id, cbor2.loads(data)))
@@ -106,13 +106,12 @@ class Voter:
         self.store = QuorumStore.open(
             LocalStorage(), f"{directory}/{node_id}", max_entry_bytes=config.max_entry_bytes, now_ms=0
         )
-        links = LoopbackLinks(node_id, everybody)
-        self.driver = QuorumDriver(
-            config, self.store, self.machine, links, self.disk, loop.time, random.Random()
-        )
-        self.driver.on_reschedule = self._arm
+        links = LoopbackLinks(node_id, everybody, lambda *received: self.driver.receive(*received))
         self.failures = []
-        self.driver.on_failure = self.failures.append
+        events = DriverEvents(
+            self.machine, self._arm, lambda: None, lambda: None, lambda *_: None, self.failures.append
+        )
+        self.driver = QuorumDriver(config, self.store, events, links, self.disk, loop.time, random.Random())
         self._timer = None
 
     def _arm(self):

@@ -27,20 +27,20 @@ def with_level(roles: str) -> str:
 
 
 class ControllerLevels:
-    """Informs `service` of the other controllers' levels. `voters` returns the ids of the current voters."""
+    """Tracks the other controllers' levels. `voters` returns the ids of the current voters."""
 
     def __init__(self, service: ControllerService, voters: Callable[[], Iterable[int]]) -> None:
         self._service = service
         self._voters = voters
         self._links: dict[Link, int] = {}
         """The open links of controllers with their levels, oldest first."""
-        service.controller_support = self._support
 
     def register(self, handlers: Handlers) -> None:
         """Watch the links that other nodes open."""
         handlers.link_opened.append(self._opened)
 
-    def _support(self) -> ControllerSupport:
+    def support(self) -> ControllerSupport:
+        """The level of each other controller; None for a voter without a link."""
         levels: dict[int, int | None] = dict.fromkeys(self._voters())
         levels.update((link.peer_id, level) for link, level in self._links.items())
         levels.pop(self._service.node_id, None)

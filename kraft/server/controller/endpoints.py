@@ -45,11 +45,24 @@ FEED_ITEM = 64 * 1024
 
 
 class ControllerEndpoints:
-    """Registers the handlers of one controller node."""
+    """Registers the handlers of one controller node.
 
-    def __init__(self, service: ControllerService, describe_quorum: Callable[[], QuorumDescription]) -> None:
+    `generation` returns the generation of the metadata log, which rises with each recovery of the quorum.
+    """
+
+    def __init__(
+        self,
+        service: ControllerService,
+        describe_quorum: Callable[[], QuorumDescription],
+        generation: Callable[[], int],
+        on_heartbeat: Callable[[int], None],
+        on_standby_heartbeat: Callable[[int], None],
+    ) -> None:
         self._service = service
         self._describe_quorum = describe_quorum
+        self._generation = generation
+        self._on_heartbeat = on_heartbeat
+        self._on_standby_heartbeat = on_standby_heartbeat
         self._links: dict[Link, int] = {}
         """All open links with their sequence numbers, oldest first."""
         self._opened = 0
@@ -60,10 +73,6 @@ class ControllerEndpoints:
         self._was_active = False
         self._changed = asyncio.Event()
         self._snapshots = Snapshots()
-        self.on_standby_heartbeat: Callable[[int], None] = lambda _broker_id: None
-        self.on_heartbeat: Callable[[int], None] = lambda _broker_id: None
-        self.generation: Callable[[], int] = lambda: 0
-        """The generation of the metadata log, which rises with each recovery of the quorum."""
         self._voters: dict[str, object] = {}
         """The feed's key `voters`, once the quorum is dynamic."""
 
@@ -93,11 +102,11 @@ class ControllerEndpoints:
         if broker_id is not None and broker_id != link.peer_id and spec.name != "UnregisterBroker":
             raise KafkaError(ErrorCode.INVALID_REQUEST, "a command in another broker's name")
         if isinstance(command, BrokerHeartbeat) and not self._service.active:
-            self.on_standby_heartbeat(command.broker_id)
+            self._on_standby_heartbeat(command.broker_id)
         reply = await self._service.execute(command)
         match command, reply:
             case BrokerHeartbeat(), _:
-                self.on_heartbeat(command.broker_id)
+                self._on_heartbeat(command.broker_id)
                 self._associate(link, command.broker_epoch)
             case RegisterBroker(), RegisterBrokerReply():
                 self._associate(link, reply.broker_epoch)
@@ -198,7 +207,7 @@ class ControllerEndpoints:
         while True:
             changed = self._changed
             leadership = self._service.leadership
-            if sent != (state := (leadership, self._voters, self.generation())):
+            if sent != (state := (leadership, self._voters, self._generation())):
                 sent = state
                 item = {"leader": leadership.leader_id, "term": leadership.term} | self._voters
                 yield CallResult(item | {"generation": sent[2]} if sent[2] else item)

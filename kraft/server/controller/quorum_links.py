@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Literal
 
-from kraft.server.quorum.links import RaftMessage
+from kraft.server.quorum.links import LinkListener, RaftMessage
 from kraft.server.transport.client.client import MakePeer, Peer
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
@@ -28,22 +28,12 @@ def is_another_process(one: Link, other: Link) -> bool:
     )
 
 
-def _ignore_peer(peer_id: int) -> None:
-    """The default callback until a driver is attached."""
-
-
-def _ignore_message(peer_id: int, message: RaftMessage) -> None:
-    """The default callback until a driver is attached."""
-
-
 class TransportLinks:
-    """Implements `QuorumLinks`. `follow` decides which peers have a link."""
+    """Implements `QuorumLinks`. `follow` decides which peers have a link. `listener` returns the driver."""
 
-    def __init__(self) -> None:
-        self.on_connected: Callable[[int], None] = _ignore_peer
-        self.on_disconnected: Callable[[int], None] = _ignore_peer
-        self.on_message: Callable[[int, RaftMessage], None] = _ignore_message
-        self.on_traffic: Callable[[SentOrReceived, RaftMessage], None] | None = None
+    def __init__(self, listener: Callable[[], LinkListener]) -> None:
+        self._listener = listener
+        self.observers: list[Callable[[SentOrReceived, RaftMessage], None]] = []
         """Called with each message, for metrics."""
         self.peers: dict[int, Peer] = {}
         self.heard: set[int] = set()
@@ -72,12 +62,13 @@ class TransportLinks:
             self._closing.add(closing)
             closing.add_done_callback(self._closing.discard)
             if peer.connected:
-                self.on_disconnected(peer_id)
+                self._listener().link_closed(peer_id)
 
     def _link_to(self, peer_id: int, address: tuple[str, int], make_peer: MakePeer) -> None:
         def report() -> None:
             if self.peers.get(peer_id) is peer:  # a dropped link must not speak for its successor
-                (self.on_connected if peer.connected else self.on_disconnected)(peer_id)
+                listener = self._listener()
+                (listener.link_opened if peer.connected else listener.link_closed)(peer_id)
 
         peer = self.peers[peer_id] = make_peer(peer_id, address, report, report)
         peer.start()
@@ -96,8 +87,8 @@ class TransportLinks:
     def send(self, peer_id: int, message: RaftMessage) -> bool:
         """See `QuorumLinks`."""
         sent = self.notify(peer_id, RAFT, message)
-        if self.on_traffic is not None and sent:
-            self.on_traffic("sent", message)
+        for observer in self.observers if sent else ():
+            observer("sent", message)
         return sent
 
     def connected(self) -> set[int]:
@@ -133,7 +124,7 @@ class TransportLinks:
                 known.on_close(partial(self._superseded.discard, known))
                 known.close()
             self._incoming[link.peer_id] = link
-        if self.on_traffic is not None:
-            self.on_traffic("received", value)
+        for observer in self.observers:
+            observer("received", value)
         self.heard.add(link.peer_id)
-        self.on_message(link.peer_id, value)
+        self._listener().receive(link.peer_id, value)

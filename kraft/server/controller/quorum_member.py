@@ -24,7 +24,7 @@ from kraft.server.controller.service import ControllerService
 from kraft.server.controller.stranded_brokers import STRANDED, StrandedBrokers
 from kraft.server.controller.voter_manager import VoterManager
 from kraft.server.quorum.config import QuorumConfig
-from kraft.server.quorum.driver import QuorumDriver
+from kraft.server.quorum.driver import DriverEvents, QuorumDriver
 from kraft.server.quorum.identity import VotersChangedError, listed
 from kraft.server.quorum.storage.disk import DiskWorker
 from kraft.server.quorum.voter_set import VoterSet
@@ -36,6 +36,7 @@ from kraft.server.transport.server.link import Link
 from logstore.disk.storage import Storage
 from metadata.calls import QUORUM_VOTERS, WHEREABOUTS, QuorumDescription
 from metadata.controller.decision import ControllerConfig
+from metadata.controller.settings.cluster_version import ControllerSupport
 from metadata.levels import Level, allows
 from metadata.serde import to_wire
 
@@ -75,15 +76,21 @@ class QuorumMember:
         self._clock = clock
         self._make_peer = make_peer
         now = clock.monotonic
-        self.links = TransportLinks()
+        self.links: TransportLinks = TransportLinks(lambda: self.driver)
         self._store = open_journal(storage, setup.directory, setup.quorum, clock, rng)
-        self.service = ControllerService(controller, clock, rng)
-        self.driver = QuorumDriver(setup.quorum, self._store, self.service, self.links, setup.disk, now, rng)
+        self.service: ControllerService = ControllerService(
+            controller, clock, rng, lambda: self.driver, self._support
+        )
+        events = DriverEvents(
+            self.service,
+            self._reschedule,
+            self._follow_addresses,
+            self._voters_changed,
+            _log_refusal,
+            on_failure,
+        )
+        self.driver = QuorumDriver(setup.quorum, self._store, events, self.links, setup.disk, now, rng)
         _check_addresses(setup, self.driver.voters)
-        self.driver.on_failure = on_failure
-        self.driver.on_reschedule = self._reschedule
-        self.driver.identity.on_refusal = _log_refusal
-        self.service.attach(self.driver)
         self.service.observe(self._note_level)
         self._levels = ControllerLevels(self.service, lambda: self.driver.voters.ids)
         self.voters = VoterManager(self.driver, self.service, now, is_standalone=setup.entry.is_standalone)
@@ -96,19 +103,28 @@ class QuorumMember:
         """Called after each change of `voter_addresses`."""
         self._published: Mapping[int, tuple[str, int]] = {}
         self._was_voter = self.is_voter
-        self.endpoints = ControllerEndpoints(self.service, self.describe_quorum)
-        self.endpoints.on_heartbeat = self._describer.note_heartbeat
-        self.endpoints.generation = lambda: self.driver.generation
         self._stranded = StrandedBrokers(
-            self.service, self.links, self.endpoints.linked_brokers, self.driver.resign, now
+            self.service, self.links, self._linked_brokers, self.driver.resign, now
         )
-        self.endpoints.on_standby_heartbeat = self._stranded.heard_from
+        self.endpoints = ControllerEndpoints(
+            self.service,
+            self.describe_quorum,
+            lambda: self.driver.generation,
+            self._describer.note_heartbeat,
+            self._stranded.heard_from,
+        )
         self.loop_watch = LoopWatch(LONG_STALL if len(self.driver.voters.ids) > 1 else TICK)
         """Raft's timer reports short stalls. A lone voter has no such timer, so its watch ticks faster."""
         self._watch = QuorumWatch(setup.quorum, now())
         self._timer: asyncio.TimerHandle | None = None
         self._fires_at = math.inf
         self._loop = asyncio.get_running_loop()
+
+    def _support(self) -> ControllerSupport:
+        return self._levels.support()
+
+    def _linked_brokers(self) -> set[int]:
+        return self.endpoints.linked_brokers()
 
     def _note_level(self) -> None:
         if allows(self.service.image, Level.BEST_COPY):
@@ -151,8 +167,6 @@ class QuorumMember:
     async def run(self) -> None:
         """Vote, and lead when elected, until cancelled."""
         try:
-            self.driver.on_addresses = self._follow_addresses
-            self.driver.on_voters = self._voters_changed
             self.driver.start()
             if not self.driver.voters.is_dynamic:
                 self.driver.suggest(dict(self._setup.voters))

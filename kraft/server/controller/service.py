@@ -79,9 +79,19 @@ class _Standby(msgspec.Struct, frozen=True):
 
 
 class ControllerService:
-    """Implements `QuorumListener`; one for each controller node."""
+    """Implements `QuorumListener`; one for each controller node.
 
-    def __init__(self, config: ControllerConfig, clock: Clock, rng: random.Random) -> None:
+    `log` returns the log that this service listens to. `support` returns the other controllers' levels.
+    """
+
+    def __init__(
+        self,
+        config: ControllerConfig,
+        clock: Clock,
+        rng: random.Random,
+        log: Callable[[], MetadataLog],
+        support: Callable[[], ControllerSupport],
+    ) -> None:
         self.leadership = Leadership(0, None)
         self.coding = StepQueue(clock.monotonic)
         """Steps that decode long commands and encode their replies."""
@@ -90,7 +100,8 @@ class ControllerService:
         self._clock = clock
         self._rng = rng
         self._loader = MetadataLoader()
-        self._log: MetadataLog | None = None
+        self._log = log
+        self._support = support
         self._state: _Active | _Standby = _Standby()
         self._observers: list[Callable[[], None]] = []
         self._batches: deque[CommittedBatch] = deque()
@@ -103,12 +114,6 @@ class ControllerService:
         self._events = Events("controller")
         self._bug_log = BugLog(self._events)
         self.elections = PartitionElections(self._events)
-        self.controller_support: Callable[[], ControllerSupport] = dict
-        """Returns the levels of the other controllers."""
-
-    def attach(self, log: MetadataLog) -> None:
-        """Attach the log that this service listens to."""
-        self._log = log
 
     @property
     def image(self) -> MetadataImage:
@@ -118,8 +123,7 @@ class ControllerService:
     @property
     def node_id(self) -> int:
         """This controller's node id."""
-        assert self._log is not None
-        return self._log.node_id
+        return self._log().node_id
 
     @property
     def active(self) -> bool:
@@ -171,7 +175,7 @@ class ControllerService:
         before = self.image
         self._loader.on_committed(batch)
         # Only the controller that decided a change logs it. Others cannot tell news from replayed history.
-        if self._log is not None and self.leadership == Leadership(batch.term, self.node_id):
+        if self.leadership == Leadership(batch.term, self.node_id):
             self._log_changes(MetadataDelta(before, self.image))
         self._keep(batch)
         self._notify_observers()
@@ -200,9 +204,8 @@ class ControllerService:
     def on_leadership(self, leadership: Leadership) -> None:
         """See `MetadataLogListener`."""
         self.leadership = leadership
-        assert self._log is not None
         self._resign()
-        if leadership.leader_id == self._log.node_id:
+        if leadership.leader_id == self._log().node_id:
             self._activate()
         self._notify_observers()
 
@@ -219,11 +222,9 @@ class ControllerService:
     def _activate(self) -> None:
         now = self._clock.monotonic()
         term = self.leadership.term
-        controller = Controller(self._config, self.image, term, now, self._rng)
-        controller.controller_support = self.controller_support
-        assert self._log is not None
+        controller = Controller(self._config, self.image, term, now, self._rng, self._support)
         pipeline = Pipeline(
-            self._log,
+            self._log(),
             term,
             self.image.next_offset,
             lambda *settled: self._settled(state, *settled),
@@ -322,10 +323,9 @@ class ControllerService:
 
     def _encode_step(self, command: DecidedCommand, records: Sequence[MetadataRecord]) -> EncodedStep:
         """Encode a step. Raises KafkaError(POLICY_VIOLATION) if it is too large for the log."""
-        assert self._log is not None
         encoded = [encode_record(record) for record in records]
         size = batch_bytes(encoded)
-        if size > self._log.max_batch_bytes or max(map(len, encoded), default=0) > MAX_RECORD_BYTES:
+        if size > self._log().max_batch_bytes or max(map(len, encoded), default=0) > MAX_RECORD_BYTES:
             self._events.warning("controller.too_large", command=command.name, bytes=size)
             raise KafkaError(
                 ErrorCode.POLICY_VIOLATION,
@@ -369,10 +369,9 @@ class ControllerService:
         All earlier proposals must have an outcome first, since they may still commit. Otherwise a new
         decision that ignores them could be appended after them, exactly at its expected offset.
         """
-        assert self._log is not None
         if isinstance(self._state, _Active) or state.pipeline.is_in_log:
             return
-        if self._log.leadership == Leadership(state.term, self._log.node_id):
+        if self._log().leadership == Leadership(state.term, self._log().node_id):
             self._activate()
             self._notify_observers()
 

@@ -13,6 +13,7 @@ from functools import partial
 from typing import Any
 from uuid import UUID
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from kraft.server.quorum import change_rules
@@ -54,13 +55,24 @@ _TICK = 1e-6
 """pysyncobj acts when a deadline lies in the past, not when it is reached."""
 
 
+class DriverEvents(Struct, frozen=True):
+    """Where a driver reports."""
+
+    listener: QuorumListener
+    on_reschedule: Callable[[], None]
+    """`next_deadline` may have changed."""
+    on_addresses: Callable[[], None]
+    """`addresses` has changed."""
+    on_voters: Callable[[], None]
+    """`voters` or `committed_voters` has changed."""
+    on_refusal: Callable[[int, str], None]
+    """A peer has turned out to belong to another quorum. Called once for each reason."""
+    on_failure: Callable[[Exception], None]
+    """The disk, the listener or the driver has failed in the middle of an event. The node must stop."""
+
+
 class QuorumDriver:
     """Drives one member. `clock` returns monotonic seconds; `rng` draws election timeouts.
-
-    `on_reschedule` is called when `next_deadline` may have changed. `on_failure` is called when the disk, the
-    listener or the driver fails. The driver has then stopped in the middle of an event, and the node must
-    stop too. `on_addresses` is called when `addresses` has changed, and `on_voters` when `voters` or
-    `committed_voters` has changed.
 
     Raises VotersChangedError if `store` was written among other voters.
     """
@@ -69,31 +81,28 @@ class QuorumDriver:
         self,
         config: QuorumConfig,
         store: QuorumStore,
-        listener: QuorumListener,
+        events: DriverEvents,
         links: QuorumLinks,
         disk: DiskWorker,
         clock: Callable[[], float],
         rng: ambient.ElectionRandomness,
     ) -> None:
         self._config = config
-        self._listener = listener
+        self._owner = events
+        listener = self._listener = events.listener
         self._links = links
         self._disk = disk
         self._clock = clock
         self._rng = rng
         self._store = store
         self.counters = Counters()
-        self.on_reschedule: Callable[[], None] = lambda: None
-        self.on_failure: Callable[[Exception], None] = _crash
-        self.on_addresses: Callable[[], None] = lambda: None
-        self.on_voters: Callable[[], None] = lambda: None
         self._events: deque[QueuedCall] = deque()
         self._notices: deque[Callable[[], None]] = deque()
         self._journal = Journal(store.entries, store.vote, store.snapshot)
         self._journal.anchor = config.anchor
         self._compaction = RaftLogCompaction(config, self._journal, store, listener, self.counters)
         self.log_end_of = self._compaction.log_end_of
-        self.identity = IdentityKeeper(config, store, self._journal, listener)
+        self.identity = IdentityKeeper(config, store, self._journal, listener, events.on_refusal)
         self._assemble()
         self._proposals = Proposals(config.max_pending_proposals, config.max_pending_bytes)
         self._leadership = Leadership(self._raft.term, None)
@@ -161,7 +170,7 @@ class QuorumDriver:
         if not (accepted and self._proposals.queue(proposal)):
             self._notices.append(partial(done, ProposalOutcome.REJECTED))
         if not self._inside:
-            self.on_reschedule()
+            self._owner.on_reschedule()
 
     # The members.
 
@@ -251,13 +260,10 @@ class QuorumDriver:
     # Methods for the owner.
 
     def start(self) -> None:
-        """Deliver the stored snapshot and attach to the links. Call once, before any other method."""
+        """Deliver the stored snapshot. Call once. Until then, the driver ignores the events of links."""
         self._is_started = True
         self._compaction.start(self._raft, self._transport)
         self._committed_at_start = self._raft.commit_index
-        self._links.on_connected = self.link_opened
-        self._links.on_disconnected = self.link_closed
-        self._links.on_message = self.receive
         if self._members.is_alone:
             delay = self._config.lone_voter_delay
             self._raft.election_deadline = self._clock() + delay if delay else PASSED
@@ -326,6 +332,8 @@ class QuorumDriver:
 
     def receive(self, peer: int, message: RaftMessage) -> None:
         """Handle a message. An invalid message is dropped and counted, and its link is closed."""
+        if not self._is_started:
+            return
         envelope = PLAIN
         if isinstance(message, dict) and STAMP in message:  # earlier releases send no stamp
             message = dict(message)
@@ -344,7 +352,7 @@ class QuorumDriver:
             return
         self._compaction.outgoing.allow_round(now)
         if not self._raft.is_leader:
-            self.on_reschedule()
+            self._owner.on_reschedule()
 
     def _admits(self, peer: int, stamp: Any, introduction: object, message: RaftMessage) -> bool:
         """Whether the sender's log fits the local log. Takes the commitment out of the message."""
@@ -363,11 +371,13 @@ class QuorumDriver:
 
     def link_opened(self, peer: int) -> None:
         """Messages can be exchanged with `peer`."""
-        self._handle(partial(self._link_opened, peer))
+        if self._is_started:
+            self._handle(partial(self._link_opened, peer))
 
     def link_closed(self, peer: int) -> None:
         """The link to `peer` closed, and its in-flight messages are lost."""
-        self._handle(partial(self._link_closed, peer))
+        if self._is_started:
+            self._handle(partial(self._link_closed, peer))
 
     def resign(self, successor: int | None = None) -> bool:
         """Transfer leadership to a caught-up follower, or only to `successor`.
@@ -420,7 +430,7 @@ class QuorumDriver:
             self._fail(error)
         finally:
             self._inside = False
-        self.on_reschedule()
+        self._owner.on_reschedule()
 
     def _report(self) -> None:
         while self._notices:
@@ -536,12 +546,12 @@ class QuorumDriver:
         members = self._members
         if members.addresses is not self._reported_addresses:
             if members.addresses != self._reported_addresses:
-                self._notices.append(self.on_addresses)
+                self._notices.append(self._owner.on_addresses)
             self._reported_addresses = members.addresses
         if not (members.voters is self._reported_voters is self._committed_voters):
             voters = members.voters, self.identity.voters_at(self._raft.last_applied)
             if voters != (self._reported_voters, self._committed_voters):
-                self._notices.append(self.on_voters)
+                self._notices.append(self._owner.on_voters)
             self._reported_voters, self._committed_voters = voters
         self._changes.resolve()
 
@@ -589,10 +599,6 @@ class QuorumDriver:
         self.stop()
         if isinstance(error, SupersededError):
             remember = partial(self._store.apply, [self.identity.superseded(error.generation)])
-            self._disk.run(remember, lambda disk_error: self.on_failure(disk_error or error))
+            self._disk.run(remember, lambda disk_error: self._owner.on_failure(disk_error or error))
         else:
-            self.on_failure(error)
-
-
-def _crash(error: Exception) -> None:
-    raise error
+            self._owner.on_failure(error)

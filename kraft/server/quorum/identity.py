@@ -114,8 +114,14 @@ class IdentityKeeper:
     """
 
     def __init__(
-        self, config: QuorumConfig, store: QuorumStore, journal: Journal, listener: QuorumListener
+        self,
+        config: QuorumConfig,
+        store: QuorumStore,
+        journal: Journal,
+        listener: QuorumListener,
+        on_refusal: Callable[[int, str], None],
     ) -> None:
+        self._on_refusal = on_refusal
         self._journal = journal
         self._listener = listener
         self._stored = store.identity or QuorumIdentity((), None)
@@ -133,8 +139,6 @@ class IdentityKeeper:
             self._origin = self._origin_in_log()
         self.refused: dict[int, str] = {}
         """The peers of another quorum, each with the reason."""
-        self.on_refusal: Callable[[int, str], None] = lambda _peer, _reason: None
-        """Called once when a peer turns out to belong to another quorum."""
 
     @property
     def voters(self) -> VoterSet:
@@ -233,7 +237,7 @@ class IdentityKeeper:
         has_room = peer in self.refused or len(self.refused) < MAX_REFUSED_PEERS
         if has_room and self.refused.get(peer) != reason:
             self.refused[peer] = reason
-            self.on_refusal(peer, reason)
+            self._on_refusal(peer, reason)
 
 
 def stamped_sender(

@@ -7,19 +7,23 @@ loop, possibly while the driver is inside `send`.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any, Protocol
 
 RaftMessage = dict[str, Any]
 
 
+class LinkListener(Protocol):
+    """Takes the events of the links. See `QuorumDriver`."""
+
+    def link_opened(self, peer: int) -> None: ...
+
+    def link_closed(self, peer: int) -> None: ...
+
+    def receive(self, peer: int, message: RaftMessage) -> None: ...
+
+
 class QuorumLinks(Protocol):
     """Connections to the nodes in `QuorumDriver.addresses`. The implementation opens and reopens them."""
-
-    on_connected: Callable[[int], None]
-    """Set by the driver. Called with a peer's id once messages can flow in both directions."""
-    on_disconnected: Callable[[int], None]
-    on_message: Callable[[int, RaftMessage], None]
 
     def send(self, peer_id: int, message: RaftMessage) -> bool:
         """Queue a message; False when `peer_id` is not connected or its queue is full. Never blocks."""

@@ -27,7 +27,7 @@ class VoterCollector:
         self._leadership = member.service.leadership
         self._appended = self._fetched = self._elections = 0
         self._append_rate, self._fetch_rate, self._latency = RecentRatio(), RecentRatio(), RecentRatio()
-        member.links.on_traffic = self._count_message
+        member.links.observers.append(self._count_message)
         member.service.observe(self._count_changes)
 
     def _count_message(self, direction: SentOrReceived, message: RaftMessage) -> None:
