@@ -18,9 +18,10 @@ from kraft.process.clock import Clock, SystemClock
 from kraft.process.events import Events
 from kraft.process.readiness import NodeAddresses
 from kraft.server.admin_clients.connections import AdminClients, ControllerParts
-from kraft.server.broker.broker import BrokerServer
+from kraft.server.broker.broker import BrokerNetwork, BrokerServer
+from kraft.server.broker.client_service import ClientSecurity
 from kraft.server.broker.cluster.controller_client import ControllerClient
-from kraft.server.broker.cluster.controller_links import Addresses, VoterFile
+from kraft.server.broker.cluster.controller_links import Addresses, Controllers, VoterFile
 from kraft.server.broker.cluster.lifecycle import BrokerSupersededError, CopiedNodeError
 from kraft.server.broker.cluster.registration import BrokerAddresses, BrokerIdentity
 from kraft.server.broker.configuration import BrokerConfiguration
@@ -168,25 +169,24 @@ class Node:
         return failure
 
     async def _run(self, controllers: Addresses) -> None:
-        config = self._config
-        server = NodeServer(
-            config.node_id,
-            self._identity.cluster_id,
-            config.cluster.secret.reveal(),
-            security=self._security,
-            incarnation=self._incarnation.hex,
-        )
+        config, server = self._config, self._server()
         async with contextlib.AsyncExitStack() as stack:
             member = await self._quorum_member() if config.is_controller else None
             if member is not None:
                 await self._check_no_original(member)
-            broker = self._broker(stack, controllers) if config.is_broker else None
+            authenticator = Authenticator(
+                config.sasl, lambda: _newest_image(member, broker), self._clock, config.cluster.secret
+            )
+            broker: BrokerServer | None = (
+                self._broker(stack, controllers, authenticator) if config.is_broker else None
+            )
             for role in (member, broker):
                 if role is not None:
                     role.register(server.handlers)
             self._mark_directories(member, broker)
             watch = next(role.loop_watch for role in (broker, member) if role is not None)
-            self._add_routes(stack, server, member, broker, watch)
+            self._spawn(stack, authenticator.run())
+            self._add_routes(stack, server, member, broker, watch, authenticator)
             started = self._add_joining(stack, server, member, broker)
             ports = NodePorts(config.network)
             reached = await self._listen(ports, server, broker)
@@ -247,6 +247,16 @@ class Node:
             await broker.close()
 
     # -- parts ------------------------------------------------------------------------------------
+
+    def _server(self) -> NodeServer:
+        config = self._config
+        return NodeServer(
+            config.node_id,
+            self._identity.cluster_id,
+            config.cluster.secret.reveal(),
+            security=self._security,
+            incarnation=self._incarnation.hex,
+        )
 
     async def _find_controllers(self) -> Addresses:
         """The addresses at which the broker reaches the controllers. Empty if the node is stopped first."""
@@ -390,16 +400,6 @@ class Node:
             self._spawn(stack, keep_certificates(self._config, keeper.membership, member, broker, server))
         return keeper.broker_started
 
-    def _authenticator(
-        self, stack: contextlib.AsyncExitStack, member: QuorumMember | None, broker: BrokerServer | None
-    ) -> Authenticator:
-        image = partial(_newest_image, member, broker)
-        authenticator = Authenticator(self._config.sasl, image, self._clock, self._config.cluster.secret)
-        self._spawn(stack, authenticator.run())
-        if broker is not None and self._config.sasl.listeners:
-            broker.require_logins(authenticator)
-        return authenticator
-
     def _add_routes(
         self,
         stack: contextlib.AsyncExitStack,
@@ -407,9 +407,9 @@ class Node:
         member: QuorumMember | None,
         broker: BrokerServer | None,
         watch: LoopWatch,
+        authenticator: Authenticator,
     ) -> None:
         config, cluster_id = self._config, self._identity.cluster_id
-        authenticator = self._authenticator(stack, member, broker)
         image = partial(_newest_image, member, broker)
         if broker is None:
             control = AccessControl(config.settings.__getitem__, image, self._clock.monotonic)
@@ -460,7 +460,9 @@ class Node:
         keep_private(config.metadata_dir, LOG_DIRECTORY)  # the log has passwords and SCRAM keys
         return member
 
-    def _broker(self, stack: contextlib.AsyncExitStack, controllers: Addresses) -> BrokerServer:
+    def _broker(
+        self, stack: contextlib.AsyncExitStack, controllers: Addresses, authenticator: Authenticator
+    ) -> BrokerServer:
         config = self._config
         identity = BrokerIdentity(
             node_id=config.node_id,
@@ -476,6 +478,7 @@ class Node:
             self._identity.unusable,
             may_go_offline=self._identity.may_go_offline,
         )
+        clients = ClientSecurity(config.network.protocols, authenticator if config.sasl.listeners else None)
         broker = BrokerServer(
             identity,
             BrokerConfiguration(config.node_id, config.static, self._tls, config.sasl.token_key),
@@ -488,18 +491,21 @@ class Node:
                 expiry=self._clock_check.expiry,
             ),
             self._clock,
-            controllers,
-            self._peer,
+            BrokerNetwork(self._peer, self._controllers(controllers), clients),
             self._fail,
         )
-        broker.listeners.secure(config.network.protocols, self._tls, broker.context.rights.audit)
-        links = broker.controller_links
-        if not config.is_controller:
-            links.file = VoterFile(self._storage, config.metadata_dir)
-            if controllers != dict(config.cluster.voters):
-                links.search = partial(discover_voters, _configured_servers(config), self._peer)
-        stack.push_async_callback(links.close)
+        stack.push_async_callback(broker.controller_links.close)
         return broker
+
+    def _controllers(self, addresses: Addresses) -> Controllers:
+        config = self._config
+        if config.is_controller:
+            return Controllers(addresses)
+        search = partial(discover_voters, _configured_servers(config), self._peer)
+        is_configured = addresses == dict(config.cluster.voters)
+        return Controllers(
+            addresses, VoterFile(self._storage, config.metadata_dir), None if is_configured else search
+        )
 
 
 def _configured_servers(config: NodeConfig) -> tuple[Address, ...]:

@@ -191,7 +191,7 @@ def test_a_machine_is_no_majority_by_itself() -> None:
     metadata = MetadataCache()
     metadata.publish(Machines(1, 1001, 2001, 2, 3).image)
     contacts: Any = SimpleNamespace(replied_at=0.0, fetched_at={1001: 10.0, 2001: 10.0})
-    isolation = Isolation(1, 3.0, contacts, contacts, metadata, lambda _: None)
+    isolation = Isolation(1, 3.0, contacts, contacts, metadata, lambda _: None, float)
     assert isolation.is_isolated(10.0)
     contacts.fetched_at[2] = 10.0
     assert not isolation.is_isolated(10.0)

@@ -23,7 +23,8 @@ from chaos.cluster.machines.streams import StreamEnd, Streams, StreamTransport
 from chaos.simulation.batches import BatchOnDisk, stored_batches
 from chaos.simulation.disk import CuttableStorage, DiskConditions, PowerCutError, SimulatedDisk
 from chaos.simulation.virtual_time import SimulatedClock
-from kraft.server.broker.cluster.controller_links import VoterFile
+from kraft.server.broker.broker import BrokerNetwork
+from kraft.server.broker.cluster.controller_links import Controllers, VoterFile
 from kraft.server.broker.cluster.lifecycle import BrokerSupersededError
 from kraft.server.broker.cluster.registration import BrokerAddresses, BrokerIdentity
 from kraft.server.broker.configuration import BrokerConfiguration
@@ -374,22 +375,19 @@ class NodeProcess:
         identity = BrokerIdentity(self.node_id, CLUSTER_ID, self.incarnation, None, log_dirs, node)
         states = DirectoryStates(machine.log_dirs, (), ids.unusable, may_go_offline=ids.may_go_offline)
         file = VoterFile(machine.storage, LOG_DIR)
-        controllers = file.read() or site.founders
-        broker = LateBroker(
+        addresses = file.read() or site.founders
+        search = partial(discover_voters, [*site.founders.values()], self._peer)
+        controllers = Controllers(addresses, file, search) if site.spares else Controllers(addresses)
+        return LateBroker(
             identity,
             BrokerConfiguration(self.node_id, site.settings),
             LogDirectories(
                 machine.storage, machine.log_dirs, machine.clock, reserve=self.reserve, states=states
             ),
             machine.clock,
-            controllers,
-            self._peer,
+            BrokerNetwork(self._peer, controllers),
             self._fail,
         )
-        if site.spares:
-            broker.controller_links.file = file
-            broker.controller_links.search = partial(discover_voters, [*site.founders.values()], self._peer)
-        return broker
 
 
 def justifies_exit(error: BaseException) -> bool:

@@ -4,30 +4,34 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 import msgspec
 
 from kraft.process.clock import Clock
 from kraft.process.events import Events
-from kraft.server.broker.access.gate import PermissionGate
-from kraft.server.broker.access.permissions import PERMISSIONS
 from kraft.server.broker.access.rights import ClientRights
-from kraft.server.broker.access.stored_acls import check_stored_acls
-from kraft.server.broker.cluster.broker_links import PING, BrokerLinks
+from kraft.server.broker.base import BrokerBase
+from kraft.server.broker.client_service import ClientSecurity, ClientService
+from kraft.server.broker.cluster.broker_links import BrokerLinks
 from kraft.server.broker.cluster.contact_watch import ContactWatch
 from kraft.server.broker.cluster.controller_client import ControllerClient
-from kraft.server.broker.cluster.controller_links import ControllerLinks
+from kraft.server.broker.cluster.controller_links import ControllerLinks, Controllers
+from kraft.server.broker.cluster.heartbeats import Heartbeats
 from kraft.server.broker.cluster.isolation import Isolation, isolation_timeout
-from kraft.server.broker.cluster.lifecycle import LEAVING_INTERVAL, BrokerLifecycle, heartbeat_settings
+from kraft.server.broker.cluster.lifecycle import (
+    LEAVING_INTERVAL,
+    BrokerLifecycle,
+    HeartbeatSources,
+    heartbeat_settings,
+)
 from kraft.server.broker.cluster.registration import (
     BrokerAddresses,
     BrokerIdentity,
     highest_producer_id,
     online_ids,
     registration,
-    unknown_leader_epoch,
 )
 from kraft.server.broker.cluster.size_reports import report_sizes
 from kraft.server.broker.configuration import BrokerConfiguration
@@ -37,49 +41,36 @@ from kraft.server.broker.coordination.internal_topics import InternalTopics
 from kraft.server.broker.disks.directory_watch import DirectoryWatch
 from kraft.server.broker.disks.durability import Durability, DurabilitySettings, SparedRecords
 from kraft.server.broker.disks.full_disks import FullDisks
+from kraft.server.broker.disks.housekeeping import Housekeeping
 from kraft.server.broker.disks.log_cleaner import CleanerSettings, LogCleaner
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.log_moves import LogMoves
-from kraft.server.broker.disks.log_scrubber import POLL_INTERVAL, LogScrubber, ScrubberSettings
+from kraft.server.broker.disks.log_scrubber import LogScrubber, ScrubberSettings
 from kraft.server.broker.disks.log_syncs import LogSyncs
 from kraft.server.broker.disks.stalls import StallDetector
 from kraft.server.broker.groups.coordinator import GroupCoordinator
 from kraft.server.broker.groups.wiring import group_coordinator
-from kraft.server.broker.handlers import frame_handlers, message_handlers
-from kraft.server.broker.handlers.cluster.api_versions import api_versions
-from kraft.server.broker.handlers.records.fetch import FetchHandler
-from kraft.server.broker.handlers.records.fetch_sessions import FetchSessionCache
-from kraft.server.broker.handlers.stale_metadata import withhold_when_cut_off
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.metadata.feed import MetadataFeed
 from kraft.server.broker.metadata.suspected_leaders import SuspectedLeaders
 from kraft.server.broker.monitoring.high_watermarks import HighWatermarks
 from kraft.server.broker.monitoring.traffic import BrokerTraffic
-from kraft.server.broker.network.connection_limits import connection_limits
-from kraft.server.broker.network.connection_quota import ConfiguredQuotas
-from kraft.server.broker.network.dispatch import Dispatcher
-from kraft.server.broker.network.dynamic_listeners import apply_tls_configs, serve_added_listeners
-from kraft.server.broker.network.listener import Listeners
-from kraft.server.broker.network.logins import Logins
+from kraft.server.broker.network.dynamic_listeners import apply_tls_configs
 from kraft.server.broker.network.unsupported_clients import UnsupportedClients
+from kraft.server.broker.part import Job, Part, Stage
 from kraft.server.broker.quotas.client_quotas import ClientQuotas
-from kraft.server.broker.replication.before_0_5 import FETCH, NUDGE
 from kraft.server.broker.replication.fetch_server import FetchServer
-from kraft.server.broker.replication.fetch_streams import STREAM, FetchSettings
-from kraft.server.broker.replication.fetcher_manager import (
-    CHECKSUMS,
-    ReplicaFetcherManager,
-)
+from kraft.server.broker.replication.fetch_service import FetchService
+from kraft.server.broker.replication.fetch_streams import FetchSettings
+from kraft.server.broker.replication.fetcher_manager import ReplicaFetcherManager
 from kraft.server.broker.replication.isr_updates import IsrUpdates
 from kraft.server.broker.replication.replica_changes import ReplicaChanges
-from kraft.server.broker.replication.replica_copies import COPY, CopyServer
+from kraft.server.broker.replication.replica_copies import CopyServer
 from kraft.server.broker.shares.context import ShareContext
 from kraft.server.broker.shares.shares import Shares
 from kraft.server.broker.transactions.producer_ids import ProducerIds
 from kraft.server.broker.transactions.wiring import Transactions, TransactionWorld
 from kraft.server.security.access_control import AccessControl
-from kraft.server.security.sasl.authenticator import Authenticator
-from kraft.server.stepping.spread import spread
 from kraft.server.stepping.turns import Turns
 from kraft.server.system.loop_watch import LoopWatch
 from kraft.server.transport.client.client import MakePeer
@@ -87,7 +78,6 @@ from kraft.server.transport.server.handlers import Handlers
 from metadata.calls import other_metadata
 from metadata.delta import MetadataDelta
 from metadata.image import BrokerState, MetadataImage
-from metadata.levels import Level, allows
 from replication.fetches.fetcher import ReplicaFetcher
 from replication.outbox import PendingWork
 from replication.replicas import Replicas
@@ -97,22 +87,6 @@ TICK_INTERVAL = 0.1
 STALL_THRESHOLD = 3.0
 STALL_COOLDOWN = 10.0
 """Seconds for which other brokers lead after a disk operation has hung longer than STALL_THRESHOLD."""
-
-
-class _Base(msgspec.Struct, frozen=True):
-    """The parts on which all other parts are built."""
-
-    identity: BrokerIdentity
-    configuration: BrokerConfiguration
-    directories: LogDirectories
-    clock: Clock
-    on_failure: Callable[[BaseException], None]
-    metadata: MetadataCache
-    turns: Turns
-    controller: ControllerClient
-    stalls: StallDetector
-    broker_links: BrokerLinks
-    replicas: Replicas
 
 
 class _Replication(msgspec.Struct, frozen=True):
@@ -126,7 +100,7 @@ class _Replication(msgspec.Struct, frozen=True):
 
 
 def _replication(
-    base: _Base, publish: Callable[[MetadataImage], None], on_roles_changed: Callable[[], None]
+    base: BrokerBase, publish: Callable[[MetadataImage], None], on_roles_changed: Callable[[], None]
 ) -> _Replication:
     configuration, clock, replicas = base.configuration, base.clock, base.replicas
     settings = FetchSettings(
@@ -155,7 +129,7 @@ class _Maintenance(msgspec.Struct, frozen=True):
 
 
 def _maintenance(
-    base: _Base, followers: ReplicaFetcherManager, find_spared: Callable[[], Awaitable[SparedRecords]]
+    base: BrokerBase, followers: ReplicaFetcherManager, find_spared: Callable[[], Awaitable[SparedRecords]]
 ) -> _Maintenance:
     configuration = base.configuration
     durability = Durability(
@@ -194,7 +168,7 @@ def _maintenance(
     return _Maintenance(durability, cleaner, scrubber, _log_moves(base))
 
 
-def _log_moves(base: _Base) -> LogMoves:
+def _log_moves(base: BrokerBase) -> LogMoves:
     def rate() -> int:
         key = "replica.alter.log.dirs.io.max.bytes.per.second"
         return max(1, base.configuration.current(base.metadata.image, key))
@@ -202,7 +176,7 @@ def _log_moves(base: _Base) -> LogMoves:
     return LogMoves(base.replicas, base.directories, base.clock, rate)
 
 
-def _directory_watch(base: _Base, changes: ReplicaChanges, lifecycle: BrokerLifecycle) -> DirectoryWatch:
+def _directory_watch(base: BrokerBase, changes: ReplicaChanges, lifecycle: BrokerLifecycle) -> DirectoryWatch:
     base.directories.states.ids = online_ids(base.identity, base.directories)
     return DirectoryWatch(
         base.identity.node_id,
@@ -214,7 +188,7 @@ def _directory_watch(base: _Base, changes: ReplicaChanges, lifecycle: BrokerLife
     )
 
 
-class _Membership(msgspec.Struct, frozen=True):
+class _Liveness(msgspec.Struct, frozen=True):
     """The parts that keep this broker in the cluster, and notice when it is cut off."""
 
     lifecycle: BrokerLifecycle
@@ -223,17 +197,18 @@ class _Membership(msgspec.Struct, frozen=True):
     full_disks: FullDisks
 
 
-def _membership(base: _Base, fetch_server: FetchServer) -> _Membership:
+def _liveness(base: BrokerBase, fetch_server: FetchServer, nudge: Callable[[], None]) -> _Liveness:
     node_id, configuration = base.identity.node_id, base.configuration
     session_timeout = configuration.seconds("broker.session.timeout.ms")
+    full_disks = FullDisks(base.directories, base.identity.log_dirs, base.replicas, configuration, nudge)
+    sources = HeartbeatSources(
+        metadata_offset=lambda: base.metadata.image.offset,
+        limps=lambda: base.stalls.in_cooldown(base.clock.monotonic()),
+        disk_use=full_disks.disk_use,
+    )
+    settings = heartbeat_settings(configuration.seconds("broker.heartbeat.interval.ms"), session_timeout)
     lifecycle = BrokerLifecycle(
-        node_id,
-        base.controller,
-        heartbeat_settings(configuration.seconds("broker.heartbeat.interval.ms"), session_timeout),
-        lambda: base.metadata.image.offset,
-        lambda: base.stalls.in_cooldown(base.clock.monotonic()),
-        base.replicas.leaderless,
-        base.clock,
+        node_id, base.controller, settings, sources, base.replicas.leaderless, base.clock
     )
     isolation = Isolation(
         node_id,
@@ -242,15 +217,12 @@ def _membership(base: _Base, fetch_server: FetchServer) -> _Membership:
         fetch_server,
         base.metadata,
         base.broker_links.peer,
+        base.clock.monotonic,
     )
     contact = ContactWatch(
         isolation, lifecycle, base.replicas, base.metadata, base.broker_links.peer, session_timeout
     )
-    full_disks = FullDisks(
-        base.directories, base.identity.log_dirs, base.replicas, configuration, lifecycle.nudge
-    )
-    lifecycle.disk_use = full_disks.disk_use
-    return _Membership(lifecycle, isolation, contact, full_disks)
+    return _Liveness(lifecycle, isolation, contact, full_disks)
 
 
 class _Coordination(msgspec.Struct, frozen=True):
@@ -264,7 +236,7 @@ class _Coordination(msgspec.Struct, frozen=True):
 
 
 def _coordination(
-    base: _Base, isolation: Isolation, on_pending_states: Callable[[str], object]
+    base: BrokerBase, isolation: Isolation, on_pending_states: Callable[[str], object]
 ) -> _Coordination:
     node_id = base.identity.node_id
     groups = group_coordinator(
@@ -295,16 +267,8 @@ def _coordination(
     return _Coordination(groups, Transactions(world), producer_ids, growth, topics)
 
 
-class _Service(msgspec.Struct, frozen=True):
-    """The parts that serve clients."""
-
-    context: BrokerContext
-    dispatcher: Dispatcher
-    listeners: Listeners
-
-
 def _shares(
-    base: _Base,
+    base: BrokerBase,
     coordination: _Coordination,
     durability: Durability,
     access: AccessControl,
@@ -330,11 +294,11 @@ def _shares(
     return Shares(context)
 
 
-def _service(base: _Base, coordination: _Coordination, maintenance: _Maintenance) -> _Service:
+def _context(base: BrokerBase, coordination: _Coordination, maintenance: _Maintenance) -> BrokerContext:
     configuration = base.configuration
     access = AccessControl(configuration.value, lambda: base.metadata.image, base.clock.monotonic)
     traffic = BrokerTraffic(lambda: base.replicas.topics)
-    context = BrokerContext(
+    return BrokerContext(
         node_id=base.identity.node_id,
         cluster_id=base.identity.cluster_id,
         clock=base.clock,
@@ -357,36 +321,18 @@ def _service(base: _Base, coordination: _Coordination, maintenance: _Maintenance
         on_storage_failure=base.on_failure,
         shares=_shares(base, coordination, maintenance.durability, access, traffic),
     )
-    sessions = FetchSessionCache(
-        configuration.number("max.incremental.fetch.session.cache.slots"), base.clock.wall_ms()
-    )
-    fetch = FetchHandler(context, sessions, configuration.number("fetch.max.bytes"))
-    dispatcher = Dispatcher(
-        frame_handlers(context, fetch),
-        withhold_when_cut_off(context, message_handlers(context, coordination.producer_ids)),
-        PermissionGate(context, PERMISSIONS),
-        base.turns,
-        base.on_failure,
-        unsupported_clients=context.unsupported_clients,
-    )
-    quotas = ConfiguredQuotas(configuration, lambda: base.metadata.image)
-    listeners = Listeners(
-        dispatcher,
-        connection_limits(configuration),
-        quotas,
-        base.clock.monotonic,
-        context.quotas.connection_rates.admits,
-    )
-    context.quotas.govern(dispatcher, listeners.connections)
-    return _Service(context, dispatcher, listeners)
+
+
+class BrokerNetwork(msgspec.Struct, frozen=True):
+    """How a broker reaches other nodes, and whom it admits. `make_peer` creates a link to a node."""
+
+    make_peer: MakePeer
+    controllers: Controllers
+    clients: ClientSecurity = ClientSecurity()
 
 
 class BrokerServer:
-    """The broker role of a node.
-
-    `controllers` has the controllers' addresses; `make_peer` creates a link to a node. The caller closes
-    `controller_links`.
-    """
+    """The broker role of a node. The caller closes `controller_links`, also after a failure."""
 
     def __init__(
         self,
@@ -394,15 +340,15 @@ class BrokerServer:
         configuration: BrokerConfiguration,
         directories: LogDirectories,
         clock: Clock,
-        controllers: Mapping[int, tuple[str, int]],
-        make_peer: MakePeer,
+        network: BrokerNetwork,
         on_failure: Callable[[BaseException], None],
     ) -> None:
-        turns = Turns(clock.monotonic)
-        links = ControllerLinks(identity.node_id, controllers, make_peer, self._controller_connected)
+        turns, make_peer = Turns(clock.monotonic), network.make_peer
+        # The controller counts a link as broken until the next heartbeat, and its grace time is short.
+        links = ControllerLinks(identity.node_id, network.controllers, make_peer, self._nudge)
         session_timeout = configuration.seconds("broker.session.timeout.ms")
         outbox = PendingWork(self._outbox_filled, directories.log_truncated, directories.cut_records.keep)
-        base = self._base = _Base(
+        base = self._base = BrokerBase(
             identity=identity,
             configuration=configuration,
             directories=directories,
@@ -417,23 +363,16 @@ class BrokerServer:
         )
         self._replication = _replication(base, self._publish, self._roles_changed)
         self._maintenance = _maintenance(base, self._replication.followers, self._find_spared)
-        self._membership = _membership(base, self._replication.fetch_server)
-        self._directory_watch = _directory_watch(base, self._replication.changes, self._membership.lifecycle)
-        self._coordination = _coordination(
-            base,
-            self._membership.isolation,
-            self._share_states_pending,
-        )
+        self._liveness = _liveness(base, self._replication.fetch_server, self._nudge)
+        self._directory_watch = _directory_watch(base, self._replication.changes, self.lifecycle)
+        self._coordination = _coordination(base, self._liveness.isolation, self._share_states_pending)
         self._feed = MetadataFeed(links.peers, self, self._leader_changed, links.follow)
-        self._events = Events("broker")
         self._latest: MetadataImage | None = None
-        self._registered_epoch = -1
 
         # The parts that the node, its status and its metrics use.
-        service = _service(base, self._coordination, self._maintenance)
-        self.context = service.context
-        self.dispatcher = service.dispatcher
-        self.listeners = service.listeners
+        self.context = _context(base, self._coordination, self._maintenance)
+        self._clients = ClientService(self.context, self._coordination.producer_ids, network.clients)
+        self.dispatcher, self.listeners = self._clients.dispatcher, self._clients.listeners
         self.metadata = base.metadata
         self.controller, self.controller_links = base.controller, links
         self.replicas = base.replicas
@@ -441,48 +380,59 @@ class BrokerServer:
         self.transactions = self._coordination.transactions
         self.loop_watch = LoopWatch(TICK_INTERVAL, self._tick)
         self.high_watermarks = HighWatermarks(base.replicas, base.broker_links.peer)
-        self.on_published: list[Callable[[MetadataDelta], None]] = [self.context.traffic.forget_deleted]
+        self.on_published: list[Callable[[MetadataDelta], None]] = []
+        """Observers outside the broker, which are called after the parts."""
+        self.parts = self._list_parts()
 
-    def require_logins(self, authenticator: Authenticator) -> None:
-        """Let the SASL listeners check their clients. Call it before `run`."""
-        context = self.context
-        logins = Logins(
-            authenticator,
-            self.dispatcher,
-            partial(api_versions, context),
-            context.clock,
-            context.rights.audit,
+    def _list_parts(self) -> tuple[Part, ...]:
+        """All parts. `part.py` says what the order means."""
+        base, replication, maintenance = self._base, self._replication, self._maintenance
+        sizes = partial(
+            report_sizes, base.replicas, base.metadata, base.controller, base.configuration, base.turns
         )
-        self.listeners.logins = logins
-        self.on_published.append(logins.metadata_changed)
+        return (
+            Housekeeping(base, maintenance.durability, maintenance.moves),  # closes the logs last
+            base.broker_links,
+            Job(Stage.STARTED, self.loop_watch.run),
+            FetchService(replication.fetch_server, base.broker_links),
+            replication.copy_server,
+            replication.followers,
+            replication.changes,
+            replication.isr_updates,
+            maintenance.durability,
+            maintenance.cleaner,
+            self._liveness.full_disks,
+            maintenance.scrubber,
+            self._feed,
+            Job(Stage.STARTED, partial(self.controller_links.run, base.controller.silence)),
+            Heartbeats(base, self.lifecycle),
+            self._liveness.isolation,
+            self._coordination.growth,
+            Job(Stage.REGISTERED, sizes),
+            self.high_watermarks,
+            self.groups,
+            self.transactions,
+            self._clients,
+            self.context.shares,  # closes before the clients, or each connection would count as a lost worker
+        )
 
     def register(self, handlers: Handlers) -> None:
-        """Register the handlers of other brokers' calls."""
-        own = Handlers(handlers.limits, handlers.on_bug)
-        own.handle(FETCH, self._replication.fetch_server.calls.fetch)
-        own.handle(CHECKSUMS, self._replication.fetch_server.checksums)
-        own.handle(COPY, self._replication.copy_server.copy)
-        self.high_watermarks.register(own)
-        own.handle(PING, self._membership.isolation.answer)
-        self.transactions.register(own)
-        self.context.shares.register(own)
+        """Register the handlers for other brokers."""
+        own = msgspec.structs.replace(handlers, calls={})
+        for part in self.parts:
+            part.register(own)
         for method, handler in own.calls.items():
             handlers.handle(method, self._base.broker_links.registered_only(handler))
-        check = self._base.broker_links.check_registered
-        handlers.handle_channel(STREAM, partial(self._replication.fetch_server.stream, check))
-        handlers.handle_notify(NUDGE, self._replication.fetch_server.calls.nudge)
 
     @property
     def lifecycle(self) -> BrokerLifecycle:
-        return self._membership.lifecycle
+        return self._liveness.lifecycle
 
     @property
     def serving(self) -> bool:
         """Whether clients may connect, the controller lets this broker lead, and other nodes reach it."""
-        membership = self._membership
-        return (
-            membership.lifecycle.unfenced.is_set() and self._is_listed() and not membership.contact.is_aside
-        )
+        liveness = self._liveness
+        return liveness.lifecycle.unfenced.is_set() and self._is_listed() and not liveness.contact.is_aside
 
     def _is_listed(self) -> bool:
         """Whether the published metadata show this broker as unfenced."""
@@ -494,63 +444,35 @@ class BrokerServer:
     async def run(self, addresses: BrokerAddresses, started: Callable[[], None]) -> None:
         """Register, catch up, and serve until cancelled. `started` is called when clients may connect."""
         self.controller_links.start()
+        base = self._base
         async with asyncio.TaskGroup() as group:
-            group.create_task(self.loop_watch.run())
-            group.create_task(self._replication.followers.run())
-            group.create_task(self._replication.changes.run())
-            group.create_task(self._replication.isr_updates.run())
-            group.create_task(self._maintenance.durability.run())
-            group.create_task(self._maintenance.cleaner.run())
-            group.create_task(self._membership.full_disks.run())
-            group.create_task(self._scrub())
-            group.create_task(self._feed.run())
-            group.create_task(self.controller_links.run(self.controller.silence))
-            rejoin_epoch = self._base.configuration.number("broker.rejoin.epoch")
-            self._registered_epoch = await self._membership.lifecycle.register(
-                registration(self._base.identity, addresses, self._base.directories, rejoin_epoch)
+            self._start_parts(group, Stage.STARTED)
+            rejoin_epoch = base.configuration.number("broker.rejoin.epoch")
+            await self.lifecycle.register(
+                registration(base.identity, addresses, base.directories, rejoin_epoch)
             )
             self._apply_latest()
-            group.create_task(self._membership.lifecycle.run())
-            group.create_task(self._membership.isolation.run(self._base.clock.monotonic))
-            group.create_task(self._coordination.growth.run())
-            group.create_task(self._report_sizes())
-            group.create_task(self.groups.runtime.run())
-            group.create_task(self.transactions.coordinator.run())
-            group.create_task(self.context.shares.run())
-            group.create_task(self.listeners.close_idle())
-            await self._membership.lifecycle.unfenced.wait()
-            self._maintenance.moves.resume()
-            group.create_task(self._tidy_directories())
+            self._start_parts(group, Stage.REGISTERED)
+            await self.lifecycle.unfenced.wait()
+            self._start_parts(group, Stage.UNFENCED)
             await self._coordination.producer_ids.allocate_above(
                 highest_producer_id(self.replicas), self.metadata.image.next_producer_id
             )
-            await apply_tls_configs(self._base.configuration, self.metadata)
+            await apply_tls_configs(base.configuration, self.metadata)
             while not self._is_listed():  # the feed may lag behind the heartbeat's reply
                 await self.metadata.changed()
             self.listeners.listen()
-            group.create_task(self.listeners.accept())
-            group.create_task(serve_added_listeners(self.listeners, self._base.configuration, self.metadata))
+            self._start_parts(group, Stage.SERVING)
             started()
 
-    async def _scrub(self) -> None:
-        while True:
-            await self._maintenance.scrubber.run()  # returns after the failure of a log directory
-            await asyncio.sleep(POLL_INTERVAL)
-
-    async def _report_sizes(self) -> None:
-        base = self._base
-        await report_sizes(base.replicas, base.metadata, base.controller, base.configuration, base.turns)
-
-    async def _tidy_directories(self) -> None:
-        directories = self._base.directories
-        directories.reserve.keep_ballast()
-        await spread(directories.shortened.forget_steps(directories.states.tolerating), self._base.clock)
-        await spread(directories.stray_steps(), self._base.clock)
-        await self._maintenance.moves.run()
+    def _start_parts(self, group: asyncio.TaskGroup, stage: Stage) -> None:
+        for part in self.parts:
+            if part.runs_from is stage:
+                group.create_task(part.run())
 
     async def leave(self, timeout: float) -> bool:
         """Move the leaderships away before stopping. Returns whether they moved in time."""
-        return await self._membership.lifecycle.leave(timeout, self._is_abandoned)
+        return await self.lifecycle.leave(timeout, self._is_abandoned)
 
     async def let_others_leave(self, timeout: float) -> None:
         """Wait for the brokers that shut down at the same time. They may need this node's vote."""
@@ -576,17 +498,8 @@ class BrokerServer:
 
     async def close(self) -> None:
         """Stop serving and close every log cleanly. Call it after `run` has been cancelled."""
-        await self.context.shares.close()  # first, or each closed connection would count as a lost worker
-        await self.listeners.close()
-        self.context.quotas.connection_rates.close()
-        self.context.rights.audit.flush()
-        self.groups.runtime.close()
-        self.transactions.coordinator.close()
-        await self._base.broker_links.close()
-        if allows(self.metadata.image, Level.QUEUES):
-            self._base.directories.prepare_summaries(self.replicas)
-        await self._maintenance.durability.sync_for_stop()
-        self._base.directories.close(self.replicas, self._registered_epoch)
+        for part in reversed(self.parts):
+            await part.close()
 
     # -- events -----------------------------------------------------------------------------------
 
@@ -597,8 +510,8 @@ class BrokerServer:
 
     def _apply_latest(self) -> None:
         # Metadata about this broker from before its registration describe an earlier incarnation.
-        image = self._latest
-        if image is None or self._registered_epoch < 0 or image.offset < self._registered_epoch:
+        image, epoch = self._latest, self.controller.broker_epoch
+        if image is None or epoch < 0 or image.offset < epoch:
             return
         if not self._base.directories.memory.accepts(image):
             self._base.on_failure(other_metadata(self._base.identity.node_id))
@@ -611,45 +524,28 @@ class BrokerServer:
         self._replication.changes.take(image)
 
     def _roles_changed(self) -> None:
-        self.groups.runtime.reconcile()
-        self.transactions.coordinator.reconcile()
-        self.context.shares.roles_changed()
-        if self.replicas.leaderless.has_due_reports:
-            self._membership.lifecycle.nudge()
+        for part in self.parts:
+            part.roles_changed()
 
     def _publish(self, image: MetadataImage) -> None:
-        """Publish an image to clients, handlers and coordinators."""
-        first = self.metadata.image.offset < self._registered_epoch
+        """Publish an image to clients, handlers and parts."""
         delta = MetadataDelta(self.metadata.image, image)
         self.metadata.publish(image)
-        self.context.quotas.update(image.client_quotas)
-        check_stored_acls(self.context.rights.control, delta)
-        self.groups.metadata_changed(delta)
-        self._membership.full_disks.metadata_changed(delta)
-        self._coordination.growth.metadata_changed(image)
-        if image.configs is not delta.old.configs:
-            self._maintenance.cleaner.configs_changed()
-        self.context.shares.metadata_changed(delta)
+        for part in self.parts:
+            part.metadata_changed(delta)
         for observer in self.on_published:
             observer(delta)
-        if any(new and new.state is BrokerState.SHUTTING_DOWN for _, new in delta.brokers.values()):
-            self._membership.lifecycle.nudge()  # that broker waits until all have applied its handover
-        if first:
-            self._membership.lifecycle.shortened_logs = self._base.directories.shortened.take()
-            self._membership.lifecycle.unknown_leader_epoch = unknown_leader_epoch(self.replicas, image)
-            self._membership.lifecycle.nudge()
 
     def _leader_changed(self, leader_id: int | None) -> None:
         self.controller.note_leader(leader_id)
         if leader_id is not None:
-            self._membership.lifecycle.nudge()
+            self.lifecycle.nudge()
 
     def _controller_replied(self, leader_id: int) -> None:
         self._feed.prefer(leader_id)
 
-    def _controller_connected(self) -> None:
-        # The controller counts a link as broken until the next heartbeat, and its grace time is short.
-        self._membership.lifecycle.nudge()
+    def _nudge(self) -> None:
+        self.lifecycle.nudge()
 
     async def _find_spared(self) -> SparedRecords:
         return await self.context.shares.leader.resume_dead_letters()
@@ -667,17 +563,17 @@ class BrokerServer:
         self._replication.followers.changed(fetcher)
 
     def _stalled(self, seconds: float) -> None:
-        self._events.warning("disk.stalled", seconds=round(seconds, 2))
-        self._membership.lifecycle.nudge()
+        Events("broker").warning("disk.stalled", seconds=round(seconds, 2))
+        self.lifecycle.nudge()
 
     def _tick(self) -> None:
         now = self._base.clock.monotonic()
         self._base.stalls.check(now)
         self._directory_watch.check(now)
         was_cut_off = self.replicas.is_cut_off
-        self._membership.contact.tick(now)
+        self._liveness.contact.tick(now)
         if self.replicas.is_cut_off != was_cut_off:
             self._roles_changed()
         self._replication.changes.request_deadline_check(now)
-        if self.replicas.postponed and self._membership.full_disks.has_room:
+        if self.replicas.postponed and self._liveness.full_disks.has_room:
             self._replication.changes.open_postponed()

@@ -3,14 +3,14 @@
 A part subclasses `Part`, and overrides the methods that it needs. A part gets its collaborators and callbacks
 as arguments of its constructor. A part stands in one list, `BrokerServer.parts`.
 
-A part stands in that list after the parts on which it relies. The broker calls each method in the order of
-the list, so a part finds those parts up to date. Only `close` goes backwards, so that they are still open.
+The broker calls each method in the order of the list, but `close` backwards. So a part that stands later
+sees an image after the earlier parts, and closes while they are still open. A new part usually stands last.
 """
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from enum import Enum, auto
-from typing import ClassVar
 
 from kraft.server.transport.server.handlers import Handlers
 from metadata.delta import MetadataDelta
@@ -32,11 +32,14 @@ class Stage(Enum):
 class Part:
     """A part of the broker. Each method does nothing unless the part overrides the method."""
 
-    runs_from: ClassVar[Stage] = Stage.REGISTERED
+    runs_from: Stage = Stage.REGISTERED
     """The stage at which the broker starts `run`."""
 
     def register(self, handlers: Handlers) -> None:
-        """Register the handlers of other brokers' calls. Only registered brokers reach those handlers."""
+        """Register the handlers for other brokers.
+
+        Only registered brokers reach the handler of a call. Other kinds of handler check their senders.
+        """
 
     async def run(self) -> None:
         """Work in a task of the part's own, until done or cancelled. An exception stops the node."""
@@ -49,3 +52,15 @@ class Part:
 
     async def close(self) -> None:
         """Finish at a clean stop, after `run` was cancelled. After a failure the broker closes no part."""
+
+
+class Job(Part):
+    """A part that only runs `work`."""
+
+    def __init__(self, runs_from: Stage, work: Callable[[], Awaitable[None]]) -> None:
+        self.runs_from = runs_from
+        self._work = work
+
+    async def run(self) -> None:
+        """See `Part`."""
+        await self._work()

@@ -81,14 +81,7 @@ class QuorumMember:
         self.service: ControllerService = ControllerService(
             controller, clock, rng, lambda: self.driver, self._support
         )
-        events = DriverEvents(
-            self.service,
-            self._reschedule,
-            self._follow_addresses,
-            self._voters_changed,
-            _log_refusal,
-            on_failure,
-        )
+        events = self._driver_events(on_failure)
         self.driver = QuorumDriver(setup.quorum, self._store, events, self.links, setup.disk, now, rng)
         _check_addresses(setup, self.driver.voters)
         self.service.observe(self._note_level)
@@ -119,6 +112,16 @@ class QuorumMember:
         self._timer: asyncio.TimerHandle | None = None
         self._fires_at = math.inf
         self._loop = asyncio.get_running_loop()
+
+    def _driver_events(self, on_failure: Callable[[BaseException], None]) -> DriverEvents:
+        return DriverEvents(
+            self.service,
+            self._reschedule,
+            self._follow_addresses,
+            self._voters_changed,
+            _log_refusal,
+            on_failure,
+        )
 
     def _support(self) -> ControllerSupport:
         return self._levels.support()

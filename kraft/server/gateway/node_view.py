@@ -30,7 +30,8 @@ class LocalClusterView:
         if isinstance(role, QuorumMember):
             role.service.observe(self._changed)
         else:
-            role.metadata.on_publish = role.controller.on_leader = self._changed
+            role.on_published.append(lambda _delta: self._changed())
+            role.controller.on_leader.append(self._changed)
 
     def listener_protocols(self) -> dict[str, str]:
         """The protocols of the active brokers' listeners, in the order of the first broker."""

@@ -76,7 +76,7 @@ class Keeper:
             own, broker.controller, self._current_token, self._grant, server.failures.add, audit
         )
         server.routes.add("POST", JOIN_PATH, admission.handle, PROBES)  # the exchange has its own encryption
-        broker.lifecycle.on_unregistered = self._stop_if_removed
+        broker.lifecycle.on_unregistered.append(self._stop_if_removed)
         broker.lifecycle.removal_advice = (
             f"node {config.node_id} was removed from the cluster. To add this machine again, empty "
             f"{' and '.join(dict.fromkeys((config.metadata_dir, *config.log_dirs)))}, "

@@ -8,7 +8,7 @@ from uuid import UUID
 
 from kraft.process.clock import SystemClock
 from kraft.server.broker.cluster.controller_client import ControllerClient
-from kraft.server.broker.cluster.lifecycle import BrokerLifecycle, HeartbeatSettings
+from kraft.server.broker.cluster.lifecycle import BrokerLifecycle, HeartbeatSettings, HeartbeatSources
 from kraft.server.transport import CallResult, NodeServer, Peer
 from metadata.calls import COMMAND_PREFIX
 from metadata.controller.commands.all_commands import RegisterBroker, RegisterBrokerReply
@@ -38,8 +38,7 @@ async def test_a_registration_is_retried_after_a_controller_error() -> None:
             1,
             channel,
             HeartbeatSettings(1.0, 10.0),
-            lambda: 0,
-            lambda: False,
+            HeartbeatSources(lambda: 0, lambda: False, tuple),
             LeaderlessReplicas(),
             SystemClock(),
         )

@@ -21,6 +21,8 @@ from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
 from logstore.recovery.repair import repairing
 from logstore.steps import Aside, LogSteps, run
+from metadata.delta import MetadataDelta
+from metadata.image import ConfigsImage, MetadataImage
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
@@ -366,7 +368,7 @@ async def test_a_shortened_backoff_ends_the_running_pause() -> None:
         await asyncio.sleep(0)  # the cleaner finds no log
         partition = broker.host("t")
         broker.settings = SETTINGS
-        broker.cleaner.configs_changed()
+        broker.cleaner.metadata_changed(MetadataDelta(MetadataImage(), MetadataImage(configs=ConfigsImage())))
         await broker.cleaned()
     assert partition.log.compaction.cleaned_to == 9
 

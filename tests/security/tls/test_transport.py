@@ -21,7 +21,7 @@ from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.connection_quota import ConnectionQuota
 from kraft.server.broker.network.flow_control import Pause
-from kraft.server.broker.network.listener import Listeners
+from kraft.server.broker.network.listener import Listeners, ListenerSecurity
 from kraft.server.broker.network.outgoing import PIECE, ResponsePart
 from kraft.server.security.audit import AuditLog
 from kraft.server.security.tls.node_tls import NodeTls
@@ -63,8 +63,12 @@ async def serving(
     directory: Path, handler: Handler, connections: int = 100
 ) -> AsyncIterator[tuple[Listeners, int]]:
     config = tls_config(directory, {})
-    listeners = Listeners(handler, ConnectionLimits(), lambda _: ConnectionQuota(total=connections))
-    listeners.secure(config.network.protocols, NodeTls(config), AuditLog(["logins"], 100, time.monotonic))
+    security = ListenerSecurity(
+        config.network.protocols, NodeTls(config), AuditLog(["logins"], 100, time.monotonic)
+    )
+    listeners = Listeners(
+        handler, ConnectionLimits(), lambda _: ConnectionQuota(total=connections), security=security
+    )
     port = await listeners.bind("SSL", HOST, 0)
     listeners.listen()
     accepting = asyncio.create_task(listeners.accept())

@@ -14,6 +14,7 @@ from functools import partial
 from typing import Any
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.server.broker.part import Part
 from kraft.server.transport.client.client import MakePeer, Peer
 from kraft.server.transport.errors import PeerTimeout, PeerUnavailable
 from kraft.server.transport.messages import CallResult
@@ -26,7 +27,7 @@ PING_TIMEOUT = 0.1
 """Seconds to wait for a ping. A broker with an open link is slow or paused, and is not suspected."""
 
 
-class BrokerLinks:
+class BrokerLinks(Part):
     """Keeps a link to each other registered broker. A lost link raises suspicion for `suspicion` seconds."""
 
     def __init__(

@@ -65,7 +65,7 @@ class ControllerClient:
         self._permits = asyncio.Semaphore(MAX_FORWARDED)
         self._on_active = on_active
         """Called with the active controller's id after each of its replies."""
-        self.on_leader: Callable[[], None] = lambda: None
+        self.on_leader: list[Callable[[], None]] = []
         """Called after each hint about the active controller."""
 
     async def call(self, command: Command, timeout: float) -> Reply:
@@ -190,7 +190,8 @@ class ControllerClient:
         """Record a hint about the active controller."""
         if leader_id in self.peers:
             self.leader_id = leader_id
-            self.on_leader()
+            for observer in self.on_leader:
+                observer()
 
     def _candidates(self) -> list[Peer]:
         """The reachable controllers: the presumed leader first, the silent controller last.

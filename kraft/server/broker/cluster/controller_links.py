@@ -50,20 +50,30 @@ class VoterFile:
             Events("broker").warning("controllers.file_failed", path=self._path, reason=error.reason)
 
 
+class Controllers(msgspec.Struct, frozen=True):
+    """How a broker finds the controllers."""
+
+    addresses: Addresses
+    file: VoterFile | None = None
+    search: Callable[[], Awaitable[Addresses]] | None = None
+    """Asks the configured addresses for the voters, until cancelled."""
+
+
 class ControllerLinks:
     """The links of the broker `node_id`. The link to a controller on the same node always stays."""
 
     def __init__(
-        self, node_id: int, controllers: Addresses, make_peer: MakePeer, on_connected: Callable[[], None]
+        self, node_id: int, controllers: Controllers, make_peer: MakePeer, on_connected: Callable[[], None]
     ) -> None:
         self._node_id = node_id
         self._make_peer = make_peer
         self._on_connected = on_connected
-        self.peers = {peer_id: self._link_to(peer_id, address) for peer_id, address in controllers.items()}
+        self.peers = {
+            peer_id: self._link_to(peer_id, address) for peer_id, address in controllers.addresses.items()
+        }
         """Changes in place."""
-        self.file: VoterFile | None = None
-        self.search: Callable[[], Awaitable[Addresses]] | None = None
-        """Asks the configured addresses for the voters, until cancelled."""
+        self._file = controllers.file
+        self._search = controllers.search
         self._voters: Addresses = {}
         """The active controller's last list."""
         self._retired: list[Peer] = []
@@ -101,21 +111,21 @@ class ControllerLinks:
         """Store changes, and search for lost controllers. `silence` returns the seconds without a reply."""
         while True:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(None if self.search is None else SEARCH_AFTER):
+                async with asyncio.timeout(None if self._search is None else SEARCH_AFTER):
                     await self._changed.wait()
             if self._changed.is_set():
                 self._changed.clear()
                 await self._close_retired()
                 await self._store()
-            elif self.search is not None and silence() >= SEARCH_AFTER:
+            elif self._search is not None and silence() >= SEARCH_AFTER:
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(SEARCH_AFTER):
-                        self.follow(await self.search(), False)
+                        self.follow(await self._search(), False)
 
     async def _store(self) -> None:
         known = {peer_id: peer.address for peer_id, peer in sorted(self.peers.items())}
-        if self.file is not None and known != self.file.read():
-            await self.file.write(known)
+        if self._file is not None and known != self._file.read():
+            await self._file.write(known)
             self._events.info("controllers.changed", voters=",".join(map(str, known)))
 
     async def _close_retired(self) -> None:

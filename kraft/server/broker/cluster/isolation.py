@@ -21,10 +21,12 @@ from kraft.server.broker.cluster.broker_links import PING
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.metadata.cache import MetadataCache
+from kraft.server.broker.part import Part
 from kraft.server.broker.replication.fetch_server import FetchServer
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
+from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
 from metadata.machines import machine_of
 
@@ -40,7 +42,7 @@ def isolation_timeout(configuration: BrokerConfiguration) -> float:
     return configuration.seconds("broker.session.timeout.ms")
 
 
-class Isolation:
+class Isolation(Part):
     """Compares the last contact with `timeout`. Times are monotonic seconds."""
 
     def __init__(
@@ -51,7 +53,9 @@ class Isolation:
         fetches: FetchServer,
         metadata: MetadataCache,
         peer_of: Callable[[int], Peer | None],
+        monotonic: Callable[[], float],
     ) -> None:
+        self._monotonic = monotonic
         self._local_id = local_id
         self._timeout = timeout
         self._controller = controller
@@ -102,11 +106,17 @@ class Isolation:
         latest_first = sorted(latest.values(), reverse=True)
         return max(replied_at, latest_first[len(latest_first) // 2])
 
-    async def run(self, monotonic: Callable[[], float]) -> None:
+    def register(self, handlers: Handlers) -> None:
+        """See `Part`."""
+        handlers.handle(PING, self.answer)
+
+    async def run(self) -> None:
         """Ask the other brokers while no controller replies, until cancelled."""
         while True:
             await self._in_doubt.wait()
-            await asyncio.gather(*(self._ask(each, monotonic()) for each in self._metadata.image.brokers))
+            await asyncio.gather(
+                *(self._ask(each, self._monotonic()) for each in self._metadata.image.brokers)
+            )
             await asyncio.sleep(self._timeout * _ASK_AGAIN_AFTER)
             self._in_doubt.clear()
 

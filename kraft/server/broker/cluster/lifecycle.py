@@ -63,28 +63,31 @@ _CONTROLLER_ERRORS = frozenset({ErrorCode.REQUEST_TIMED_OUT, ErrorCode.UNKNOWN_S
 """Errors of the controller itself. The broker retries them, although clients would not."""
 
 
-class BrokerLifecycle:
-    """Registers and sends heartbeats.
+class HeartbeatSources(msgspec.Struct, frozen=True):
+    """Asked for each heartbeat."""
 
-    `metadata_offset` returns the applied metadata offset; `limps` returns whether the disk has stalled
-    recently.
-    """
+    metadata_offset: Callable[[], int]
+    limps: Callable[[], bool]
+    """Whether the disk has stalled recently."""
+    disk_use: Callable[[], tuple[DiskUse, ...]]
+
+
+class BrokerLifecycle:
+    """Registers and sends heartbeats."""
 
     def __init__(
         self,
         broker_id: int,
         controller: ControllerClient,
         settings: HeartbeatSettings,
-        metadata_offset: Callable[[], int],
-        limps: Callable[[], bool],
+        sources: HeartbeatSources,
         leaderless: LeaderlessReplicas,
         clock: Clock,
     ) -> None:
         self._broker_id = broker_id
         self._controller = controller
         self._settings = settings
-        self._metadata_offset = metadata_offset
-        self._limps = limps
+        self._sources = sources
         self._leaderless = leaderless
         self._clock = clock
         self._is_older_copy = False
@@ -97,12 +100,10 @@ class BrokerLifecycle:
         """Sent with each heartbeat; see `BrokerHeartbeat`."""
         self.unreachable: tuple[int, ...] = ()
         """Sent with each heartbeat; see `BrokerHeartbeat`."""
-        self.disk_use: Callable[[], tuple[DiskUse, ...]] = tuple
-        """Called for each heartbeat."""
         self.unreachable_from: tuple[int, ...] = ()
         """From the last reply; see `BrokerHeartbeatReply`."""
         self._log_dirs_report: LogDirsReport | None = None
-        self.on_unregistered: Callable[[], None] = lambda: None
+        self.on_unregistered: list[Callable[[], None]] = []
         """Called each time that the controller refuses an unregistered broker. May raise to stop the node."""
         self.removal_advice = ""
         """What an unregistered broker says in place of the controller's advice, if anything."""
@@ -122,7 +123,8 @@ class BrokerLifecycle:
                 if (error.message or "").startswith(COPIED):
                     raise CopiedNodeError(error.message) from None
                 if unregistered := error.code is ErrorCode.BROKER_ID_NOT_REGISTERED:
-                    self.on_unregistered()
+                    for observer in self.on_unregistered:
+                        observer()
                 if waits_for is not error.code:
                     waits_for = error.code
                     self._log_or_raise(error)
@@ -204,13 +206,13 @@ class BrokerLifecycle:
         heartbeat = BrokerHeartbeat(
             self._broker_id,
             self._controller.broker_epoch,
-            self._metadata_offset(),
+            self._sources.metadata_offset(),
             want_shutdown=self._wants_shutdown,
-            limps=self._limps(),
+            limps=self._sources.limps(),
             unknown_leader_epoch=self.unknown_leader_epoch,
             shortened_logs=self.shortened_logs,
             unreachable=self.unreachable,
-            disks=self.disk_use(),
+            disks=self._sources.disk_use(),
             log_dirs_report=self._log_dirs_report,
             log_ends=log_ends,
             is_older_copy=self._is_older_copy and bool(log_ends),

@@ -17,6 +17,7 @@ from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.coordination.internal_topics import Wanted, wanted_topics
 from kraft.server.broker.metadata.cache import MetadataCache
+from kraft.server.broker.part import Part
 from metadata.autopilot.settings import GROWN_REPLICAS, is_enabled
 from metadata.controller.commands.all_commands import (
     AlterConfigsResource,
@@ -34,6 +35,7 @@ from metadata.controller.commands.partition_commands import (
     Reassignment,
     ReassignmentResult,
 )
+from metadata.delta import MetadataDelta
 from metadata.image import MetadataImage, TopicImage
 from metadata.machines import machines_of
 from metadata.new_replicas import takes_new_replicas
@@ -46,7 +48,7 @@ TIMEOUT = 5.0
 MIN_ISR = "min.insync.replicas"
 
 
-class InternalTopicGrowth:
+class InternalTopicGrowth(Part):
     """Sends the next command to the controller whenever the metadata allow an internal topic to grow."""
 
     def __init__(
@@ -63,8 +65,11 @@ class InternalTopicGrowth:
         self._due = asyncio.Event()
         self._events = Events("broker")
 
-    def metadata_changed(self, image: MetadataImage) -> None:
+    def metadata_changed(self, delta: MetadataDelta) -> None:
         """Check a newly published image."""
+        self._check(delta.new)
+
+    def _check(self, image: MetadataImage) -> None:
         if self._next(image) is not None:
             self._due.set()
 
@@ -75,7 +80,7 @@ class InternalTopicGrowth:
             self._due.clear()
             await self._send_next()
             await asyncio.sleep(PAUSE)
-            self.metadata_changed(self._metadata.image)  # a rejected command produces no new image
+            self._check(self._metadata.image)  # a rejected command produces no new image
 
     async def _send_next(self) -> None:
         due = self._next(self._metadata.image)

@@ -14,6 +14,7 @@ from kraft.process.events import Events
 from kraft.server.config.cordons import ALL_DIRECTORIES, directory_named
 from logstore.disk.failures import is_disk_failure
 from logstore.disk.storage import StorageError
+from metadata.image import TopicsImage
 
 
 class AmbiguousLogError(StorageError):
@@ -46,6 +47,7 @@ class DirectoryStates:
         """Whether the cluster's level allows offline directories and moves."""
         self.on_offline: list[Callable[[str], None]] = []
         self._vital = vital
+        self._node_id, self._topics = -1, TopicsImage()
         self._events = Events("log")
         for path, reason in (unusable or {}).items():
             self._take_offline(path, reason)
@@ -53,6 +55,18 @@ class DirectoryStates:
     def named(self, name: str) -> str | None:
         """The directory that a client or a setting calls `name`, or None."""
         return directory_named(name, self.paths)
+
+    def follow(self, node_id: int, topics: TopicsImage) -> None:
+        """Take the newest topics, before the replicas of the broker `node_id` get them."""
+        self._node_id, self._topics = node_id, topics
+
+    def tied_to(self, topic_id: UUID, index: int) -> Collection[str] | None:
+        """The directories in which a replica's log counts (see `reported_logs`); None for all."""
+        partition = self._topics.partition(topic_id.bytes, index)
+        for member in () if partition is None else partition.former_isr:
+            if member.broker_id == self._node_id and member.log_dirs:
+                return [path for path, each in self.ids.items() if each in member.log_dirs]
+        return None
 
     def cordon(self, names: Iterable[str]) -> None:
         """Apply a value of `cordoned.log.dirs`. Names that have left `log.dirs` are ignored."""

@@ -54,12 +54,12 @@ class DirectoryWatch:
         self._image = EMPTY_IMAGE
         self._report: LogDirsReport | None = None
         self._unconfirmed_since: float | None = None
-        directories.on_offline_logs = self._logs_went_offline
-        directories.tied_to = self._tied_to
+        directories.on_offline_logs.append(self._logs_went_offline)
 
     def metadata_changed(self, image: MetadataImage) -> None:
         """Follow an image of this incarnation, before the replicas get the image. Raises StorageError."""
         before, self._image = self._image, image
+        self._states.follow(self._node_id, image.topics)
         if image.features is not before.features:
             self._states.may_go_offline = allows(image, Level.SELF_MANAGEMENT)
             for path, reason in () if self._states.may_go_offline else self._states.offline.items():
@@ -115,11 +115,3 @@ class DirectoryWatch:
             else:
                 unconfirmed.append(OfflineReplica(UUID(bytes=key[0]), key[1], partition.leader_epoch))
         return tuple(unconfirmed)
-
-    def _tied_to(self, topic_id: UUID, index: int) -> Collection[str] | None:
-        """See `LogDirectories.tied_to`."""
-        partition = self._image.topics.partition(topic_id.bytes, index)
-        for member in () if partition is None else partition.former_isr:
-            if member.broker_id == self._node_id and member.log_dirs:
-                return [path for path, each in self._states.ids.items() if each in member.log_dirs]
-        return None

@@ -17,6 +17,7 @@ from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.disks.log_directories import Deleted, LogDirectories
 from kraft.server.broker.disks.log_syncs import LogSyncs
+from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.budgets import LOGS_PER_INTERVAL, LOGS_PER_STEP
 from kraft.server.stepping.disk_threads import in_disk_thread
 from kraft.server.stepping.pace import in_turns
@@ -55,8 +56,10 @@ class SparedRecords(msgspec.Struct, frozen=True):
     """False if other logs may have such records too. Retention then waits, except on a nearly full disk."""
 
 
-class Durability:
+class Durability(Part):
     """Runs a broker's background syncs, checkpoints and deletions."""
+
+    runs_from = Stage.STARTED
 
     def __init__(
         self,

@@ -10,6 +10,7 @@ from uuid import UUID
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.reserve import RESERVE_KEY
+from kraft.server.broker.part import Part, Stage
 from metadata.delta import MetadataDelta
 from metadata.disk_use import DiskUse
 from metadata.image import INTERNAL_TOPICS
@@ -20,11 +21,13 @@ REVIEW_INTERVAL: Final = 1.0
 """Seconds between reviews while a directory is full. Logs may move, and the feature level may rise."""
 
 
-class FullDisks:
+class FullDisks(Part):
     """Applies the measurements of `directories.reserve`. `ids` are the ids of the log directories.
 
     `on_change` is called when a directory has become full, or has room again.
     """
+
+    runs_from = Stage.STARTED
 
     def __init__(
         self,

@@ -18,10 +18,12 @@ from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.disks.log_directories import LogDirectories
+from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.budgets import BACKGROUND_PAUSE, CLEANER_LOGS_PER_STEP
 from kraft.server.stepping.spread import spread
 from logstore.compaction.compaction import CleaningAborted
 from logstore.disk.storage import StorageError, StorageFullError
+from metadata.delta import MetadataDelta
 from metadata.image import MetadataImage
 from replication.missed_purges import purge_limit
 from replication.partition import LocalReplica
@@ -55,11 +57,13 @@ class CleanerSettings(msgspec.Struct, frozen=True):
         )
 
 
-class LogCleaner:
+class LogCleaner(Part):
     """Cleans one log at a time, in rounds. A round serves each due log once, the dirtiest first.
 
     `settings` returns the current settings; `sync` makes logs durable.
     """
+
+    runs_from = Stage.STARTED
 
     def __init__(
         self,
@@ -85,9 +89,10 @@ class LogCleaner:
         self._configured = asyncio.Event()
         self._events = Events("log")
 
-    def configs_changed(self) -> None:
+    def metadata_changed(self, delta: MetadataDelta) -> None:
         """Let a changed `log.cleaner.backoff.ms` apply to the current pause."""
-        self._configured.set()
+        if delta.new.configs is not delta.old.configs:
+            self._configured.set()
 
     async def run(self) -> None:
         """Run until cancelled, or until a disk fails that the broker cannot do without."""

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import contextlib
 import math
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cache, partial
 from itertools import chain
 from typing import NamedTuple, TypeVar
@@ -107,10 +107,8 @@ class LogDirectories:
         self.states = states or DirectoryStates(paths)
         self.offline_logs: dict[TopicIdPartition, None] = {}
         """The logs that have gone offline, until the metadata say so."""
-        self.on_offline_logs: Callable[[], None] = lambda: None
+        self.on_offline_logs: list[Callable[[], None]] = []
         """Called after each failure that the broker survives."""
-        self.tied_to: Callable[[UUID, int], Collection[str] | None] = lambda _topic_id, _index: None
-        """Returns the directories in which a replica's log counts (see `reported_logs`); None for all."""
         self._storage = storage
         self._clock = clock
         self._events = Events("log")
@@ -215,7 +213,7 @@ class LogDirectories:
             if existed and not self._has_log(topic, topic_id, index):
                 break
         self.offline_logs[topic_id.bytes, index] = None
-        self.on_offline_logs()
+        self._report_offline_logs()
         raise OfflineLogError
 
     def _has_log(self, topic: str, topic_id: UUID, index: int) -> bool:
@@ -348,7 +346,7 @@ class LogDirectories:
         """The replica's log among the logs of its name, or None."""
         logs = [each for each in self._found[name] if topic_id in each.ids]
         if len(logs) > 1:
-            tied = self.tied_to(topic_id, int(name.rpartition("-")[2]))
+            tied = self.states.tied_to(topic_id, int(name.rpartition("-")[2]))
             return choose_log(self._storage, name, logs, tied or ())
         return logs[0] if logs else None
 
@@ -537,7 +535,11 @@ class LogDirectories:
         for key, live in tuple(self._live.items()):
             if parent_of(live.log.directory) == path:
                 self._take_offline(key, self.states.offline[path])
-        self.on_offline_logs()
+        self._report_offline_logs()
+
+    def _report_offline_logs(self) -> None:
+        for observer in self.on_offline_logs:
+            observer()
 
     def _take_offline(self, key: tuple[str, int], reason: str) -> None:
         topic_id, log = self._live.pop(key)
@@ -579,7 +581,7 @@ class LogDirectories:
         except StorageError as error:
             self.futures.note_failed_swap(replica, parent_of(old), target)
             self._take_offline(key, str(error))
-            self.on_offline_logs()
+            self._report_offline_logs()
             raise
         self._deleted[None, remains] = self._clock.monotonic() + log.config.file_delete_delay_ms / 1000
         self._unsynced.pop(old, None)

@@ -155,7 +155,7 @@ class LogMoves:
 
     def _may_count_in(self, replica: LocalReplica, target: str) -> bool:
         """Whether the replica's log would count in `target`. If not, the replica must join the ISR first."""
-        tied = self._directories.tied_to(UUID(bytes=replica.key[0]), replica.index)
+        tied = self._states.tied_to(UUID(bytes=replica.key[0]), replica.index)
         return tied is None or target in tied
 
     def _end(self, move: _Move) -> None:

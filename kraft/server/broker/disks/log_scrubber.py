@@ -22,6 +22,7 @@ from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.metadata.cache import MetadataCache
+from kraft.server.broker.part import Part, Stage
 from kraft.server.broker.replication.replica_copies import COPY, CopyReply, CopyRequest
 from kraft.server.stepping.budgets import LOGS_PER_INTERVAL, LOGS_PER_STEP
 from kraft.server.stepping.spread import spread
@@ -69,11 +70,13 @@ class ScrubberSettings(msgspec.Struct, frozen=True):
         )
 
 
-class LogScrubber:
+class LogScrubber(Part):
     """Repairs one log at a time, and verifies one segment at a time beside the repairs. Logs take turns.
 
     `on_repaired` is called with each repaired log.
     """
+
+    runs_from = Stage.STARTED
 
     def __init__(
         self,
@@ -108,7 +111,12 @@ class LogScrubber:
         self._events = Events("log")
 
     async def run(self) -> None:
-        """Run until cancelled, or until the disk fails."""
+        """Run until cancelled. Begin again after the failure of a log directory."""
+        while True:
+            await self._run_until_failure()
+            await asyncio.sleep(POLL_INTERVAL)
+
+    async def _run_until_failure(self) -> None:
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._verify())

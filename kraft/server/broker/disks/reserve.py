@@ -59,9 +59,15 @@ class Volume:
         """Less than three reserves are free, so deleted files are removed at once."""
         self.has_run_out = False
         """A write has found no space since the last measurement. Any thread may set this."""
-        self.wake: Callable[[], object] = lambda: None
-        """Starts the next measurement. Any thread may call."""
+        self.watcher: tuple[asyncio.AbstractEventLoop, asyncio.Event] | None = None
+        """The event loop of the measuring task, and the event for which that task waits."""
         self._full_until = float("-inf")
+
+    def wake(self) -> None:
+        """Start the next measurement. Any thread may call."""
+        if self.watcher is not None:
+            loop, woken = self.watcher
+            loop.call_soon_threadsafe(woken.set)
 
     def take(self, total: int, free: int, setting: int, now: float) -> None:
         """Take a measurement. Writes resume at a quarter above the reserve, so that they do not stutter."""
@@ -152,7 +158,7 @@ class DiskReserve:
 
     async def _watch(self, volume: Volume) -> None:
         loop, woken = asyncio.get_running_loop(), asyncio.Event()
-        volume.wake = partial(loop.call_soon_threadsafe, woken.set)
+        volume.watcher = loop, woken
         self._take(volume, *self._measure(volume, None))  # a new directory was missing at first
         while True:
             woken.clear()

@@ -19,6 +19,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.coordination.listing import listing
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeWorld
 from kraft.server.broker.groups.group_log import GroupLog
+from kraft.server.broker.part import Part
 from metadata.configs.share_settings import ShareSettings
 from metadata.delta import MetadataDelta
 from metadata.image import CONSUMER_OFFSETS, TopicsImage
@@ -40,7 +41,7 @@ class GroupLookups(NamedTuple):
     group_version: Callable[[], int] = lambda: 1
 
 
-class GroupCoordinator:
+class GroupCoordinator(Part):
     """Coordinates groups.
 
     `partition_count` returns the size of `__consumer_offsets`, 0 before its creation.
@@ -148,6 +149,18 @@ class GroupCoordinator:
             pass
 
     # -- metadata and shards ----------------------------------------------------------------------
+
+    async def run(self) -> None:
+        """Coordinate, until cancelled."""
+        await self.runtime.run()
+
+    def roles_changed(self) -> None:
+        """Load and unload shards."""
+        self.runtime.reconcile()
+
+    async def close(self) -> None:
+        """Unload all shards."""
+        self.runtime.close()
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
         """Apply a metadata change.

@@ -14,14 +14,12 @@ class MetadataCache:
     def __init__(self) -> None:
         self.image: MetadataImage = EMPTY_IMAGE
         self._changed = asyncio.Event()
-        self.on_publish: Callable[[], None] = lambda: None
 
     def publish(self, image: MetadataImage) -> None:
         """Publish `image` to clients."""
         self.image = image
         changed, self._changed = self._changed, asyncio.Event()
         changed.set()
-        self.on_publish()
 
     async def changed(self) -> None:
         """Wait for the next image."""

@@ -13,6 +13,7 @@ from kafkawire.errors import KafkaError
 from kraft.process.events import Events
 from kraft.server.broker.cluster.controller_links import Addresses
 from kraft.server.broker.cluster.lifecycle import BrokerSupersededError
+from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.budgets import METADATA_BYTES_PER_STEP
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerError
@@ -29,11 +30,13 @@ class _ListedVoters(msgspec.Struct, frozen=True):
     voters: tuple[tuple[int, str, int], ...]
 
 
-class MetadataFeed:
+class MetadataFeed(Part):
     """Passes each new image to `publisher`, and calls `on_leader` when the active controller changes.
 
     `on_voters` gets the voters of a dynamic quorum, and whether the active controller has named them.
     """
+
+    runs_from = Stage.STARTED
 
     def __init__(
         self,

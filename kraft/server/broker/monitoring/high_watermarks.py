@@ -8,6 +8,7 @@ from typing import Final
 
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.server.broker.part import Part
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
@@ -25,7 +26,7 @@ OffsetRange = tuple[int, int]
 """A partition's log start and high watermark."""
 
 
-class HighWatermarks:
+class HighWatermarks(Part):
     """Both ends of the calls OFFSET_RANGES and HIGH_WATERMARKS. `peer` returns the link to a broker."""
 
     def __init__(self, replicas: Replicas, peer: Callable[[int], Peer | None]) -> None:

@@ -53,6 +53,18 @@ class _Bound(NamedTuple):
     socket: socket.socket
 
 
+class ListenerSecurity(NamedTuple):
+    """The protocols of the file's listeners, the source of certificates, the log of refusals, and SASL."""
+
+    protocols: Mapping[str, SecurityProtocol] = {}
+    tls: NodeTls | None = None
+    audit: AuditLog | None = None
+    logins: Logins | None = None
+
+
+_PLAINTEXT: Final = ListenerSecurity()
+
+
 class Listeners:
     """The listening sockets. `quota` is called for each new connection.
 
@@ -67,6 +79,7 @@ class Listeners:
         quota: Callable[[str], ConnectionQuota] = lambda _: UNLIMITED,
         now: Callable[[], float] = SystemClock.monotonic,
         within_rate: Callable[[socket.socket, str], bool] = lambda *_: True,
+        security: ListenerSecurity = _PLAINTEXT,
     ) -> None:
         self._dispatch = dispatch
         self._limits = limits
@@ -80,19 +93,11 @@ class Listeners:
         self._counts = ConnectionCounts()
         self._disconnected = asyncio.Event()
         self._is_short_of_files = False
-        self.protocols: dict[str, SecurityProtocol] = {}
+        self.protocols = dict(security.protocols)
         """The protocol of each listener, set before the listener accepts. The default is PLAINTEXT."""
-        self.tls: NodeTls | None = None
-        self._audit: AuditLog | None = None
+        self.tls, self._audit, self.logins = security.tls, security.audit, security.logins
         self._handshakes: Handshakes | None = None
-        self.logins: Logins | None = None
-
-    def secure(self, protocols: Mapping[str, SecurityProtocol], tls: NodeTls, audit: AuditLog) -> None:
-        """Set the protocols of the file's listeners, the source of certificates, and the log of refusals."""
-        self.protocols.update(protocols)
-        self.tls = tls
-        self._audit = audit
-        if any(map(self._uses_tls, protocols)):
+        if any(map(self._uses_tls, self.protocols)):
             self._tls_handshakes()
 
     def _tls_handshakes(self) -> Handshakes:

@@ -13,6 +13,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.cluster.controller_client import ControllerClient
+from kraft.server.broker.part import Part, Stage
 from kraft.server.broker.replication.before_0_5 import CallFetcher
 from kraft.server.broker.replication.fetch_streams import FetchSettings, StreamReceiver
 from kraft.server.stepping.pace import in_turns
@@ -33,8 +34,10 @@ ERROR_BACKOFF = 1.0
 _Fetch = TypeVar("_Fetch", bound=ReplicaFetch)
 
 
-class ReplicaFetcherManager:
+class ReplicaFetcherManager(Part):
     """Fetches from each leader that some partition here follows."""
+
+    runs_from = Stage.STARTED
 
     def __init__(
         self,

@@ -10,6 +10,7 @@ from uuid import UUID
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.events import Events
 from kraft.server.broker.cluster.controller_client import ControllerClient
+from kraft.server.broker.part import Part, Stage
 from metadata.controller.commands.all_commands import (
     AlterPartition,
     AlterPartitionItem,
@@ -29,8 +30,10 @@ MAX_LOGGED = 20
 """Refusals of one reply that are logged. If a reply completes or expands more ISRs, a line counts them."""
 
 
-class IsrUpdates:
+class IsrUpdates(Part):
     """Sends ISR changes. One request is in flight, and new changes are batched meanwhile."""
+
+    runs_from = Stage.STARTED
 
     def __init__(
         self,

@@ -19,6 +19,7 @@ from kafkawire.aliases import TopicIdPartition
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.metadata.visible_metadata import without_unopened
+from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.budgets import DEADLINES_PER_STEP, PASS_BUDGET
 from kraft.server.stepping.spread import aside
 from kraft.server.system.long_lived import building_long_lived
@@ -43,8 +44,10 @@ With thousands of topics, publishing costs milliseconds, and much more on a busy
 """
 
 
-class ReplicaChanges:
+class ReplicaChanges(Part):
     """Applies images. Calls `roles_changed`, then passes each publishable image to `publish`."""
+
+    runs_from = Stage.STARTED
 
     def __init__(
         self,

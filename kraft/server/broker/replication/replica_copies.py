@@ -7,7 +7,9 @@ from typing import Any, NamedTuple
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import read_header
+from kraft.server.broker.part import Part
 from kraft.server.transport.messages import CallResult
+from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
 from logstore.disk.storage import StorageError
 from logstore.segments.aborted import AbortedTransaction
@@ -57,12 +59,16 @@ def _transaction(value: Any) -> AbortedTransaction:
     raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "a malformed reply")
 
 
-class CopyServer:
+class CopyServer(Part):
     """Serves committed batches of local replicas, as leader or follower."""
 
     def __init__(self, replicas: Replicas, on_storage_failure: Callable[[BaseException], None]) -> None:
         self._replicas = replicas
         self._on_storage_failure = on_storage_failure
+
+    def register(self, handlers: Handlers) -> None:
+        """See `Part`."""
+        handlers.handle(COPY, self.copy)
 
     def copy(self, _link: Link, value: Any) -> CallResult:
         """Handle `COPY`: return up to 1 MiB and the next offset, which is `up_to` at the end.

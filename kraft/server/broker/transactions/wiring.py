@@ -17,6 +17,7 @@ from kraft.server.broker.coordination.runtime import RuntimeWorld
 from kraft.server.broker.groups.wiring import led_partitions
 from kraft.server.broker.metadata.barrier import MetadataBarrier
 from kraft.server.broker.metadata.cache import MetadataCache
+from kraft.server.broker.part import Part
 from kraft.server.broker.transactions.coordinator import TransactionCoordinator
 from kraft.server.broker.transactions.markers import WRITE_MARKERS, MarkerClient, MarkerWriter
 from kraft.server.broker.transactions.producer_ids import ProducerIds
@@ -42,7 +43,7 @@ class TransactionWorld(msgspec.Struct, frozen=True):
     on_failure: Callable[[BaseException], None]
 
 
-class Transactions:
+class Transactions(Part):
     """The transaction components of one broker."""
 
     def __init__(self, world: TransactionWorld) -> None:
@@ -73,6 +74,18 @@ class Transactions:
         """Register the handlers of other brokers' calls."""
         handlers.handle(WRITE_MARKERS, self.markers.handle)
         handlers.handle(VERIFY, self.verification.handle)
+
+    async def run(self) -> None:
+        """Coordinate, until cancelled."""
+        await self.coordinator.run()
+
+    def roles_changed(self) -> None:
+        """Load and unload shards."""
+        self.coordinator.reconcile()
+
+    async def close(self) -> None:
+        """Unload all shards."""
+        self.coordinator.close()
 
     def _partition_count(self) -> int:
         topic = self._metadata.image.topics.get(TRANSACTION_STATE)

@@ -1,0 +1,94 @@
+"""The part of a broker that serves clients: listeners, logins, permissions, quotas and handlers."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from functools import partial
+
+import msgspec
+
+from kraft.server.broker.access.gate import PermissionGate
+from kraft.server.broker.access.permissions import PERMISSIONS
+from kraft.server.broker.access.stored_acls import check_stored_acls
+from kraft.server.broker.context import BrokerContext
+from kraft.server.broker.handlers import frame_handlers, message_handlers
+from kraft.server.broker.handlers.cluster.api_versions import api_versions
+from kraft.server.broker.handlers.records.fetch import FetchHandler
+from kraft.server.broker.handlers.records.fetch_sessions import FetchSessionCache
+from kraft.server.broker.handlers.stale_metadata import withhold_when_cut_off
+from kraft.server.broker.network.connection_limits import connection_limits
+from kraft.server.broker.network.connection_quota import ConfiguredQuotas
+from kraft.server.broker.network.dispatch import Dispatcher
+from kraft.server.broker.network.dynamic_listeners import serve_added_listeners
+from kraft.server.broker.network.listener import Listeners, ListenerSecurity
+from kraft.server.broker.network.logins import Logins
+from kraft.server.broker.part import Part, Stage
+from kraft.server.broker.transactions.producer_ids import ProducerIds
+from kraft.server.config.values import SecurityProtocol
+from kraft.server.security.sasl.authenticator import Authenticator
+from metadata.delta import MetadataDelta
+
+
+class ClientSecurity(msgspec.Struct, frozen=True):
+    """The protocols of the file's listeners. Only SASL listeners need an `authenticator`."""
+
+    protocols: Mapping[str, SecurityProtocol] = {}
+    authenticator: Authenticator | None = None
+
+
+class ClientService(Part):
+    """The node binds `listeners` early. The broker lets them listen just before `run`."""
+
+    runs_from = Stage.SERVING
+
+    def __init__(self, context: BrokerContext, producer_ids: ProducerIds, security: ClientSecurity) -> None:
+        self._context = context
+        configuration, clock, audit = context.configuration, context.clock, context.rights.audit
+        sessions = FetchSessionCache(
+            configuration.number("max.incremental.fetch.session.cache.slots"), clock.wall_ms()
+        )
+        fetch = FetchHandler(context, sessions, configuration.number("fetch.max.bytes"))
+        self.dispatcher = Dispatcher(
+            frame_handlers(context, fetch),
+            withhold_when_cut_off(context, message_handlers(context, producer_ids)),
+            PermissionGate(context, PERMISSIONS),
+            context.turns,
+            context.on_storage_failure,
+            unsupported_clients=context.unsupported_clients,
+        )
+        logins = None
+        if security.authenticator is not None:
+            versions = partial(api_versions, context)
+            logins = Logins(security.authenticator, self.dispatcher, versions, clock, audit)
+        self.listeners = Listeners(
+            self.dispatcher,
+            connection_limits(configuration),
+            ConfiguredQuotas(configuration, lambda: context.metadata.image),
+            clock.monotonic,
+            context.quotas.connection_rates.admits,
+            ListenerSecurity(security.protocols, configuration.tls, audit, logins),
+        )
+        context.quotas.govern(self.dispatcher, self.listeners.connections)
+
+    async def run(self) -> None:
+        """Accept clients, and close idle connections, until cancelled."""
+        context = self._context
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self.listeners.accept())
+            group.create_task(serve_added_listeners(self.listeners, context.configuration, context.metadata))
+            group.create_task(self.listeners.close_idle())
+
+    def metadata_changed(self, delta: MetadataDelta) -> None:
+        """Follow quotas, ACLs, deleted topics and revoked logins."""
+        self._context.quotas.update(delta.new.client_quotas)
+        check_stored_acls(self._context.rights.control, delta)
+        self._context.traffic.forget_deleted(delta)
+        if self.listeners.logins is not None:
+            self.listeners.logins.metadata_changed(delta)
+
+    async def close(self) -> None:
+        """Close the listeners and every connection."""
+        await self.listeners.close()
+        self._context.quotas.connection_rates.close()
+        self._context.rights.audit.flush()
