@@ -83,7 +83,8 @@ def sim(
     special = trace or shrink_ or plan != Plan(first)
     if special and (LAYERS[layer].history_class is None or histories != 1):
         raise typer.BadParameter(
-            "--trace, --shrink, --without and --length are for one history of the layers cluster and damage"
+            "--trace, --shrink, --without and --length are for one history "
+            "of the layers cluster, damage and replication"
         )
     if trace:
         raise typer.Exit(_trace(console, layer, plan))

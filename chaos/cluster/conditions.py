@@ -137,13 +137,17 @@ class ClusterShape:
     index_interval: int
     """Bytes of log between two entries of its indexes."""
     rare_clients: tuple[str, ...] = ()
-    """Keys of `RARE_CLIENTS`."""
+    """Keys of `RARE_CLIENTS`, and kinds that only other layers draw."""
     trial_cuts: tuple[NodeCut, ...] = ()
     """The cuts that the trial of `availability` chooses from. Empty in a history without the trial."""
     further_brokers: int = 0
     """How many of the `brokers` are second processes. The last brokers share the machines of the first."""
     scrub: float | None = None
     """Seconds between two verifications of all logs. None stands for the default, a week."""
+    replicas: int = 3
+    """The replication factor of the writers' topic."""
+    fetch_bytes: int | None = None
+    """The value of `replica.fetch.max.bytes`. None stands for the default."""
 
     @property
     def process_of(self) -> dict[int, int]:
@@ -177,6 +181,8 @@ class ClusterShape:
             settings["log.roll.ms"] = str(round(self.roll * 1000))
         if self.scrub is not None:
             settings["log.scrub.interval.ms"] = str(round(self.scrub * 1000))
+        if self.fetch_bytes is not None:
+            settings["replica.fetch.max.bytes"] = str(self.fetch_bytes)
         if self.flush:
             settings["log.flush.interval.messages"] = "1"
         return settings

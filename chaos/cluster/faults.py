@@ -17,11 +17,11 @@ from chaos.cluster.machines.cuts import CONTROLLER_CUTS, NodeCut, cut_off
 from chaos.cluster.machines.loops import ProcessLoop
 from chaos.cluster.machines.nodes import Machine, NodeProcess, justifies_exit
 from chaos.cluster.machines.streams import Streams
-from chaos.cluster.plan import Plan
+from chaos.cluster.plan import TOPIC, Plan
 from chaos.simulation.batches import corrupt
 from chaos.simulation.trace import Trace
 from coordinator.placement import partition_of
-from metadata.image import CONSUMER_OFFSETS, TRANSACTION_STATE, MetadataImage
+from metadata.image import CONSUMER_OFFSETS, TRANSACTION_STATE, MetadataImage, PartitionImage
 
 CLIENT_PAUSES = (0.5, 3.0, 4.0, 8.0)
 """Seconds, both below and above the session and transaction timeouts."""
@@ -69,6 +69,7 @@ class Faults:
         """The processes of clients that may be paused."""
         self.lossy: set[object] = set()
         """Broker incarnations that may have lost data."""
+        self._loses_isr_answer = False
         self._actions = self._common_actions()
 
     def _common_actions(self) -> dict[str, Callable[[], str | None]]:
@@ -85,6 +86,8 @@ class Faults:
             "cut-clients": partial(self._cut_partly, NodeCut.CLIENTS),
             "cut-peers": partial(self._cut_partly, *PEER_CUTS),
             "cut-port": partial(self._cut_partly, NodeCut.NODE_PORT),
+            "cut-follower": self._cut_follower,
+            "lose-isr-answer": self._lose_isr_answer,
             "isolate": self._isolate,
             "delay": self._delay,
             "reconnect": self._reconnect,
@@ -364,6 +367,48 @@ class Faults:
         heal = cut_off(self._streams, machines, victim.node_id, cut)
         self._after(seconds, lambda: self._healed or heal())
         return f"{victim.node_id} {cut.value} {seconds:.1f}"
+
+    def _some_partition(self) -> PartitionImage | None:
+        """A partition of the writers' topic that has a leader."""
+        topic = self._image().topics.get(TOPIC)
+        partition = None if topic is None else self._rng.choice(list(topic.partitions))
+        return partition if partition is not None and partition.has_leader else None
+
+    def _cut_follower(self, partition: PartitionImage | None = None) -> str | None:
+        """Cut an in-sync follower from its leader for so long that the leader drops the follower."""
+        partition = partition or self._some_partition()
+        if partition is None or len(partition.isr) < 2:
+            return None
+        leader = partition.leader
+        follower = self._rng.choice([each for each in partition.isr if each != leader])
+        seconds = self._shape.lag + self._rng.uniform(0.5, 1.5)
+        for direction in ((leader, follower), (follower, leader)):
+            self._streams.cut(*direction)
+            self._after(seconds, self._streams.heal, *direction)
+        return f"{follower} from {leader} {seconds:.1f}"
+
+    def _lose_isr_answer(self) -> str:
+        self._loses_isr_answer = True
+        return "of the next change"
+
+    def image_changed(self, old: MetadataImage, new: MetadataImage) -> None:
+        """After `lose-isr-answer`, hide a committed change of an ISR from its leader, which asks again."""
+        if not self._loses_isr_answer or self._healed:
+            return
+        for topic, number, partition in new.topics.partitions():
+            before = old.topics.partition(topic.name, number)
+            if topic.name != TOPIC or before is None or not partition.has_leader:
+                continue
+            if before.leader_epoch == partition.leader_epoch and before.isr != partition.isr:
+                self._loses_isr_answer = False
+                self.exercised["a leader missed a change of its ISR"] += 1
+                self._hold_back(self._machines[partition.leader], 3 * SHORT_DELAY)
+                for controller in self._controllers():
+                    link = controller.node_id, partition.leader
+                    self._streams.cut(*link)
+                    self._after(SHORT_DELAY / 4, self._streams.reset, *link)
+                    self._after(SHORT_DELAY / 2, self._streams.heal, *link)
+                return
 
     def _isolate(self) -> str:
         """Isolate a node completely, or only from the other nodes so that clients still trust it."""

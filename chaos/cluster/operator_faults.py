@@ -10,6 +10,7 @@ from typing import Any
 from chaos.cluster.clients.operator_client import ALL_BROKERS, TOPIC_RESOURCE, ConfigTarget, OperatorClient
 from chaos.cluster.faults import Faults
 from chaos.cluster.machines.nodes import Machine
+from chaos.cluster.plan import TOPIC
 from kafkawire.aliases import PartitionName
 
 AWAY = (3.0, 7.0)
@@ -30,7 +31,7 @@ ReplicaLists = dict[PartitionName, tuple[int, ...]]
 class OperatorFaults(Faults):
     """Adds faults in several steps. The steps are jobs of the `operator`."""
 
-    KINDS = ("stay-away", "drain", "throttle", "throttle-cleaner", "move-logs")
+    KINDS = ("stay-away", "drain", "throttle", "throttle-cleaner", "move-logs", "min-isr")
     operator: OperatorClient
 
     def __init__(self, *args: Any) -> None:
@@ -41,6 +42,7 @@ class OperatorFaults(Faults):
             "drain": self._drain,
             "throttle": self._throttle,
             "throttle-cleaner": self._throttle_cleaner,
+            "min-isr": self._change_min_isr,
         }
 
     def _take_on(self, subject: str, job: Callable[[], Awaitable[None]]) -> None:
@@ -123,6 +125,24 @@ class OperatorFaults(Faults):
         )
         await self.operator.wait(PATIENCE, is_in_sync)
         await self.operator.elect_preferred_leaders()
+
+    def _change_min_isr(self) -> str | None:
+        """Change min.insync.replicas. Often a leader then loses a follower, and may hear of the change late.
+
+        The history must begin with a minimum of 1. Otherwise the loss that a power cut may cause would depend
+        on when each broker saw the change.
+        """
+        partition, rng = self._some_partition(), self._rng
+        if partition is None or self._shape.min_isr > 1:
+            return None
+        value = str(rng.randint(1, self._shape.replicas))
+        if rng.random() < 0.5:
+            self._cut_follower(partition)
+            if rng.random() < 0.5:
+                self._hold_back(self._machines[partition.leader], self._shape.lag + 1.5)
+        changes = {(TOPIC_RESOURCE, TOPIC): {"min.insync.replicas": value}}
+        self.operator.take_on(partial(self.operator.configure, changes))
+        return value
 
     # -- throttles --------------------------------------------------------------------------------
 

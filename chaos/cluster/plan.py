@@ -7,6 +7,8 @@ from dataclasses import dataclass, replace
 
 from chaos.simulation.scenario import RANDOM, Scenario
 
+TOPIC = "orders"
+"""The topic of the writers and readers."""
 LENGTH = 25.0
 """Virtual seconds of workload and faults. With startup and convergence a history takes about thirty."""
 

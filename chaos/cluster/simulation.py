@@ -46,6 +46,7 @@ from chaos.cluster.clients.new_topic_writers import LastReaderOfNewTopics, NewTo
 from chaos.cluster.clients.old_producers import SETTINGS as OLD_PRODUCER_SETTINGS
 from chaos.cluster.clients.old_producers import OldWriter
 from chaos.cluster.clients.operator_client import OperatorClient
+from chaos.cluster.clients.steady_clients import EndOffsetReader, LeaderOnlyWriter, TrickleWriter
 from chaos.cluster.clients.topic_recreators import SETTINGS as RECREATION_SETTINGS
 from chaos.cluster.clients.topic_recreators import TOPIC as RECREATED
 from chaos.cluster.clients.topic_recreators import LastReaderOfIncarnation, TopicRecreator
@@ -60,7 +61,7 @@ from chaos.cluster.machines.nodes import Machine, NodeProcess, Site
 from chaos.cluster.machines.shortcuts import longer_pauses, shared_images
 from chaos.cluster.machines.streams import Streams
 from chaos.cluster.operator_faults import OperatorFaults
-from chaos.cluster.plan import Plan
+from chaos.cluster.plan import TOPIC, Plan
 from chaos.cluster.voter_changes import SPARE_CONTROLLERS, VoterChanges
 from chaos.judge.anomalies import Judgement, check
 from chaos.judge.history import Committed, Ending, OffsetFetched, Outcome, Polled, Sent, Settled
@@ -79,7 +80,6 @@ CONVERGENCE_TIMEOUT = 30.0
 POLL_INTERVAL = 0.25
 OPERATIONS = (Sent, Polled, Committed, OffsetFetched, Ending)
 MAX_CALLBACKS = 2_000_000
-TOPIC = "orders"
 COPIES = "copies"
 RECREATOR = 90
 """First client number for the clients that delete topics and groups. No other client uses the number."""
@@ -88,6 +88,7 @@ OLD_WRITER = 82
 MODERN_MEMBER = 84
 LIMIT_WRITER = 86
 ZOMBIE = 87
+STEADY_CLIENT = 70
 WORKER = 60
 KEY_WRITER = 76
 OPERATOR = 78
@@ -132,7 +133,7 @@ class ClusterHistory:
     def __init__(self, plan: Plan, *, printed: bool = False) -> None:
         self.plan = plan
         self.simulator = Simulator()
-        self.trace = Trace(self.simulator, printed=printed, details=False)
+        self.trace = Trace(self.simulator, printed=printed)
         shape = with_rare_clients(draw_shape(plan.chance("shape")), plan.chance)
         self._shape = override(with_trial(shape, plan.chance("whether trial")), plan.scenario.shape)
         rates = with_rare_faults(draw_rates(plan.chance("climate")), self._shape, plan.chance)
@@ -142,7 +143,7 @@ class ClusterHistory:
         conditions = NetworkConditions(latency=(0.0002, self._shape.latency))
         self._streams = Streams(self.simulator, plan.chance("network"), conditions, on_arrival=self.trace.add)
         self.invariants = self._new_invariants()
-        self.metadata = CommittedMetadata(self.simulator.checks, self.invariants.image_changed)
+        self.metadata = CommittedMetadata(self.simulator.checks, self._image_changed)
         self._machines: dict[int, Machine] = self._build()
         self._faults = self.faults_class(
             self._machines,
@@ -164,6 +165,7 @@ class ClusterHistory:
             TOPIC,
             COPIES,
             self._shape.partitions,
+            self._shape.replicas,
             compacts_queue=self._shape.compacts and "compacted-queues" in self._shape.rare_clients,
             meets_corruption="damage-running" in self._rates.every,
         )
@@ -214,6 +216,10 @@ class ClusterHistory:
         if process.member is not None:
             self.metadata.follow(process)
 
+    def _image_changed(self, old: MetadataImage, new: MetadataImage) -> None:
+        self.invariants.image_changed(old, new)
+        self._faults.image_changed(old, new)
+
     def _failed(self, process: NodeProcess, error: BaseException) -> None:
         self._faults.failed(process, error)
 
@@ -248,7 +254,8 @@ class ClusterHistory:
 
     def run(self) -> Judgement:
         """Run the history. Raises ViolationError or any unhandled exception."""
-        watch = Watch(self.simulator.checks, self.invariants, self._started_after_power_cut)
+        served = TOPIC if "steady-clients" in self._shape.rare_clients else None
+        watch = Watch(self.simulator.checks, self.invariants, self._started_after_power_cut, served)
         with watch.watching(), longer_pauses(), shared_images():
             for machine in self._machines.values():
                 machine.start()
@@ -370,6 +377,9 @@ class ClusterHistory:
             clients.append(KeyWriter(context, KEY_WRITER))
         if "queues" in self._shape.rare_clients:
             clients += queue_clients(context, WORKER, falls_behind="backlogs" in self._shape.rare_clients)
+        if "steady-clients" in self._shape.rare_clients:
+            kinds = (TrickleWriter, LeaderOnlyWriter, EndOffsetReader)
+            clients += [kind(context, number) for number, kind in enumerate(kinds, STEADY_CLIENT)]
         if "limit-writers" in self._shape.rare_clients:
             clients.append(LimitWriter(context, LIMIT_WRITER))
         if "modern-members" in self._shape.rare_clients:
@@ -466,6 +476,13 @@ class ClusterHistory:
                     f"{CONVERGENCE_TIMEOUT} s after all faults were healed: {'; '.join(found)}"
                 )
             self._run_for(POLL_INTERVAL)
+
+    def _check_epochs(self) -> None:
+        for topic, index, partition in self.image.topics.partitions():
+            for broker_id in partition.replicas:
+                replica = self.replica(broker_id, (topic.topic_id.bytes, index))
+                assert replica is not None
+                self.invariants.check_epochs(replica)
 
 
 def run_history(seed: int, scenario: Scenario = RANDOM) -> ClusterResult:

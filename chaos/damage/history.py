@@ -142,11 +142,7 @@ class DamageHistory(ClusterHistory):
                 self._faults.restart(broker_id)
         self._settle("the last harm", lambda: copies.flaws(copies.harms))
         super()._converge()
-        for topic, index, partition in self.image.topics.partitions():
-            for broker_id in partition.replicas:
-                replica = self.replica(broker_id, (topic.topic_id.bytes, index))
-                assert replica is not None
-                self.invariants.check_epochs(replica)
+        self._check_epochs()
 
     def _last(self) -> list[SimulatedClient]:
         """See `ClusterHistory`. Reads and the rest of a queue need no room beyond the reserve."""

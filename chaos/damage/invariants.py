@@ -1,4 +1,4 @@
-"""The replication invariants for a cluster with harmed copies, and the check of the leader epochs."""
+"""The replication invariants for a cluster with harmed copies."""
 
 from __future__ import annotations
 
@@ -66,11 +66,3 @@ class DamageInvariants(ReplicationInvariants):
         batch = KnownBatch.of(read_header(content))
         self._truth(partition.key).contents.setdefault(batch, content)
         return [batch]
-
-    def check_epochs(self, replica: LocalReplica) -> None:
-        """Check that each leader epoch ends where its last committed batch ends, in a converged replica."""
-        ends = {batch.epoch: batch.next_offset for batch in self._truth(replica.key).batches}
-        for epoch, end in ends.items():
-            found = replica.log.end_offset_for_epoch(epoch).end_offset
-            if end > replica.log.start_offset and found != end:
-                raise ViolationError(f"epoch {epoch} ends at {end}, but at {found} in {replica!r}")

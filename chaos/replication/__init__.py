@@ -1,1 +1,1 @@
-"""Histories of replicated partitions: the cores of brokers and of the controller, without I/O."""
+"""Short histories of the cluster layer that have only plain writers and readers, and frequent faults."""

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
+from chaos.cluster.scenarios import small_cluster
 from chaos.simulation.planting import Mutant
 from chaos.simulation.scenario import Scenario
 from kafkawire.errors import ErrorCode, KafkaError
@@ -195,43 +196,29 @@ def _apply_anywhere(
     return _apply_steps(self, replace(reply, partitions=entries, session_epoch=0), payload, now)
 
 
-_NO_FAULTS = dict.fromkeys(
-    (
-        "crash",
-        "cut",
-        "pause",
-        "leave",
-        "reconfigure",
-        "late_metadata",
-        "slow_disk",
-        "replace_disk",
-        "rot",
-        "recreate",
-    )
-)
-MIN_ISR_CHANGES = Scenario(
-    {"brokers": 3, "replicas": 3, "partitions": 2, "min_isr": 1, "lag": 0.4},
-    _NO_FAULTS | {"reconfigure": 0.3, "late_metadata": 0.3, "cut": 0.4, "cut_for": 1.0},
-)
-BLACKOUTS = Scenario({"flush": True}, _NO_FAULTS | {"crash": 0.5, "power": 1.0, "together": 1.0, "down": 0.1})
-QUICK_RESTARTS = Scenario(
-    {
-        "brokers": 3,
-        "replicas": 3,
-        "partitions": 2,
-        "min_isr": 2,
-        "flush": False,
-        "latency": 0.02,
-        "loss": 0.1,
-    },
-    _NO_FAULTS
-    | {"crash": 0.2, "power": 0.5, "together": 0.0, "replace_disk": 0.2, "down": 0.02, "length": 5.0},
-)
+def _steady(faults: Mapping[str, float], **shape: object) -> Scenario:
+    """Like `small_cluster`, with the steady clients alone."""
+    usual = {"producers": 0, "rare_clients": ("steady-clients",), "replicas": 3, "lag": 0.8, "latency": 0.02}
+    return small_cluster(faults, **usual | shape)
+
+
+ELECTIONS = _steady({"kill": 1.5, "elect": 0.5}, partitions=2)
+CUT_FOLLOWERS = _steady({"cut-follower": 1.0})
+SHORT_ISR = _steady({"cut-follower": 1.0}, min_isr=3)
+SLOW_COPIES = _steady({"replace-disk": 1.0}, fetch_bytes=100)
+ISOLATED_LEADERS = _steady({"isolate": 1.5}, partitions=3)
+LOST_ANSWERS = _steady({"cut-follower": 1.5, "lose-isr-answer": 0.3})
+MIN_ISR_CHANGES = _steady({"min-isr": 1.0}, min_isr=1)
+BLACKOUTS = _steady({"power-cut-all": 2.0, "slow-disk": 0.2}, flush=True, replicas=1, partitions=3)
+EMPTY_DISKS = _steady({"replace-disk": 0.3}, rare_clients=(), producers=1, lag=3.0)
+CLEAN_STOPS = _steady({"leave": 1.0, "elect": 0.5})
+LATE_REPLIES = _steady({}, latency=0.05, fetch_bytes=None)
 
 MUTANTS: Mapping[str, Mutant] = {
     "truncate-to-high-watermark": Mutant(
         "a follower truncates to its own high watermark (KIP-101)",
         ((LocalReplica, "update", _truncate_to_high_watermark),),
+        ELECTIONS,
     ),
     "no-maximal-isr": Mutant(
         "the high watermark ignores proposed members (KIP-497)",
@@ -239,18 +226,22 @@ MUTANTS: Mapping[str, Mutant] = {
             (PendingExpand, "maximal", property(_only_committed)),
             (PendingExpand, "proposed", property(_with_the_new)),
         ),
+        CUT_FOLLOWERS,
     ),
     "shrink-counts-at-once": Mutant(
         "members whose removal is only proposed no longer count (KIP-497)",
         ((PendingShrink, "maximal", property(_only_remaining)),),
+        CUT_FOLLOWERS,
     ),
     "lost-answer-is-a-refusal": Mutant(
         "a leader falls back to the committed ISR after any error (KIP-497)",
         ((LocalReplica, "isr_change_refused", _fall_back),),
+        LOST_ANSWERS,
     ),
     "no-leader-epoch-fence": Mutant(
         "a leader counts fetches of any leader epoch (KIP-320)",
         ((LocalReplica, "fetched_by", _fetched_in_any_epoch),),
+        ISOLATED_LEADERS,
     ),
     "no-broker-epoch-check": Mutant(
         "one incarnation of a broker counts for another, in fetches and in proposals (KIP-903)",
@@ -259,21 +250,25 @@ MUTANTS: Mapping[str, Mutant] = {
             (LeaderRole, "proposes_to_add", _add_if_eligible),
             (LeaderRole, "members_with_epochs", _without_epochs),
         ),
-        QUICK_RESTARTS,
+        EMPTY_DISKS,
     ),
     "acknowledge-before-isr": Mutant(
         "the high watermark is the leader's log end", ((LeaderRole, "committed_end", _leader_end),)
     ),
     "expand-before-caught-up": Mutant(
-        "a follower joins the ISR before it has caught up", ((LeaderRole, "proposes_to_add", _add_at_once),)
+        "a follower joins the ISR before it has caught up",
+        ((LeaderRole, "proposes_to_add", _add_at_once),),
+        SLOW_COPIES,
     ),
     "ignore-diverging-epochs": Mutant(
         "a leader does not compare the last fetched epoch (KIP-595)",
         ((LocalReplica, "fetched_by", ignore_divergence),),
+        ISOLATED_LEADERS,
     ),
     "advance-under-min-isr": Mutant(
         "records commit with fewer than min.insync.replicas (KIP-966)",
         ((LocalReplica, "_is_under_min_isr", _never_under),),
+        SHORT_ISR,
     ),
     "acknowledge-before-sync": Mutant(
         "unsynced records are acknowledged (flush.messages=1)",
@@ -283,6 +278,7 @@ MUTANTS: Mapping[str, Mutant] = {
     "latest-offset-at-once": Mutant(
         "a new leader returns its high watermark before it has caught up (KIP-207)",
         ((LocalReplica, "latest_offset", _latest_offset_at_once),),
+        ELECTIONS,
     ),
     "shrink-before-metadata": Mutant(
         "a leader shrinks its ISR before it knows the controller's min.insync.replicas (KIP-966)",
@@ -292,14 +288,17 @@ MUTANTS: Mapping[str, Mutant] = {
     "sent-counts-as-acknowledged": Mutant(
         "a leader counts the records that a stream has in flight",
         ((_Fetching, "note_sent", _sent_is_acknowledged),),
+        CUT_FOLLOWERS,
     ),
     "stale-replies-are-applied": Mutant(
         "a follower appends the replies that were in flight when its log or leader epoch changed",
         ((ReplicaFetcher, "apply_steps", _apply_anywhere),),
+        LATE_REPLIES,
     ),
     "summary-without-epochs": Mutant(
         "a log that opens from its summary has no leader epochs",
         ((summary, "EpochCache", _no_epochs),),
+        CLEAN_STOPS,
     ),
     "deaf-to-min-isr": Mutant(
         "a leader ignores a raised min.insync.replicas (KIP-966)",

@@ -21,8 +21,8 @@ from chaos.operations.history import run_history as run_operations_history
 from chaos.operations.mutants import MUTANTS as OPERATIONS_MUTANTS
 from chaos.quorum.mutants import MUTANTS as QUORUM_MUTANTS
 from chaos.quorum.simulation import run_history as run_quorum_history
+from chaos.replication import history as replication
 from chaos.replication.mutants import MUTANTS as REPLICATION_MUTANTS
-from chaos.replication.simulation import run_history as run_replication_history
 from chaos.simulation.planting import MisfitError, Mutant, fits
 from chaos.simulation.scenario import RANDOM, Scenario
 from kraft.process.huge_pages import move_heap_to_huge_pages
@@ -85,7 +85,11 @@ LAYERS: Mapping[str, Layer] = {
         heavy=True,
     ),
     "replication": Layer(
-        "partitions and the controller, the cores alone", run_replication_history, REPLICATION_MUTANTS
+        "short histories of a cluster with plain writers and readers, and frequent faults",
+        replication.run_history,
+        REPLICATION_MUTANTS,
+        heavy=True,
+        history_class=replication.ReplicationHistory,
     ),
     "quorum": Layer("the controllers' quorum alone", run_quorum_history, QUORUM_MUTANTS),
 }

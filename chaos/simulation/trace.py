@@ -10,10 +10,9 @@ from chaos.simulation.virtual_time import Scheduler
 class Trace:
     """All events, as lines that are checksummed and optionally printed."""
 
-    def __init__(self, scheduler: Scheduler, *, printed: bool = False, details: bool = True) -> None:
+    def __init__(self, scheduler: Scheduler, *, printed: bool = False) -> None:
         self._scheduler = scheduler
         self._printed = printed
-        self._details = details
         self.checksum = 0
 
     def note(self, *words: object) -> None:
@@ -24,14 +23,8 @@ class Trace:
             print(line)
 
     def detail(self, text: str, *values: object) -> None:
-        """Add a line formatted with `values`.
-
-        Without `details` the line is redundant: it is left out of the checksum and formatted only for
-        printing.
-        """
-        if self._details:
-            self.note(text.format(*values))
-        elif self._printed:
+        """Print a redundant line, formatted with `values`. The line is left out of the checksum."""
+        if self._printed:
             print(f"{self._scheduler.time():.6f} {text.format(*values)}")
 
     def add(self, tag: int, data: bytes) -> None:

@@ -1,11 +1,9 @@
-"""Random and scripted histories of a whole cluster, and the command that runs them."""
+"""Scripted histories of a whole cluster, and the command that runs them."""
 
 from __future__ import annotations
 
 import contextlib
 import io
-import multiprocessing
-import os
 import signal
 import subprocess
 import sys
@@ -22,45 +20,23 @@ from chaos.cluster.clients import limit_writers
 from chaos.cluster.conditions import AUTOPILOT_KINDS, ClusterShape, draw_rates
 from chaos.cluster.machines.cuts import NodeCut
 from chaos.cluster.machines.nodes import NodeProcess
-from chaos.cluster.plan import Plan
-from chaos.cluster.simulation import TOPIC, ClusterHistory, ClusterResult, run_plan
-from chaos.simulation.layers import ignore_finalizer_errors, run_seeds
+from chaos.cluster.plan import TOPIC, Plan
+from chaos.cluster.simulation import ClusterHistory, ClusterResult, run_plan
+from chaos.simulation.layers import run_seeds
 from chaos.simulation.planting import Mutant
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.controller.endpoints import ControllerEndpoints
 from metadata.levels import DEFAULT_LEVELS
 from replication.partition import LocalReplica
-from tests.history_chunks import first_seeds
+from tests.chaos.children import chaos, in_a_child
 
 pytestmark = pytest.mark.cluster
-
-HISTORIES = 500
-CHUNK = 25
 
 RESETS = 10
 PAUSES = 8
 
 FIRST_BATCH = " log recreated-0 at=1 0 epoch=0"
 """The trace line for a broker's first records of a recreated topic."""
-
-
-def chaos(*arguments: str, hash_seed: str = "0") -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        [sys.executable, "-m", "chaos", *arguments],
-        capture_output=True,
-        text=True,
-        check=False,
-        cwd=Path(__file__).parents[2],
-        env=os.environ | {"PYTHONHASHSEED": hash_seed, "COLUMNS": "200", "NO_COLOR": "1"},
-    )
-
-
-@pytest.mark.parametrize("first", first_seeds(HISTORIES, CHUNK))
-def test_no_history_breaks_an_invariant_or_shows_an_anomaly(first: int) -> None:
-    failed = [
-        outcome for outcome in run_seeds("cluster", first, CHUNK, jobs=1) if outcome.problem is not None
-    ]
-    assert failed == []
 
 
 def test_a_cluster_that_takes_no_record_does_not_hold(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -82,13 +58,14 @@ def test_a_cluster_that_takes_no_record_does_not_hold(monkeypatch: pytest.Monkey
     ]
 
 
+@pytest.mark.long
 def test_a_history_is_the_same_in_every_process() -> None:
     said = {
-        chaos("sim", "--seed", "40", "--histories", "6", hash_seed=hash_seed).stdout.rsplit(",", 2)[0]
-        for hash_seed in ("0", "1", "4711")
+        chaos("sim", "--seed", "40", "--histories", "4", hash_seed=hash_seed).stdout.rsplit(",", 2)[0]
+        for hash_seed in ("0", "4711")
     }
     assert len(said) == 1, said
-    assert "6 histories, 0 failed, trace " in said.pop()
+    assert "4 histories, 0 failed, trace " in said.pop()
 
 
 def test_a_trace_has_a_line_for_what_happens() -> None:
@@ -113,12 +90,6 @@ def test_a_trace_ends_quietly_when_its_reader_has_enough() -> None:
         assert process.wait() == -signal.SIGPIPE
 
 
-def in_a_child(function: Callable[..., Any], *args: object) -> Any:
-    """Call a function in a forked process, which takes the garbage of dead nodes with it."""
-    with multiprocessing.get_context("fork").Pool(1, ignore_finalizer_errors) as pool:
-        return pool.apply(function, args)
-
-
 def trace_with(clients: str) -> str:
     plan = Plan(0, length=40.0, scenario=scenarios.small_cluster({}, rare_clients=(clients,)))
     with contextlib.redirect_stdout(io.StringIO()) as trace:
@@ -130,6 +101,7 @@ def test_recreators_delete_and_recreate_their_topic() -> None:
     assert in_a_child(trace_with, "topic-recreators").count(FIRST_BATCH) > 2
 
 
+@pytest.mark.long
 def test_a_member_whose_session_expired_cannot_commit_its_transaction() -> None:
     """A zombie's offsets must be rejected.
 

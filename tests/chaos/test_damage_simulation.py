@@ -10,13 +10,6 @@ from chaos.simulation.layers import run_seeds
 
 pytestmark = pytest.mark.cluster
 
-HISTORIES = 25
-
-
-@pytest.mark.long
-def test_no_history_loses_a_record() -> None:
-    assert [each for each in run_seeds("damage", 0, HISTORIES, jobs=1) if each.problem is not None] == []
-
 
 @pytest.mark.parametrize(
     ("name", "harm"),

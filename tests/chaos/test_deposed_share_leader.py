@@ -21,7 +21,7 @@ from kraft.client.sharing.capacity import Ask
 from kraft.client.sharing.deliveries import PartitionId
 from kraft.client.sharing.requests import SessionRequests
 from kraft.server.broker.shares.leader.driver import SharePartitionDriver
-from tests.chaos.test_cluster_simulation import in_a_child
+from tests.chaos.children import in_a_child
 
 pytestmark = pytest.mark.cluster
 

@@ -10,7 +10,7 @@ from chaos.cluster.plan import Plan
 from chaos.cluster.simulation import ClusterHistory
 from chaos.simulation.planting import Mutant
 from kraft.server.broker.shares.groups.service import ShareGroupService
-from tests.chaos.test_cluster_simulation import in_a_child
+from tests.chaos.children import in_a_child
 
 pytestmark = pytest.mark.cluster
 

@@ -4,21 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from chaos.operations.history import HUGE_TOPIC, OPERATIONS
+from chaos.operations.history import HUGE_TOPIC
 from chaos.simulation.layers import run_seeds
 from chaos.simulation.scenario import Scenario
 
 pytestmark = pytest.mark.cluster
-
-HISTORIES = 3
-"""Histories per operation."""
-
-
-@pytest.mark.parametrize("number", range(len(OPERATIONS)), ids=OPERATIONS)
-def test_no_record_is_lost(number: int) -> None:
-    seeds = range(number, HISTORIES * len(OPERATIONS), len(OPERATIONS))
-    outcomes = [next(run_seeds("operations", seed, 1, jobs=1)) for seed in seeds]
-    assert [outcome for outcome in outcomes if outcome.problem is not None] == []
 
 
 @pytest.mark.long

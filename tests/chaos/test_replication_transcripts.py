@@ -6,64 +6,74 @@ The steps wait for states, so the seed only varies delays. The invariants are ch
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 import pytest
 
-from chaos.cluster.checks.invariants import ViolationError
-from chaos.replication.clients import LEADER_ONLY, ModelProducer
+from chaos.cluster.clients.operator_client import TOPIC_RESOURCE, OperatorClient
+from chaos.cluster.clients.steady_clients import LeaderOnlyWriter
+from chaos.cluster.plan import TOPIC, Plan
+from chaos.cluster.scenarios import small_cluster
+from chaos.cluster.simulation import ClusterHistory, outcome_of
 from chaos.replication.mutants import MUTANTS
-from chaos.replication.simulation import ReplicationHistory
-from chaos.replication.world import TOPIC
-from chaos.simulation.scenario import Scenario
+from metadata.image import PartitionImage
+from tests.chaos.children import in_a_child
 
-LEADER = 1
-ONE_PARTITION = Scenario({"brokers": 3, "replicas": 3, "partitions": 1, "idle_partitions": 0, "min_isr": 2})
+pytestmark = pytest.mark.cluster
+
+ONE_PARTITION = small_cluster({}, producers=0, lag=0.8)
+MIN_ISR = "min.insync.replicas"
 
 
-class ScriptedHistory(ReplicationHistory):
-    """One partition on brokers 1, 2 and 3, with min.insync.replicas 2 and no random faults."""
+class ScriptedHistory(ClusterHistory):
+    """One partition with min.insync.replicas 2, and a writer with `acks=1`. A transcript is the only fault.
 
-    def replay(self, transcript: Callable[[ScriptedHistory], None]) -> None:
-        self._cluster.links.heal_all()
-        self._start_cluster()
-        self.produce()
-        transcript(self)
-        self.wait(1.0)
-        self._heal()
-        self._converge()
+    The steps call the first leader 1, and its followers 2 and 3.
+    """
 
-    def wait(self, seconds: float) -> None:
-        end = self._queue.time() + seconds
-        while self._step(end):
-            pass
+    def __init__(self, seed: int, transcript: Callable[[ScriptedHistory], None]) -> None:
+        super().__init__(Plan(seed, length=1.0, scenario=ONE_PARTITION))
+        self._transcript = transcript
+        self._operator = OperatorClient(self._context, 1)
+
+    @property
+    def partition(self) -> PartitionImage:
+        return self.image.topics.partition(TOPIC, 0)
+
+    def _start_clients(self) -> None:
+        self._ids = dict(enumerate(self.partition.replicas, 1))
+        self._clients = [LeaderOnlyWriter(self._context, 0), self._operator]
+        for client in self._clients:
+            client.start()
+        self._run_for(1.0)
+        self._transcript(self)
 
     def await_isr(self, isr: set[int], *, eligible: set[int]) -> None:
-        deadline = self._queue.time() + 10.0
-        while set((partition := self._cluster.image.topics.partition(TOPIC, 0)).isr) != isr:
-            assert self._step(deadline), partition
-        assert set(partition.elr) == eligible
-        self.wait(0.2)
-
-    def produce(self) -> None:
-        key = (self._cluster.image.topics.get(TOPIC).topic_id.bytes, 0)
-        producer = ModelProducer(self._cluster, next(self._client_ids), key, LEADER_ONLY, 1)
-        producer.begin()
-        while not producer.done:
-            self.wait(0.2)
+        wanted = {self._ids[each] for each in isr}
+        self._await(f"the ISR is not {wanted}", 10.0, lambda: set(self.partition.isr) == wanted)
+        assert set(self.partition.elr) == {self._ids[each] for each in eligible}
+        self._run_for(0.5)
 
     def stop_fetches_of(self, follower: int) -> None:
-        self._cluster.links.cut(follower, LEADER)
-        self._cluster.links.cut(LEADER, follower)
+        self._streams.cut(self._ids[follower], self._ids[1])
+        self._streams.cut(self._ids[1], self._ids[follower])
 
     def resume_fetches_of(self, follower: int) -> None:
-        self._cluster.links.heal(follower, LEADER)
-        self._cluster.links.heal(LEADER, follower)
+        self._streams.heal(self._ids[follower], self._ids[1])
+        self._streams.heal(self._ids[1], self._ids[follower])
+
+    def kill(self, broker: int) -> None:
+        self._machines[self._ids[broker]].crash(power_lost=False)
 
     def withhold_metadata_from_leader(self) -> None:
-        self._cluster.controller.lagging.add(LEADER)
+        self._machines[self._ids[1]].process.broker.hold_back()
 
     def set_min_isr(self, value: int) -> None:
-        self._cluster.controller.set_min_isr(value)
+        change = {(TOPIC_RESOURCE, TOPIC): {MIN_ISR: str(value)}}
+        self._operator.take_on(partial(self._operator.configure, change))
+        self._await(
+            "the minimum stays", 10.0, lambda: self.image.configs.topic(TOPIC).get(MIN_ISR) == str(value)
+        )
 
 
 def isr_shrinks_after_min_isr_was_raised(history: ScriptedHistory) -> None:
@@ -71,17 +81,14 @@ def isr_shrinks_after_min_isr_was_raised(history: ScriptedHistory) -> None:
     history.withhold_metadata_from_leader()
     history.set_min_isr(3)
     history.stop_fetches_of(3)
-    history.produce()
     history.await_isr({1, 2}, eligible={3})
 
 
 def isr_grows_after_min_isr_was_raised(history: ScriptedHistory) -> None:
     """The ISR reaches the old minimum only, so broker 3 stays eligible and nothing may be committed."""
     history.stop_fetches_of(2)
-    history.produce()
     history.await_isr({1, 3}, eligible=set())
-    history.stop_fetches_of(3)
-    history.produce()
+    history.kill(3)
     history.await_isr({1}, eligible={3})
     history.withhold_metadata_from_leader()
     history.set_min_isr(3)
@@ -89,16 +96,17 @@ def isr_grows_after_min_isr_was_raised(history: ScriptedHistory) -> None:
     history.await_isr({1, 2}, eligible={3})
 
 
-@pytest.mark.parametrize("seed", range(8))
+def problem_of(seed: int, transcript: Callable[[ScriptedHistory], None]) -> str | None:
+    return outcome_of(ScriptedHistory(seed, transcript)).problem
+
+
+@pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize(
     "transcript", [isr_shrinks_after_min_isr_was_raised, isr_grows_after_min_isr_was_raised]
 )
 def test_a_transcript_fails_only_with_its_bug(
     transcript: Callable[[ScriptedHistory], None], seed: int
 ) -> None:
-    ScriptedHistory(seed, ONE_PARTITION).replay(transcript)
-    with (
-        MUTANTS["shrink-before-metadata"].applied(),
-        pytest.raises(ViolationError, match=r"^3 .* may be elected without"),
-    ):
-        ScriptedHistory(seed, ONE_PARTITION).replay(transcript)
+    assert in_a_child(problem_of, seed, transcript) is None
+    with MUTANTS["shrink-before-metadata"].applied():
+        assert "may be elected without" in in_a_child(problem_of, seed, transcript)

@@ -1,4 +1,4 @@
-"""Random histories of the quorum keep every invariant, and are reproducible."""
+"""Random histories of the quorum are reproducible, and meet the rare events."""
 
 from __future__ import annotations
 
@@ -11,19 +11,8 @@ from pathlib import Path
 import pytest
 
 from chaos.quorum.simulation import run_history
-from chaos.simulation.layers import run_seeds
-from tests.history_chunks import first_seeds
 
 pytestmark = pytest.mark.cluster
-
-HISTORIES = 2000
-CHUNK = 125
-
-
-@pytest.mark.parametrize("first", first_seeds(HISTORIES, CHUNK))
-def test_histories_keep_every_invariant(first: int) -> None:
-    failed = [each for each in run_seeds("quorum", first, CHUNK, jobs=1) if each.problem is not None]
-    assert failed == []
 
 
 def test_one_seed_is_one_history() -> None:

@@ -18,7 +18,6 @@ from kafkawire.aliases import TopicIdPartition
 from kafkawire.batches.header import headers
 from metadata.image import SHARE_GROUP_STATE, MetadataImage, PartitionImage
 from metadata.invariants import image_violations, transition_violations
-from replication.client_read import ClientRead
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
@@ -52,8 +51,6 @@ class ReplicationInvariants:
         self._truths: dict[TopicIdPartition, Truth] = {}
         self._shadows: dict[tuple[int, TopicIdPartition], Shadow] = {}
         self._lineage: dict[tuple[TopicIdPartition, int, int], tuple[int, int, int]] = {}
-        self._acknowledged: list[tuple[LocalReplica, int, int]] = []
-        self.acknowledgements = 0
 
     # Events.
 
@@ -79,13 +76,16 @@ class ReplicationInvariants:
         if leader != partition.local_id:
             raise ViolationError(f"{leader} and {partition.local_id} both led at {partition!r}")
 
-    def acknowledged(self, partition: LocalReplica, first: int, end: int) -> None:
-        """A leader acknowledged a batch. The check runs after the current event."""
-        self.appended(partition)
-        self.acknowledgements += 1
-        self._acknowledged.append((partition, first, end))
-        replica = partition.topic, partition.index, partition.local_id
-        self._trace.detail("ack {}-{} by={} {}..{}", *replica, first, end)
+    def acknowledged(self, partition: LocalReplica, end: int) -> None:
+        """Check that the records below `end`, which a leader has acknowledged, are committed."""
+        self._trace.detail("ack {}-{} by={} {}", partition.topic, partition.index, partition.local_id, end)
+        committed = self.committed(partition.key)
+        if end > committed and self._is_readable(partition):
+            raise ViolationError(f"{end} was acknowledged, {committed} is the end: {partition!r}")
+
+    def _is_readable(self, partition: LocalReplica) -> bool:
+        shadow = self._shadows.get((partition.local_id, partition.key))
+        return shadow is None or shadow.readable
 
     def returned_end(self, partition: LocalReplica, end: int) -> None:
         """Check that an end offset given to a client is not below an older leader's (KIP-207)."""
@@ -101,20 +101,16 @@ class ReplicationInvariants:
                     f"epoch {epoch} returned end offset {end}, epoch {other} returned {returned_ends[other]}"
                 )
 
-    def read(self, partition: LocalReplica, position: int, read: ClientRead) -> int:
-        """Check a consumer's read from `position`; return its next position."""
+    def read(self, partition: LocalReplica, position: int, content: bytes) -> None:
+        """Check the batches that a consumer has read from `position` on."""
         truth = self._truth(partition.key)
-        if not read.records.size:
-            return position
-        number = truth.holding(position)
-        for _, header in headers(read.records.bytes()):
+        if not self._is_readable(partition):
+            return
+        for number, (_, header) in enumerate(headers(content), truth.holding(position)):
             if number >= len(truth.batches) or truth.batches[number] != KnownBatch.of(header):
                 raise ViolationError(
                     f"{header} was read from {partition!r} and differs from the committed batch"
                 )
-            number += 1
-            position = header.next_offset
-        return position
 
     def out_of_range(self, partition: LocalReplica, position: int) -> None:
         """A consumer at `position` got OFFSET_OUT_OF_RANGE.
@@ -135,18 +131,6 @@ class ReplicationInvariants:
             shadow = self._shadows.get((partition.local_id, partition.key))
             if shadow is None or shadow.differs(partition):
                 self._check_replica(partition, shadow, after_power_cut=after_power_cut)
-        if self._acknowledged:
-            acknowledged, self._acknowledged = self._acknowledged, []
-            for partition, first, end in acknowledged:
-                truth = self._truth(partition.key)
-                if end <= truth.end:
-                    continue
-                shadow = self._shadows.get((partition.local_id, partition.key))
-                if shadow is None or shadow.readable:
-                    raise ViolationError(
-                        f"{first}..{end} was acknowledged, {truth.end} is the end: {partition!r}"
-                    )
-                self._acknowledged.append((partition, first, end))
 
     # Replica changes.
 
@@ -312,6 +296,14 @@ class ReplicationInvariants:
         return truth
 
     # The end.
+
+    def check_epochs(self, replica: LocalReplica) -> None:
+        """Check that each leader epoch ends where its last committed batch ends, in a converged replica."""
+        ends = {batch.epoch: batch.next_offset for batch in self._truth(replica.key).batches}
+        for epoch, end in ends.items():
+            found = replica.log.end_offset_for_epoch(epoch).end_offset
+            if end > replica.log.start_offset and found != end:
+                raise ViolationError(f"epoch {epoch} ends at {end}, but at {found} in {replica!r}")
 
     def committed(self, key: TopicIdPartition) -> int:
         """The committed length of a partition."""

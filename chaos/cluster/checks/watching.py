@@ -9,11 +9,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from chaos.cluster.checks.invariants import ReplicationInvariants, ViolationError
+from kafkawire.errors import ErrorCode, KafkaError
+from replication.client_read import ClientRead
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
+from replication.waiting import Acknowledgement
 
 CHANGING = (
     "update",
@@ -28,18 +31,33 @@ CHANGING = (
     "restart_at",
 )
 """The methods of `LocalReplica` after which an invariant may be broken."""
-WATCHED = (*CHANGING, "_advance_high_watermark", "latest_offset")
+WATCHED = (*CHANGING, "_advance_high_watermark", "latest_offset", "read", "await_commit")
+
+
+class _CheckedWaiter(NamedTuple):
+    waiter: Acknowledgement[LocalReplica]
+    on_committed: Callable[[], None]
+
+    def acknowledged(self, partition: LocalReplica, error: ErrorCode) -> None:
+        if error is ErrorCode.NONE:
+            self.on_committed()
+        self.waiter.acknowledged(partition, error)
 
 
 class Watch:
-    """Checks partitions right after the callback that changed them."""
+    """Checks partitions right after the callback that changed them.
+
+    The acknowledgements and reads of the topic `served` are checked too. The cleaner must spare that topic.
+    """
 
     def __init__(
         self,
         checks: list[Callable[[], None]],
         invariants: ReplicationInvariants,
         started_after_power_cut: Callable[[LocalReplica], bool | None],
+        served: str | None = None,
     ) -> None:
+        self._served = served
         self._checks = checks
         self._invariants = invariants
         self._started_after_power_cut = started_after_power_cut
@@ -55,6 +73,8 @@ class Watch:
             ("append", self._appending),
             ("latest_offset", self._returning_end),
             ("_advance_high_watermark", self._advancing),
+            ("read", self._reading),
+            ("await_commit", self._awaiting),
         )
         for name, watch in others:
             setattr(LocalReplica, name, watch(getattr(LocalReplica, name)))
@@ -122,3 +142,33 @@ class Watch:
             return end
 
         return returning_end
+
+    def _reading(self, method: Callable[..., ClientRead]) -> Callable[..., ClientRead]:
+        def reading(partition: LocalReplica, offset: int, *args: Any, **options: Any) -> ClientRead:
+            try:
+                read = method(partition, offset, *args, **options)
+            except KafkaError as error:
+                if partition.topic == self._served and error.code is ErrorCode.OFFSET_OUT_OF_RANGE:
+                    self._checks.append(partial(self._invariants.out_of_range, partition, offset))
+                raise
+            if partition.topic == self._served and read.records.size:
+                self._checks.append(partial(self._invariants.read, partition, offset, read.records.bytes()))
+            return read
+
+        return reading
+
+    def _awaiting(self, method: Callable[..., bool]) -> Callable[..., bool]:
+        def awaiting(partition: LocalReplica, end: int, deadline: float, waiter: Any) -> bool:
+            if partition.topic != self._served:
+                return method(partition, end, deadline, waiter)
+            check_later = partial(self._checks.append, partial(self._check_acknowledged, partition, end))
+            is_committed = method(partition, end, deadline, _CheckedWaiter(waiter, check_later))
+            if is_committed:
+                check_later()
+            return is_committed
+
+        return awaiting
+
+    def _check_acknowledged(self, partition: LocalReplica, end: int) -> None:
+        self._check_changed()
+        self._invariants.acknowledged(partition, end)

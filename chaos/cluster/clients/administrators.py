@@ -54,9 +54,8 @@ class TopicCreator(SimulatedClient):
 
     async def work(self, cluster: ClusterClient) -> None:
         context = self.context
-        replicas = (
-            REPLICAS if len(context.bootstrap) >= REPLICAS else -1
-        )  # the autopilot lets the topics grow
+        is_small = len(context.bootstrap) < context.replicas  # the autopilot then lets the topics grow
+        replicas = -1 if is_small else context.replicas
         for topic in (context.topic, context.copies):
             await create_topic(Admin(cluster), topic, context.partitions, replicas=replicas)
 

@@ -83,6 +83,7 @@ class ClientContext:
     topic: str
     copies: str
     partitions: int
+    replicas: int = 3
     compacts_queue: bool = False
     """Whether the queue's topic is compacted. Each task then has its own key."""
     meets_corruption: bool = False
@@ -180,6 +181,10 @@ class SimulatedClient:
 class Writer(SimulatedClient):
     """Sends bursts of records with an idempotent producer; replaces the producer after a fatal error."""
 
+    burst_sizes: tuple[int, ...] = (1, 20, 50, 90)
+    mean_pause = 2.4
+    """Seconds between two bursts."""
+
     def __init__(self, context: ClientContext, number: int) -> None:
         super().__init__(context, number)
         self._waiting: dict[int, deque[int]] = {index: deque() for index in range(context.partitions)}
@@ -194,13 +199,13 @@ class Writer(SimulatedClient):
                 async with producer:
                     while not self.stopping.is_set():
                         await self._burst(producer)
-                        await self.pause(2.4)
+                        await self.pause(self.mean_pause)
             except KafkaError:
                 self._give_up()
 
     async def _burst(self, producer: IdempotentProducer) -> None:
         partition = self.rng.randrange(self.context.partitions)
-        await self._send(producer, partition, self.rng.choice((1, 20, 50, 90)))
+        await self._send(producer, partition, self.rng.choice(self.burst_sizes))
 
     async def _send(self, producer: IdempotentProducer, partition: int, count: int) -> None:
         topic = self.context.topic

@@ -1,0 +1,47 @@
+"""Random histories of each layer keep every invariant, and show no anomaly."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import pytest
+
+from chaos.simulation.layers import run_seeds
+from tests.history_chunks import histories
+
+pytestmark = pytest.mark.cluster
+
+
+class Counts(NamedTuple):
+    """The histories of a layer: in `make test`, in a full run of the long tests, and in one long test."""
+
+    quick: int
+    full: int
+    chunk: int
+
+
+COUNTS = {
+    "cluster": Counts(3, 500, 15),
+    "damage": Counts(1, 100, 15),
+    "operations": Counts(4, 60, 15),
+    "replication": Counts(6, 500, 25),
+    "quorum": Counts(20, 2000, 100),
+}
+
+
+def chunks() -> list:
+    """Each seed is in one chunk. The long tests go on where `make test` ends."""
+    found = []
+    for layer, (quick, full, chunk) in COUNTS.items():
+        found.append(pytest.param(layer, 0, quick, marks=pytest.mark.quick))
+        end = quick + histories(full)
+        found += [
+            pytest.param(layer, first, min(chunk, end - first), marks=pytest.mark.long)
+            for first in range(quick, end, chunk)
+        ]
+    return found
+
+
+@pytest.mark.parametrize(("layer", "first", "count"), chunks())
+def test_no_history_breaks_an_invariant_or_shows_an_anomaly(layer: str, first: int, count: int) -> None:
+    assert [each for each in run_seeds(layer, first, count, jobs=1) if each.problem is not None] == []
