@@ -21,6 +21,8 @@ _SMALL = {
     "rare_clients": (),
     "trial_cuts": (),
 }
+_SINGLE_COPIES = {"flush": True, "replicas": 1, "partitions": 3}
+"""No other replica hides what a broker loses."""
 
 
 def small_cluster(faults: Mapping[str, float], **shape: object) -> Scenario:
@@ -41,7 +43,7 @@ ZOMBIES = small_cluster({}, copiers=1, rare_clients=("zombies",), partitions=2, 
 TORN_SEGMENTS = small_cluster({"bit-flip": 1.0, "power-cut": 1.0}, producers=3, roll=1.0)
 POWER_CUTS = small_cluster({"power-cut": 0.5, "isolate": 1.5}, min_isr=3, roll=None)
 ROT = small_cluster({"bit-flip": 1.0, "elect": 1.0}, producers=2, readers=1)
-FAILED_SYNCS = small_cluster({"failed-sync": 0.7, "power-cut-all": 6.0}, flush=True, producers=3)
+FAILED_SYNCS = small_cluster({"failed-sync": 0.7, "power-cut-all": 6.0}, producers=3, **_SINGLE_COPIES)
 FULL_DISKS = small_cluster({"no-space": 2.0, "kill": 4.0, "leave": 6.0}, producers=2, copiers=1, roll=1.0)
 SLOW_COMMITS = small_cluster({"slow-disk": 1.0, "kill": 1.5})
 NEW_TOPICS = small_cluster(
@@ -58,7 +60,9 @@ MOVING_SINGLES = small_cluster({"drain-for-good": 3.0, "kill": 8.0}, brokers=1, 
 ABSENCES = small_cluster({"stay-away": 2.0}, rare_clients=("key-writers",), producers=0, roll=1.0)
 DRAINS = small_cluster({"drain": 2.0}, rare_clients=("key-writers",), producers=0, roll=1.0)
 ROTTEN_FILES = small_cluster({"file-rot": 0.5}, rare_clients=("key-writers",), copiers=1, roll=1.0)
-ROTTEN_TOPIC_IDS = _rotting(small_cluster({"outage-rot": 1.0}, flush=True), "partition.metadata")
+ROTTEN_TOPIC_IDS = _rotting(
+    small_cluster({"outage-rot": 1.0}, producers=2, **_SINGLE_COPIES), "partition.metadata"
+)
 ROTTEN_ABORTS = _rotting(
     small_cluster({"file-rot": 0.5}, rare_clients=("key-writers",), producers=0), ".txnindex"
 )
