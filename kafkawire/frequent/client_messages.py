@@ -1,6 +1,6 @@
 """Encodes requests and decodes responses for clients.
 
-The table lists the frequent APIs, which use this package's hand-written codecs and types. Other APIs use the
+The table lists the frequent APIs, which have their own types in this package. Other APIs use the
 classes from `messages.request_class` and `messages.response_class`.
 """
 

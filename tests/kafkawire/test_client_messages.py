@@ -34,7 +34,7 @@ NAMES = st.sampled_from(["a", "b" * 130, "ü"])
 OPTIONAL = st.one_of(st.none(), TEXT)
 IDS = st.one_of(st.none(), st.uuids().filter(bool))
 
-BY_HAND = (
+OWN_TYPES = (
     ApiKey.METADATA,
     ApiKey.HEARTBEAT,
     ApiKey.OFFSET_COMMIT,
@@ -178,7 +178,7 @@ def committed_topic(make: Any, topic: CommittedTopic) -> Any:
     )
 
 
-@versions(*BY_HAND)
+@versions(*OWN_TYPES)
 @settings(max_examples=scaled(10))
 @given(data=st.data())
 def test_requests_are_what_the_schemas_say(key: ApiKey, version: int, data: st.DataObject) -> None:
@@ -339,7 +339,7 @@ def test_a_broker_that_knows_no_such_version_answers_in_version_0() -> None:
     assert read == (ErrorCode.UNSUPPORTED_VERSION, ((18, 0, 2),), ())
 
 
-@versions(*BY_HAND)
+@versions(*OWN_TYPES)
 def test_what_is_cut_off_is_refused(key: ApiKey, version: int) -> None:
     full = payload(key, version, filled(key, version))
     decode_client_response(key, version, full)
