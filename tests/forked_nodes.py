@@ -14,10 +14,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from kraft.launch.local_cluster import ClusterPlan, LocalCluster
+from kraft.process.readiness import NodeAddresses
 from kraft.testing.real.forking import ForkedChild, ForkServer
-
-TIMEOUT = 120.0
-"""Seconds that the server may take for its imports on a busy machine."""
+from tests.applied_metadata import applied_everywhere
+from tests.waiting import PATIENCE
 
 
 class Forks:
@@ -36,7 +36,7 @@ class Forks:
                 folder = Path(self._owned.enter_context(tempfile.TemporaryDirectory()))
                 # The server dies with the thread that starts it, and a test's thread may end early.
                 owner = self._owned.enter_context(ThreadPoolExecutor(1, "fork-server"))
-                self._server = owner.submit(ForkServer, folder / "forks.log", TIMEOUT).result()
+                self._server = owner.submit(ForkServer, folder / "forks.log", PATIENCE).result()
                 self._owned.callback(self._server.close)
             return self._server.spawn(arguments, environment, log, ready)
 
@@ -51,6 +51,15 @@ FORKS = Forks()
 """Each pytest worker has its own, which `tests/conftest.py` closes."""
 
 
+class _ForkedCluster(LocalCluster):
+    async def start(self, timeout: float = PATIENCE) -> dict[int, NodeAddresses]:
+        """Start all nodes, and wait until every broker knows the others."""
+        addresses = await super().start(timeout)
+        if len(self.plan.brokers) > 1 and self.security is None:
+            await applied_everywhere(self.plan.nodes)
+        return addresses
+
+
 def forked_cluster(
     plan: ClusterPlan,
     settings: Mapping[str, str] | None = None,
@@ -59,4 +68,4 @@ def forked_cluster(
     secure: bool = False,
 ) -> LocalCluster:
     """A `LocalCluster` of forked nodes. With `secure`, `.security.login(user)` has the clients' settings."""
-    return LocalCluster(plan, settings, lambda _: ["kraft-node"], secret, FORKS.spawn, secure=secure)
+    return _ForkedCluster(plan, settings, lambda _: ["kraft-node"], secret, FORKS.spawn, secure=secure)

@@ -15,6 +15,8 @@ from kraft.server.config import build_config
 from kraft.server.config.sources import from_assignments
 from kraft.server.node import Node
 from logstore.disk.storage import LocalFile, LocalStorage
+from tests.applied_metadata import applied_everywhere
+from tests.waiting import PATIENCE
 
 
 class ShiftedClock(SystemClock):
@@ -74,10 +76,12 @@ class OwnNodes:
         self._directory = directory
 
     async def start(self, nodes: Sequence[NodePlan]) -> None:
-        """Start these of the plan's nodes, and wait until they serve."""
+        """Start these of the plan's nodes, and wait until they serve and every broker knows them."""
         ready = [self._start(node) for node in nodes]
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(PATIENCE):
             await asyncio.gather(*ready)
+        if len(self.plan.brokers) > 1:
+            await applied_everywhere(self.plan.nodes)
 
     async def stop(self, node: NodePlan) -> None:
         """Stop a node that was started, if it still runs."""

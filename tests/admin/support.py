@@ -65,14 +65,11 @@ class CommandRunner:
 async def settled(address: str) -> None:
     """Wait until a broker knows the other brokers and the internal topics."""
 
-    async def knows_all_brokers() -> bool:
-        return len((await client.metadata([])).brokers) == len(BROKER_IDS)
-
     async with (
         asyncio.timeout(PATIENCE),
         ClusterClient(address, ClusterOptions(metadata_timeout=PATIENCE)) as client,
     ):
-        await until(knows_all_brokers)
+        await until(lambda: client.metadata([]), lambda seen: len(seen.brokers) == len(BROKER_IDS))
         for coordinator_type in CoordinatorType:
             await Coordinator(client, coordinator_type, "first").connection()
 

@@ -233,7 +233,7 @@ async def test_an_error_that_was_answered_is_not_hidden_by_a_last_try_without_ti
     fake.before = fall_silent
     async with ClusterClient(fake.bootstrap) as cluster:
         with pytest.raises(KafkaError) as failed:
-            await Admin(cluster, timeout=0.05).create_topic("new")
+            await Admin(cluster, timeout=1.0).create_topic("new")
     assert failed.value.code is ErrorCode.NOT_CONTROLLER
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
-from kraft.client.cluster import ClusterClient, ClusterOptions
+from kraft.client.cluster import ClusterClient
 from kraft.client.consumer import EARLIEST, Consumer, ConsumerOptions, TopicPartition
 from kraft.client.errors import TruncatedError
 from kraft.client.producer import IdempotentProducer
@@ -18,12 +18,11 @@ from kraft.client.producing.lanes import ProducerOptions
 
 TOPIC = "t"
 FIRST = TopicPartition(TOPIC, 0)
-IMPATIENT = ClusterOptions(connect_timeout=0.5, metadata_timeout=0.1)
 
 
 @pytest.fixture
 async def cluster(fake: Any) -> AsyncIterator[ClusterClient]:
-    async with ClusterClient(fake.bootstrap, IMPATIENT) as cluster, asyncio.timeout(10):
+    async with ClusterClient(fake.bootstrap) as cluster, asyncio.timeout(10):
         yield cluster
 
 

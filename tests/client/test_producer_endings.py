@@ -46,7 +46,7 @@ async def test_whoever_waits_hears_that_the_producer_is_closed(
 
 @pytest.mark.parametrize("partition", [0, 1])
 async def test_a_closed_producer_takes_nothing(fake: Any, partition: int) -> None:
-    async with ClusterClient(fake.bootstrap, IMPATIENT) as cluster, asyncio.timeout(10):
+    async with ClusterClient(fake.bootstrap) as cluster, asyncio.timeout(10):
         async with IdempotentProducer(cluster, AT_ONCE) as producer:
             await producer.send(TOPIC, b"0", partition=0)
         with pytest.raises(KafkaError, match="closed"):
@@ -54,7 +54,7 @@ async def test_a_closed_producer_takes_nothing(fake: Any, partition: int) -> Non
 
 
 async def test_a_record_that_cannot_be_written_fails_instead_of_waiting(fake: Any) -> None:
-    async with ClusterClient(fake.bootstrap, IMPATIENT) as cluster, asyncio.timeout(10):
+    async with ClusterClient(fake.bootstrap) as cluster, asyncio.timeout(10):
         producer = IdempotentProducer(cluster, AT_ONCE)
         sent = await producer.send(TOPIC, b"0", partition=0, timestamp_ms=1 << 80)
         with pytest.raises(KafkaError, match="UNKNOWN_SERVER_ERROR") as raised:
@@ -68,7 +68,7 @@ async def test_a_record_that_cannot_be_written_fails_instead_of_waiting(fake: An
 @pytest.mark.parametrize("record", [{"value": "text"}, {"value": b"", "key": "text"}])
 async def test_text_is_refused_at_once_and_spoils_nothing(fake: Any, record: Any) -> None:
     async with (
-        ClusterClient(fake.bootstrap, IMPATIENT) as cluster,
+        ClusterClient(fake.bootstrap) as cluster,
         asyncio.timeout(10),
         IdempotentProducer(cluster, AT_ONCE) as producer,
     ):

@@ -1,14 +1,16 @@
 """Clusters of real processes that tests kill and pause.
 
-Tests never sleep. They wait for a cluster state (`World.until`) or for acknowledgements (`Load.more`).
+Tests wait for a cluster state (`World.until`) or for acknowledgements (`Load.more`).
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
 import signal
 from collections.abc import AsyncIterator, Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -21,17 +23,22 @@ from chaos.judge.producer_history import ProducerHistory
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.messages import request_class
-from kraft.client.cluster import ClusterClient, describe_topics
+from kraft.client.cluster import ClusterClient
 from kraft.client.consumer import EARLIEST, LATEST, Consumer, TopicPartition
 from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
+from kraft.launch.children import ManagedProcess
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
-from tests.waiting import PatientObserver
-
-TIMEOUT = 40.0
-"""Seconds that anything may take before a test gives up on it."""
+from tests.applied_metadata import applied_everywhere
+from tests.waiting import PATIENCE, PatientObserver
 
 _names = itertools.count(1)
+
+
+def _responds(process: ManagedProcess) -> bool:
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+        return process.running and "(stopped)" not in Path(f"/proc/{process.pid}/status").read_text()
+    return False
 
 
 class World(PatientObserver):
@@ -57,21 +64,30 @@ class World(PatientObserver):
         await self.until_in_sync(name)
         return name
 
-    async def until_known_leader(self, topic: str, leader: int, *brokers: int) -> None:
-        """Wait until each of `brokers` names the leader of partition 0. They learn of it one by one."""
+    async def applied_everywhere(self) -> None:
+        """Wait until every broker that runs, and is not paused, has applied the changes so far."""
+        processes = self.nodes.processes
+        await applied_everywhere(node for node in self.nodes.plan.nodes if _responds(processes[node.node_id]))
 
-        async def is_known() -> bool:
-            views = map(describe_topics, await self.metadata_of(brokers, (topic,)))
-            return all(view and view[0].partitions[0].leader == leader for view in views)
+    async def until_in_sync(self, *names: str) -> None:
+        """Wait until every replica of these topics (or of all) is in sync, and every broker knows that."""
+        await self.applied_everywhere()  # a broker that lags may show the ISR from before a fault
+        await super().until_in_sync(*names)
+        await self.applied_everywhere()
 
-        await self.until(is_known)
+    async def until_led_by_another(self, name: str, node_id: int, partition: int = 0) -> int:
+        """Wait for a leader other than `node_id`, which every broker knows."""
+        leader = await super().until_led_by_another(name, node_id, partition)
+        await self.applied_everywhere()
+        return leader
 
     async def elect(self, topic: str, kind: int) -> ErrorCode:
         """Request a preferred (0) or unclean (1) leader election for partition 0."""
         make = request_class(ApiKey.ELECT_LEADERS)
         wanted = make.TopicPartitions(topic=topic, partitions=[0])
         request = make(election_type=kind, topic_partitions=[wanted], timeout_ms=30_000)
-        response = await self.client.call_any(ApiKey.ELECT_LEADERS, request, TIMEOUT)
+        response = await self.client.call_any(ApiKey.ELECT_LEADERS, request, PATIENCE)
+        await self.applied_everywhere()
         return ErrorCode(response.replica_election_results[0].partition_result[0].error_code)
 
     async def heal(self) -> None:
@@ -80,7 +96,7 @@ class World(PatientObserver):
             if process.running:
                 process.send_signal(signal.SIGCONT)
         down = [process for process in self.nodes.processes.values() if not process.running]
-        await asyncio.gather(*(process.start() for process in down))
+        await asyncio.gather(*(process.start(PATIENCE) for process in down))
         await self.until_in_sync()
 
     def tracebacks(self) -> list[str]:
@@ -131,7 +147,7 @@ class Load:
     async def more(self, count: int) -> None:
         """Wait for the given number of further acknowledged records."""
         wanted = self._acknowledged + count
-        async with asyncio.timeout(TIMEOUT):
+        async with asyncio.timeout(PATIENCE):
             while self._acknowledged < wanted:
                 self._progress.clear()
                 waiting = asyncio.ensure_future(self._progress.wait())
@@ -143,7 +159,7 @@ class Load:
     async def stop(self) -> None:
         """Stop sending, and wait until all records are acknowledged."""
         self._stopping = True
-        async with asyncio.timeout(TIMEOUT):
+        async with asyncio.timeout(PATIENCE):
             await self._task
 
     async def verdict(self) -> Judgement:
@@ -163,7 +179,7 @@ async def read_all(bootstrap: str, topic: str, partitions: int) -> list[tuple[To
     """Every record of a topic, in the order of reading."""
     names = [TopicPartition(topic, index) for index in range(partitions)]
     found = []
-    async with ClusterClient(bootstrap) as client, Consumer(client) as consumer, asyncio.timeout(TIMEOUT):
+    async with ClusterClient(bootstrap) as client, Consumer(client) as consumer, asyncio.timeout(PATIENCE):
         consumer.assign(await consumer.offsets(names, EARLIEST))
         ends = await consumer.offsets(names, LATEST)
         while any(consumer.positions[name] < end for name, end in ends.items()):
@@ -178,7 +194,7 @@ async def running(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Wor
     plan = plan_cluster(3, 3, tmp_path_factory.mktemp("cluster"))
     settings = {"auto.leader.rebalance.enable": "false"}  # leaders move only when a test moves them
     async with LocalCluster(plan, settings) as nodes, ClusterClient(plan.bootstrap) as client:
-        await nodes.start()
+        await nodes.start(PATIENCE)
         world = World(nodes, client)
         yield world
         assert world.tracebacks() == []

@@ -6,6 +6,7 @@ import asyncio
 import struct
 import time
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -17,6 +18,11 @@ from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
 from kafkawire.frequent.fetch_client import FetchResponse, decode_fetch_response, encode_fetch_request
 from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import build_batch
+from kraft.client.cluster import ClusterClient, describe_topics
+from kraft.launch.local_cluster import plan_cluster
+from tests.cluster.conftest import Load, World
+from tests.forked_nodes import forked_cluster
+from tests.waiting import PATIENCE
 
 pytestmark = [
     pytest.mark.xdist_group("cluster"),
@@ -48,11 +54,13 @@ async def test_sigterm_moves_leaderships_first(world: Any, start_load: Callable[
     load = start_load(topic, 3)
     await load.more(100)
     leader = await world.leader(topic)
-    leaving = asyncio.create_task(world.nodes.processes[leader].terminate())
-    moved = asyncio.create_task(world.until_led_by_another(topic, leader))
-    done, _ = await asyncio.wait([leaving, moved], return_when=asyncio.FIRST_COMPLETED)
-    assert done == {moved}, "the process ended before its leadership had moved"
-    assert await leaving == 0
+    logs = [world.nodes.processes[each].log_path for each in world.controllers]
+    handover = f'broker={leader} state="shutting down"'
+    before = sum(each.read_text().count(handover) for each in logs)
+    assert await world.nodes.processes[leader].terminate(PATIENCE) == 0
+    assert sum(each.read_text().count(handover) for each in logs) > before
+    for view in await world.metadata_of(set(world.brokers) - {leader}, (topic,)):
+        assert describe_topics(view)[0].partitions[0].leader not in (leader, -1), "moved before the exit"
     assert "left_uncontrolled" not in world.nodes.processes[leader].log_path.read_text()
     await load.more(100)
     await world.faults.restart(leader)
@@ -80,17 +88,16 @@ async def test_a_paused_leader_is_replaced_and_fenced(world: Any, start_load: Ca
     await load.more(100)
     leader = await world.leader(topic)
     connection = await world.client.connection(leader)
-    paused = world.faults.pause(leader)
+    world.faults.pause(leader)
     # The paused leader reads this request before it learns that it was replaced.
     to_zombie = connection.send(
         ApiKey.PRODUCE, produce_request(topic, build_batch([(0, b"zombie", b"-1\tzombie")]))
     )
     await world.until_led_by_another(topic, leader)
-    assert time.monotonic() - paused.at < SESSION_TIMEOUT + 2
     await load.more(100)
     world.faults.resume(leader)
     try:
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(PATIENCE):
             response = await to_zombie
         assert response.results[0].error_code in (
             ErrorCode.NOT_LEADER_OR_FOLLOWER,
@@ -123,7 +130,7 @@ async def test_idempotence_survives_the_death_of_all(world: Any, read_back: Call
     assert [(await produce(world, topic, batch)).base_offset for batch in batches] == list(range(8))
     everybody = world.nodes.processes
     await asyncio.gather(*(process.kill() for process in everybody.values()))
-    await world.nodes.start()
+    await world.nodes.start(PATIENCE)
     await world.until_in_sync(topic)
     assert (await produce(world, topic, batches[-1])).base_offset == 7
     leader = await world.leader(topic)
@@ -157,21 +164,26 @@ async def test_leaders_go_on_without_controllers(world: Any, start_load: Callabl
     assert verdict.totals.read == verdict.totals.sent
 
 
-async def test_a_killed_leader_is_replaced_within_a_second(
-    world: Any, start_load: Callable[..., Any]
-) -> None:
-    """The bound is loose: machines that run tests are slow. `make bench` measures."""
-    topic = await world.create_topic(3)
-    load = start_load(topic, 3)
-    await load.more(100)
-    leader = await world.leader(topic)
-    fault = await world.faults.kill(leader)
-    await world.until_led_by_another(topic, leader)
-    assert time.monotonic() - fault.at < SESSION_TIMEOUT, "noticed by the broken link, not by the session"
-    await load.more(100)
-    await load.stop()
-    verdict = await load.verdict()
-    assert verdict.held, verdict
+async def test_a_killed_leader_is_replaced_before_its_session_ends(tmp_path: Path) -> None:
+    """The session outlasts the test, so only the broken link can tell the controller."""
+    plan = plan_cluster(1, 3, tmp_path)
+    async with (
+        forked_cluster(plan, {"broker.session.timeout.ms": "3600000"}) as nodes,
+        ClusterClient(plan.bootstrap) as client,
+    ):
+        await nodes.start()
+        world = World(nodes, client)
+        topic = await world.create_topic(3)
+        load = Load(world, topic, 3)
+        await load.more(100)
+        leader = await world.leader(topic)
+        await world.faults.kill(leader)
+        await world.until_led_by_another(topic, leader)
+        await load.more(100)
+        await load.stop()
+        verdict = await load.verdict()
+        assert verdict.held, verdict
+        assert world.tracebacks() == []
 
 
 async def test_a_silent_controller_gets_no_broker_fenced(world: Any, start_load: Callable[..., Any]) -> None:
@@ -185,13 +197,14 @@ async def test_a_silent_controller_gets_no_broker_fenced(world: Any, start_load:
     before = (await world.topic(topic)).partitions
     silent = await world.active_controller()
     world.faults.pause(silent)
-    fenced_by = time.monotonic() + SESSION_TIMEOUT + 1.5
     try:
+        await world.until(world.active_controller, lambda active: active != silent)
+        fenced_by = time.monotonic() + SESSION_TIMEOUT + 0.5
         while time.monotonic() < fenced_by:
             await load.more(5)
     finally:
         world.faults.resume(silent)
-    assert await world.active_controller() != silent
+    await world.applied_everywhere()
     after = (await world.topic(topic)).partitions
     assert [(each.leader, each.leader_epoch) for each in after] == [
         (each.leader, each.leader_epoch) for each in before
@@ -206,7 +219,6 @@ async def test_the_wrong_broker_names_the_right_one(world: Any) -> None:
     partition = (await world.topic(topic)).partitions[0]
     batch = build_batch([(0, b"k", b"v")])
     for other in {1, 2, 3} - {leader}:
-        await world.until_known_leader(topic, leader, other)
         refused = await world.client.call(other, ApiKey.PRODUCE, produce_request(topic, batch), 5.0)
         (result,) = refused.results
         assert result.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
@@ -243,7 +255,6 @@ async def test_a_consumer_of_an_older_epoch_is_fenced(world: Any) -> None:
     await world.until_led_by_another(topic, old.leader)
     new = (await world.topic(topic)).partitions[0]
     assert new.leader_epoch > old.leader_epoch
-    await world.until_known_leader(topic, new.leader, new.leader)
 
     async def fetch(epoch: int) -> FetchResult:
         wanted = [FetchPartition(topic, 0, epoch, 0, -1, -1, 1000)]

@@ -184,7 +184,7 @@ async def test_markers_follow_a_partition_that_moved(world: Any) -> None:
             return bool(await world.leader(topic) == two)
 
         await world.until(moved)
-        await world.until_known_leader(topic, two, one, two, three)
+        await world.applied_everywhere()
         begun = await open_transaction(world, topic)
         for broker in (one, three):
             code = await abort_marker(world, broker, topic, begun)

@@ -22,9 +22,9 @@ from kafkawire.protocol.topics.create_topics import CreateTopicsRequest
 from kafkawire.versions.offset_positions import EARLIEST, LATEST
 from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import LocalCluster, NodePlan, kraft_program, plan_cluster
-from tests.cluster.conftest import TIMEOUT, World
+from tests.cluster.conftest import World
 from tests.node.test_internal_topics import ask
-from tests.waiting import eventually
+from tests.waiting import PATIENCE, eventually
 
 pytestmark = [pytest.mark.xdist_group("racks"), pytest.mark.asyncio(loop_scope="module")]
 
@@ -54,7 +54,7 @@ async def topic(racks: World, request: pytest.FixtureRequest) -> str:
     replicas = [make.CreatableReplicaAssignment(0, [LEADER, FOLLOWER])]
     wanted = make(name=name, num_partitions=-1, replication_factor=-1, assignments=replicas)
     creation = CreateTopicsRequest([wanted], timeout_ms=30_000)
-    await racks.client.call_any(ApiKey.CREATE_TOPICS, creation, TIMEOUT)
+    await racks.client.call_any(ApiKey.CREATE_TOPICS, creation, PATIENCE)
     await racks.until_in_sync(name)
     await produce(racks, name, b"0")
 
@@ -68,7 +68,7 @@ async def topic(racks: World, request: pytest.FixtureRequest) -> str:
 async def produce(world: World, topic: str, value: bytes) -> None:
     producer = Producer({"bootstrap.servers": world.bootstrap, "enable.idempotence": True})
     producer.produce(topic, value)
-    assert await asyncio.to_thread(producer.flush, TIMEOUT) == 0
+    assert await asyncio.to_thread(producer.flush, PATIENCE) == 0
 
 
 async def fetch(
@@ -87,7 +87,7 @@ async def fetch(
     address = world.client.brokers[broker]
     reader, writer = await asyncio.open_connection(address.host, address.port)
     try:
-        async with asyncio.timeout(TIMEOUT):
+        async with asyncio.timeout(PATIENCE):
             writer.write(encode_fetch_request(version, 1, request))
             payload = await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
     finally:
@@ -129,7 +129,7 @@ async def test_a_follower_lists_offsets_only_for_tools(racks: World, topic: str)
         make = ListOffsetsRequest.ListOffsetsTopic
         asked = make(topic, [make.ListOffsetsPartition(timestamp=timestamp)])
         request = ListOffsetsRequest(replica_id=replica_id, topics=[asked])
-        response = await racks.client.call(FOLLOWER, ApiKey.LIST_OFFSETS, request, TIMEOUT)
+        response = await racks.client.call(FOLLOWER, ApiKey.LIST_OFFSETS, request, PATIENCE)
         (found,) = response.topics[0].partitions
         return found.error_code, found.offset
 

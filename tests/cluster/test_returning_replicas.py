@@ -12,10 +12,11 @@ import pytest
 from kafkawire.errors import ErrorCode
 from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import plan_cluster
-from tests.cluster.conftest import TIMEOUT, World
+from tests.cluster.conftest import World
 from tests.cluster.test_cluster_reassignments import reassign, until_on
 from tests.cluster.test_cluster_rot import lead_by_preference
 from tests.forked_nodes import forked_cluster
+from tests.waiting import PATIENCE
 
 pytestmark = [pytest.mark.long, pytest.mark.asyncio]
 
@@ -55,7 +56,7 @@ def table(bootstrap: str, topic: str) -> dict[bytes, bytes]:
     )
     consumer.assign([confluent.TopicPartition(topic, 0, confluent.OFFSET_BEGINNING)])
     found = {}
-    while not (message := consumer.poll(TIMEOUT)).error():
+    while not (message := consumer.poll(PATIENCE)).error():
         found[message.key()] = message.value()
     consumer.close()
     return {key: value for key, value in found.items() if value is not None}
@@ -65,13 +66,13 @@ def write(producer: confluent.Producer, topics: list[str], **values: bytes | Non
     for topic in topics:
         for key, value in values.items():
             producer.produce(topic, value, key)
-    assert producer.flush(TIMEOUT) == 0
+    assert producer.flush(PATIENCE) == 0
 
 
 def commit(producer: confluent.Producer, topics: list[str], **values: bytes | None) -> None:
     producer.begin_transaction()
     write(producer, topics, **values)
-    producer.commit_transaction(TIMEOUT)
+    producer.commit_transaction(PATIENCE)
 
 
 async def test_a_replica_that_was_down_or_drained_shows_no_deleted_or_aborted_record(own: World) -> None:
@@ -79,13 +80,13 @@ async def test_a_replica_that_was_down_or_drained_shows_no_deleted_or_aborted_re
     for topic in topics:
         await create(own, topic, [1, 2, 3], {"cleanup.policy": "compact", "min.insync.replicas": "2"})
     producer = confluent.Producer({"bootstrap.servers": own.bootstrap, "transactional.id": "t"})
-    producer.init_transactions(TIMEOUT)
+    producer.init_transactions(PATIENCE)
     commit(producer, topics, kept=b"1", deleted=b"1")
     producer.begin_transaction()
     write(producer, topics, aborted=b"1")
     assert await away.terminate() == 0
     assert await reassign(own, "drained", [1, 2]) is ErrorCode.NONE
-    producer.abort_transaction(TIMEOUT)
+    producer.abort_transaction(PATIENCE)
     commit(producer, topics, deleted=None)
 
     async def purged() -> bool:

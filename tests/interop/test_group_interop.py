@@ -17,6 +17,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.messages import decode_response, encode_request, request_class
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
+from tests.applied_metadata import applied_everywhere
 from tests.forked_nodes import forked_cluster
 from tests.waiting import eventually, until
 
@@ -43,6 +44,7 @@ class Running:
 
         admin = AdminClient({"bootstrap.servers": self.bootstrap})
         admin.create_topics([NewTopic(name, PARTITIONS, len(self.ports))])[name].result(TIMEOUT)
+        asyncio.run(applied_everywhere(self.cluster.plan.nodes))
 
     def produce(self, topic: str, count: int) -> None:
         from confluent_kafka import Producer

@@ -15,6 +15,7 @@ from kafkawire.records import build_batch
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.server.broker.broker import STALL_COOLDOWN, STALL_THRESHOLD
+from tests.applied_metadata import applied_everywhere
 from tests.waiting import PatientObserver, until
 
 TOPIC = "limping"
@@ -37,8 +38,7 @@ async def test_a_leader_on_a_stalled_disk_gives_way_and_returns(start_nodes: Sta
         admin = Admin(client)
         await admin.create_topic(TOPIC, partitions=1, replication_factor=2)
         observer = PatientObserver(client)
-        # A broker lists a new topic once its own log is open.
-        await observer.until(lambda: observer.all_report_in_sync(nodes.plan.brokers, min_topics=1))
+        await applied_everywhere(nodes.plan.nodes)
         await client.refresh([TOPIC])
         first = (await client.leader(TOPIC, 0)).node_id
         assert await produce(client, first) is ErrorCode.NONE
@@ -48,6 +48,7 @@ async def test_a_leader_on_a_stalled_disk_gives_way_and_returns(start_nodes: Sta
         assert await produce(client, first) in (ErrorCode.NONE, ErrorCode.NOT_LEADER_OR_FOLLOWER)
         nodes.disks[first].stall = 0.0
         second = await observer.until_led_by_another(TOPIC, first)
+        await applied_everywhere(nodes.plan.nodes)
         assert await produce(client, second) is ErrorCode.NONE
 
         nodes.disks[first].clock.ahead += STALL_COOLDOWN
@@ -56,6 +57,7 @@ async def test_a_leader_on_a_stalled_disk_gives_way_and_returns(start_nodes: Sta
         await produce(client, second)
         nodes.disks[second].stall = 0.0
         assert await observer.until_led_by_another(TOPIC, second) == first
+        await applied_everywhere(nodes.plan.nodes)
         assert await produce(client, first) is ErrorCode.NONE
 
 

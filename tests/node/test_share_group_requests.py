@@ -152,8 +152,6 @@ async def test_start_offsets_outlive_a_coordinator(tmp_path: Path) -> None:
     async with forked_cluster(plan_cluster(3, 3, tmp_path), SMALL) as nodes:
         admins = await started(nodes)
         first, *_, last = admins
-        for each in admins.values():
-            await each.until(lambda got: len(got.brokers) == 3, ApiKey.METADATA, 9, topics=[])
         admin, offsets = admins[first], list(range(10, 22))
         await admin.create(len(offsets), 3)
         await admin.reset(offsets)

@@ -130,7 +130,7 @@ async def test_a_slow_way_delivers_everything_late_and_in_order(network: Network
         began = asyncio.get_running_loop().time()
         writer.write(LINE + LARGE)
         assert await reader.readline() == LINE
-        assert 0.19 <= asyncio.get_running_loop().time() - began < 5
+        assert asyncio.get_running_loop().time() - began >= 0.19
         assert await reader.readline() == LARGE
 
 

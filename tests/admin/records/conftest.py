@@ -17,7 +17,7 @@ from tests.admin.records.registry import serving_registry
 from tests.own_nodes import OwnNodes
 from tests.sdk.servers.apache import BROKER_SETTINGS
 from tests.sdk.servers.apache_cluster import STEADY_SETTINGS
-from tests.waiting import PATIENCE, until
+from tests.waiting import PATIENCE
 
 
 @pytest.fixture
@@ -49,13 +49,7 @@ async def own_cluster(tmp_path):
             own = {key.replace("_", "."): value for key, value in settings.items()}
             nodes = OwnNodes(plan, stack, tmp_path, BROKER_SETTINGS | STEADY_SETTINGS | own)
             await nodes.start(plan.nodes)
-            target = await stack.enter_async_context(Target(plan.bootstrap, timeout=PATIENCE))
-
-            async def knows_all_brokers() -> bool:
-                return len((await target.cluster.metadata(())).brokers) == brokers
-
-            await until(knows_all_brokers)
-            return target, nodes
+            return await stack.enter_async_context(Target(plan.bootstrap, timeout=PATIENCE)), nodes
 
         yield start
 

@@ -240,6 +240,7 @@ async def test_idle_connections_are_closed(
     responses.padding = MEGABYTE
     waiting_reader, waiting_writer = await connect()
     waiting_writer.write(framed(b"l0"))
+    await responses.until_begun(1)
     _, slow_writer = await connect()
     slow_writer.transport.pause_reading()
     slow_writer.write(framed(b"a1") * 50)

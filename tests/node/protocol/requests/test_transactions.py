@@ -241,14 +241,19 @@ def test_a_restarted_producer_aborts_its_open_transaction(client: Client, topic:
 
 
 def test_a_transaction_that_takes_too_long_is_aborted(client: Client, topic: str) -> None:
-    reply = client.init(transaction_timeout_ms=300)
-    client.epoch = reply.producer_epoch
-    client.write(topic, b"slow")
+    def write() -> Any:
+        """On a busy machine the transaction may time out before its record, and begins again."""
+        reply = eventually(lambda: client._ready(client.init(transaction_timeout_ms=300)))
+        client.epoch = reply.producer_epoch
+        client.write(topic)
+        return client.produce(topic, b"slow")
+
+    written = eventually(write, lambda result: result.error_code == ErrorCode.NONE)
     client.until_complete()
     assert client.state() == "CompleteAbort"
     assert client.end(commit=True) == ErrorCode.PRODUCER_FENCED
     assert client.produce(topic, b"late").error_code == ErrorCode.INVALID_PRODUCER_EPOCH
-    assert committed(client.wire, topic).aborted == [(client.producer_id, 0)]
+    assert committed(client.wire, topic).aborted == [(client.producer_id, written.base_offset)]
 
 
 def test_a_deleted_topic_does_not_keep_a_transaction_open(
