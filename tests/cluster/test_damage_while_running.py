@@ -35,11 +35,10 @@ async def findings(world: SmallWorld) -> list[dict[str, Any]]:
 
 
 async def until_lost(world: SmallWorld) -> dict[str, Any]:
-    async def is_lost() -> bool:
-        return [each["rule"] for each in await findings(world)] == ["records-damaged"]
-
-    await until(is_lost)
-    return (await findings(world))[0]
+    (lost,) = await until(
+        lambda: findings(world), lambda found: [each["rule"] for each in found] == ["records-damaged"]
+    )
+    return lost
 
 
 async def test_damage_heals_while_a_replica_is_intact_and_has_a_step_otherwise(
@@ -61,13 +60,13 @@ async def test_damage_heals_while_a_replica_is_intact_and_has_a_step_otherwise(
 
         async def are_equal() -> bool:
             pairs = zip(led, followed, strict=True)
-            return all(a.exists() and b.exists() and a.read_bytes() == b.read_bytes() for a, b in pairs)
+            return all(a.read_bytes() == b.read_bytes() for a, b in pairs)
 
         flip(led[1])
         followed[2].unlink()
         followed[-1].unlink()
         assert await values() == written
-        await until(are_equal)
+        await until(are_equal, despite=(FileNotFoundError,))  # a repair replaces the file
 
         for path in (led[1], followed[1]):
             path.write_bytes(b"")
@@ -75,10 +74,7 @@ async def test_damage_heals_while_a_replica_is_intact_and_has_a_step_otherwise(
         await world.kraft(finding["command"].removeprefix("kraft ") + " --execute")
         assert await values() == written[int(led[2].stem) :]
 
-        async def is_well() -> bool:
-            return not await findings(world)
-
-        await until(is_well)
+        await until(lambda: findings(world), lambda found: not found)
 
 
 async def test_a_coordinator_without_an_intact_replica_has_a_step(tmp_path: Path) -> None:

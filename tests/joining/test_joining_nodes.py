@@ -257,20 +257,20 @@ async def test_the_doctors_advice_replaces_an_ending_authority_also_on_a_node_th
         _, *command = text.split("`")[1].replace("DATA", str(a.data)).split()
         await kraft(*command, "--wait=0", "--yes")
 
-        async def has_retired() -> bool:
-            return "next=none" in a.log()
-
-        await until(has_retired)
-        assert await advice() == []
+        await until(a.log, lambda log: "next=none" in log)
+        await until(advice, lambda texts: not texts)  # the listeners load the new files later
         b.bootstrap = f"{HOST}:{reserve_port()}"
         await b.start("--join", a.token_file)
         assert f"={b.bootstrap}" in (b.data / "clients/admin.properties").read_text()
+        of_b = CertificateFolder(b.data / "certificates", old.expires)
+        await until(of_b.issuing_chain, lambda chain: old.certificate not in chain)  # after the node is ready
         await kraft("users", "list", TIMEOUT, *as_admin(b))
-        assert old.certificate not in CertificateFolder(b.data / "certificates", old.expires).issuing_chain()
         key = (a.data / "certificates/ca.key").read_bytes().splitlines()[1]
-        assert {path.name for each in (a, b) for path, data in each.files().items() if key in data} == {
-            "ca.key"
-        }
+        await until(
+            lambda: {path.name for each in (a, b) for path, data in each.files().items() if key in data},
+            lambda holders: holders == {"ca.key"},
+            despite=(FileNotFoundError,),
+        )
 
 
 async def test_a_node_whose_authority_has_ended_fails_its_probes_until_the_rollover(tmp_path: Path) -> None:

@@ -25,10 +25,7 @@ async def stops_for_good(machine: Machine, *flags: object) -> str:
     with contextlib.suppress(StartError):
         await machine.start(*flags)
 
-    async def has_ended() -> bool:
-        return machine.process is not None and not machine.process.running
-
-    await until(has_ended)
+    await until(lambda: machine.process is not None and not machine.process.running)
     line = machine.complaint()
     with pytest.raises(StartError):
         await machine.start(*flags)
@@ -45,6 +42,7 @@ async def test_a_reverted_first_node_stops_and_joins_anew(tmp_path: Path, is_vot
         await a.start("--init")
         await concurrently([each.start("--join", a.token_file) for each in (b, c)])
         await voters_are(3, *plain(b))
+        await b.token_lists(3)
         await write_record(*plain(b))
         await a.kill()
         if not is_voter:  # after a restart, the others have not heard of this learner

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from functools import partial
 from pathlib import Path
@@ -54,13 +54,6 @@ def logged(caplog: pytest.LogCaptureFixture, event: str) -> list[dict[str, objec
     return [each.kraft_fields for each in caplog.records if each.getMessage() == event]
 
 
-async def seen(condition: Callable[[], object]) -> None:
-    async def holds() -> bool:
-        return bool(condition())
-
-    await until(holds)
-
-
 @pytest.mark.parametrize(
     ("leads", "by_half", "by_most"),
     [
@@ -85,7 +78,7 @@ async def test_an_outvoted_node_waits_with_one_line_until_the_correction(
     clock = ShiftedClock(lead)
     check = ClockCheck(others, ShiftedClock().wall_ms(), clock)
     waiting = asyncio.create_task(check.wait_while_outvoted())
-    await seen(lambda: logged(caplog, "node.waits_for_clock"))
+    await until(lambda: logged(caplog, "node.waits_for_clock"))
     assert not waiting.done()
     clock.wall_ahead_ms = 0
     await waiting
@@ -103,7 +96,7 @@ async def test_a_waiting_node_writes_nothing_and_can_be_stopped(
     )
     node = Node(build_config(from_assignments(keys.split())), print, ShiftedClock(YEAR))
     running = asyncio.create_task(node.run())
-    await seen(lambda: logged(caplog, "node.waits_for_clock"))
+    await until(lambda: logged(caplog, "node.waits_for_clock"))
     node.stop()
     await running
     assert os.listdir(tmp_path) == []
@@ -118,7 +111,7 @@ async def test_a_node_that_its_disk_vouches_for_starts_and_expires_by_the_earlie
     await check.wait_while_outvoted()
     clock.ahead = SETTLING
     checking = asyncio.create_task(check.run())
-    await seen(lambda: check.expiry.is_held)
+    await until(lambda: check.expiry.is_held)
     assert check.expiry.now_ms() <= ShiftedClock().wall_ms()
     clock.wall_ahead_ms = 0
     await checking
@@ -150,9 +143,9 @@ async def test_a_single_node_deletes_nothing_until_its_clock_has_had_time(
         nodes = OwnNodes(plan, stack, tmp_path, often, wall_ahead_ms=2 * YEAR)
         await nodes.start(plan.nodes)
         client = await stack.enter_async_context(ClusterClient(plan.bootstrap))
-        await seen(retained)
+        await until(retained)
         await client.leader("t", 0)
         assert await producers(client)
         assert retained() == ["old"]
         nodes.disks[1].clock.ahead += SETTLING
-        await seen(lambda: "t" in retained())
+        await until(lambda: "t" in retained())

@@ -142,6 +142,16 @@ class Wire:
         """Send a request, and wait for the response."""
         return self.response(key, version, self.request(key, version, **values))
 
+    def alter_configs(self, key: int, version: int, **values: Any) -> Any:
+        """Change configs, and wait until this broker has applied the change.
+
+        The response to a change of configs does not wait for the broker's own metadata. The response to an
+        election waits for the controller's offset, also if the election names no partition.
+        """
+        response = self.call(key, version, **values)
+        self.call(ApiKey.ELECT_LEADERS, 2, election_type=0, topic_partitions=[], timeout_ms=60_000)
+        return response
+
     def is_closed(self) -> bool:
         """Wait for the broker to close the connection; False if it sends data instead."""
         try:

@@ -42,7 +42,7 @@ def create_topic(admin: Wire, name: str, brokers: Iterable[int] = (), **configs:
 def configure(admin: Wire, name: str, kind: int = _GROUP, **configs: str) -> None:
     values = [{"name": key.replace("_", "."), "value": value} for key, value in configs.items()]
     resources = [{"resource_type": kind, "resource_name": name, "configs": values}]
-    (result,) = admin.call(ApiKey.INCREMENTAL_ALTER_CONFIGS, 1, resources=resources).responses
+    (result,) = admin.alter_configs(ApiKey.INCREMENTAL_ALTER_CONFIGS, 1, resources=resources).responses
     assert result.error_code == 0, result
 
 

@@ -88,6 +88,8 @@ async def alter(node: RunningNode, changes: dict[str, object], op: int = SET, br
     response = await client.call(
         ApiKey.INCREMENTAL_ALTER_CONFIGS, 0, resources=[resource(4, broker, configs)]
     )
+    # The response to an election waits until the broker has applied the controller's offset.
+    await client.call(ApiKey.ELECT_LEADERS, 2, election_type=0, topic_partitions=[], timeout_ms=60_000)
     return response.responses[0].error_message or ""
 
 

@@ -18,6 +18,7 @@ from kio.serial import entity_reader
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.streams_groups import STREAMS_GROUP_HEARTBEAT
+from tests.waiting import PATIENCE
 
 TLS_HELLO = bytes.fromhex("1603010200010001fc0303") + bytes(500)
 MAX_FRAME = 2_000_000
@@ -212,7 +213,7 @@ async def test_the_doctor_names_old_clients_and_streams_applications(connect: An
     host, port = broker.address
     doctor = await asyncio.create_subprocess_exec(
         Path(sys.executable).with_name("kraft"),
-        *f"doctor -b {host}:{port} --observe 0s --output json".split(),
+        *f"doctor -b {host}:{port} --observe 0s --timeout {PATIENCE} --output json".split(),
         stdout=asyncio.subprocess.PIPE,
     )
     findings = json.loads((await doctor.communicate())[0])["findings"]

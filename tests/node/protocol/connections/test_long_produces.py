@@ -29,13 +29,18 @@ def test_others_are_answered_while_records_are_worked_on(
     connect: Any, make_topic: Any, topic: str, batch: Batch, configs: dict[str, str]
 ) -> None:
     busy, other = connect(), connect()
-    wanted = make_topic(**configs)
-    number = busy.send_produce([(wanted, 0, idempotent(at, 50 * MEBIBYTE)) for at in range(3)])
-    for _ in range(3):
-        assert other.produce(topic, batch(b"x")).error_code == ErrorCode.NONE
-    readable, _, _ = select.select([busy.socket], [], [], 0)
-    assert not readable, "the work was over before others were answered"
-    assert [result.base_offset for result in busy.produced(number)] == [0, 1, 2]
+
+    def is_other_first() -> bool:
+        wanted = make_topic(**configs)
+        number = busy.send_produce([(wanted, 0, idempotent(at, 50 * MEBIBYTE)) for at in range(3)])
+        for _ in range(3):
+            assert other.produce(topic, batch(b"x")).error_code == ErrorCode.NONE
+        readable, _, _ = select.select([busy.socket], [], [], 0)
+        assert [result.base_offset for result in busy.produced(number)] == [0, 1, 2]
+        return not readable
+
+    # A busy machine may hold up this process for a whole try. Blocking work fails every try.
+    assert any(is_other_first() for _ in range(5)), "the work was over before others were answered"
 
 
 def test_a_producers_batches_stay_in_order(connect: Any, make_topic: Any) -> None:

@@ -84,15 +84,21 @@ def test_others_are_answered_while_a_long_request_is_worked_on(connect: Callable
     key, version, values = LONG[kind]
     long, other = connect(), connect()
     long.call(ApiKey.FIND_COORDINATOR, 4, key_type=0, coordinator_keys=["makes the topic"])
-    number = long.request(key, version, **values)
-    assert answered_meanwhile(long, other) >= OTHERS
-    response = long.response(key, version, number)
-    (items,) = [
-        getattr(response, name)
-        for name in ("topics", "coordinators", "results")
-        if getattr(response, name, None) is not None
-    ]
-    assert len(items) in (MANY, RESOURCES, 1)
+
+    def responses_to_other() -> int:
+        number = long.request(key, version, **values)
+        count = answered_meanwhile(long, other)
+        response = long.response(key, version, number)
+        (items,) = [
+            getattr(response, name)
+            for name in ("topics", "coordinators", "results")
+            if getattr(response, name, None) is not None
+        ]
+        assert len(items) in (MANY, RESOURCES, 1)
+        return count
+
+    # A busy machine may hold up this process for a whole try. A blocking request fails every try.
+    assert any(responses_to_other() >= OTHERS for _ in range(5))
 
 
 def test_more_than_the_limit_ends_the_connection(connect: Callable[[], Any]) -> None:

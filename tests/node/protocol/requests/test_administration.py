@@ -94,7 +94,9 @@ def alter(
         "resource_name": name,
         "configs": [{"name": key, "value": value} for key, value in configs],
     }
-    response = wire.call(ApiKey.ALTER_CONFIGS, version, resources=[resource], validate_only=validate_only)
+    response = wire.alter_configs(
+        ApiKey.ALTER_CONFIGS, version, resources=[resource], validate_only=validate_only
+    )
     (result,) = response.responses
     return result
 

@@ -18,7 +18,9 @@ def alter(wire: Any, name: str, *changes: tuple[str, int, str | None]) -> ErrorC
         {"name": key, "config_operation": operation, "value": value} for key, operation, value in changes
     ]
     resource = {"resource_type": GROUP, "resource_name": name, "configs": configs}
-    response = wire.call(ApiKey.INCREMENTAL_ALTER_CONFIGS, 1, resources=[resource], validate_only=False)
+    response = wire.alter_configs(
+        ApiKey.INCREMENTAL_ALTER_CONFIGS, 1, resources=[resource], validate_only=False
+    )
     return ErrorCode(response.responses[0].error_code)
 
 

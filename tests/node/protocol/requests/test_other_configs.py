@@ -18,7 +18,7 @@ def alter(wire: Any, kind: int, name: str, values: dict[str, str | None]) -> Any
         {"name": key, "config_operation": int(text is None), "value": text} for key, text in values.items()
     ]
     resource = {"resource_type": kind, "resource_name": name, "configs": configs}
-    return wire.call(
+    return wire.alter_configs(
         ApiKey.INCREMENTAL_ALTER_CONFIGS, 1, resources=[resource], validate_only=False
     ).responses[0]
 

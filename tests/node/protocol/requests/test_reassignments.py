@@ -124,7 +124,7 @@ def throttle(wire: Any, op: AlterConfigOp, value: str | None) -> Any:
     configs = [{"name": name, "config_operation": op, "value": value} for name in THROTTLES]
     resource = {"resource_type": ConfigResourceType.BROKER, "resource_name": "1", "configs": configs}
     asked = {"resources": [resource], "validate_only": False}
-    (response,) = wire.call(ApiKey.INCREMENTAL_ALTER_CONFIGS, 1, **asked).responses
+    (response,) = wire.alter_configs(ApiKey.INCREMENTAL_ALTER_CONFIGS, 1, **asked).responses
     return response.error_code
 
 

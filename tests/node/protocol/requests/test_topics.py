@@ -315,7 +315,7 @@ def test_partitions_are_added_and_never_taken_away(wire: Any, topic: str, batch:
 
 
 def alter(wire: Any, kind: int, name: str, *changes: tuple[str, int, str | None], **options: Any) -> Any:
-    response = wire.call(
+    response = wire.alter_configs(
         ApiKey.INCREMENTAL_ALTER_CONFIGS,
         1,
         resources=[
