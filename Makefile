@@ -3,7 +3,8 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 RUNTIME := $(VENV)/.installed
-TOOLS := $(VENV)/.installed-tools
+# $(WITH)NAME installs the dependency group NAME of pyproject.toml.
+WITH := $(VENV)/.installed-
 
 # Exact versions of everything that is installed here, the tools that build it included; `make lock` renews them.
 LOCK := requirements.lock
@@ -13,15 +14,20 @@ LOWEST := VENV=$(LOWEST_VENV) LOCK=$(LOWEST_LOCK)
 PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 INSTALL := $(PIP) --constraint $(LOCK)
 
-SELECTED := -m 'not long and not tools'
-WORKERS := auto
 # Many tests wait for processes, so one worker more than cores keeps the cores busy.
 BUSY_WORKERS = $$(($$(nproc) + 1))
-PYTEST = $(BIN)/python -m pytest --durations=30
+# tests/targets.py assigns each test to one target. The order of the tests is fixed.
+PYTEST = $(BIN)/python -m pytest --durations=30 -p no:randomly
 APACHE_TESTS := tests/sdk tests/docs tests/metrics
 SOURCES := $(patsubst %/__init__.py,%,$(wildcard */__init__.py))
 
-.PHONY: tools prepare demo test test-long test-tools test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest test-lowest pytest lint lint-console bench pictures interop bytecode lock clean
+# The processes of a target share the modules that one of them has compiled.
+unexport PYTHONDONTWRITEBYTECODE
+
+.PHONY: tools prepare demo lint lint-console bench pictures interop bytecode lock clean \
+	test test-without-lint test-full test-long test-simulations test-long-runs test-properties test-tools \
+	test-lowest test-pythons test-bytecode \
+	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest
 
 $(RUNTIME): pyproject.toml kraft/version.py $(LOCK)
 	$(PYTHON) -m venv $(VENV)
@@ -30,17 +36,28 @@ $(RUNTIME): pyproject.toml kraft/version.py $(LOCK)
 	$(INSTALL) --no-compile --no-build-isolation --editable ".[uvloop]"
 	touch $@
 
-# One test runs the wheel beside kafka-python 2, which gets its own folder: the other tests need version 3.
-$(TOOLS): $(RUNTIME)
-	$(INSTALL) --no-compile --no-build-isolation --group dev
-	$(PIP) --upgrade --no-deps --target $(VENV)/kafka-python-2 kafka-python==2.2.15
+$(WITH)%: $(RUNTIME)
+	$(INSTALL) --no-compile --no-build-isolation --group $*
 	touch $@
 
-tools: $(TOOLS)
+# One test runs the wheel beside kafka-python 2, which gets its own folder: the other tests need version 3.
+$(VENV)/kafka-python-2: $(RUNTIME)
+	$(PIP) --upgrade --no-deps --target $@ kafka-python==2.2.15
+	touch $@
 
-# Installs and downloads for `test-lowest` and `test-apache`, so that CI can do them while other tests run.
-prepare: $(TOOLS)
-	$(MAKE) tools bytecode $(LOWEST)
+# A collection compiles the tests and what they import. Otherwise each worker would compile the same modules.
+# The run itself reports an error of the collection.
+$(VENV)/.compiled-test: $(WITH)test
+	$(BIN)/python -m compileall -q -j0 $(SOURCES)
+	$(PYTEST) --target=test --collect-only -q >/dev/null || true
+	touch $@
+
+# Everything that any target needs from PyPI.
+tools: $(WITH)dev $(VENV)/kafka-python-2
+
+# Installs and downloads for the later targets of CI, which does them while other tests run.
+prepare: $(WITH)test-apache
+	$(MAKE) $(LOWEST_VENV)/.installed-test-lowest $(LOWEST)
 	$(BIN)/python -m tests.sdk.servers.downloads
 
 # Both files serve every Python that pyproject.toml allows. The first has the newest versions; the second has the
@@ -54,40 +71,57 @@ lock: $(RUNTIME)
 	$(RESOLVE) --resolution lowest-direct --no-deps --output-file $(VENV)/lowest.txt
 	$(RESOLVE) --group dev --constraints $(VENV)/lowest.txt --output-file $(LOWEST_LOCK)
 
-# For the many processes that are started below, which would each compile everything where
-# PYTHONDONTWRITEBYTECODE is set. The libraries are compiled here and not by pip, so that mypy can run meanwhile.
-# As in pip, a library's file that does not compile is no error.
+# The many processes that start at once would each compile the same modules.
 bytecode: $(RUNTIME)
-	@$(BIN)/python -m compileall -q $(SOURCES)
-	@$(BIN)/python -W ignore -m compileall -qq -x /tests/ $(VENV)/lib || true
+	@$(BIN)/python -m compileall -q -j0 $(SOURCES)
 
 demo: bytecode
 	$(BIN)/python -m chaos demo $(ARGS)
 
-lint: $(TOOLS)
+lint: $(WITH)lint
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 
 # The console's JavaScript and CSS. ARGS=--write formats them.
-lint-console: $(TOOLS)
+lint-console: $(WITH)test-tools
 	$(BIN)/python -m tests.admin.console.lint $(filter --write,$(ARGS))
 
-# With bytecode enabled, the workers share the modules whose assertions pytest has rewritten.
-test: $(TOOLS)
-	$(MAKE) -j2 lint bytecode
-	PYTHONDONTWRITEBYTECODE= $(MAKE) pytest WORKERS=$(BUSY_WORKERS)
+test: $(VENV)/.compiled-test
+	$(MAKE) -j2 lint test-without-lint
 
-pytest: $(TOOLS) bytecode
-	$(PYTEST) -n $(WORKERS) $(SELECTED) $(ARGS)
+# The profile `quick` tries a fifth of the examples. CI sets HYPOTHESIS_PROFILE=suite, which tries them all.
+test-without-lint: $(VENV)/.compiled-test
+	HYPOTHESIS_PROFILE=$(or $(HYPOTHESIS_PROFILE),quick) $(PYTEST) --target=test -n auto --dist=loadfile $(ARGS)
 
-test-long:
-	$(MAKE) pytest SELECTED="-m long"
+test-full: $(WITH)test-full $(VENV)/kafka-python-2 bytecode
+	$(PYTEST) --target=test-full -n $(BUSY_WORKERS) $(ARGS)
+
+# The long tests, and the properties of `make test` again, with random examples and in a random order.
+# HISTORY_PERCENT=20 shortens the searches over hundreds of seeds.
+test-long: $(WITH)test-long bytecode
+	HYPOTHESIS_PROFILE=$(or $(HYPOTHESIS_PROFILE),random) $(BIN)/python -m pytest --durations=30 \
+		--target=test-long -n auto $(ARGS)
+	$(if $(ARGS),,$(MAKE) test-properties)
+
+test-properties: $(WITH)test-long
+	HYPOTHESIS_PROFILE=$(or $(HYPOTHESIS_PROFILE),random) $(BIN)/python -m pytest --target=test -n auto \
+		-k 'hypothesis or _model.py'
+
+# The long tests in two parts and without chance, for CI. The simulations run in virtual time, so they can
+# take what other tests leave of the cores, however little that is.
+SIMULATIONS := tests/chaos tests/quorum
+
+test-simulations: $(WITH)test-long bytecode
+	$(PYTEST) --target=test-long -n auto -o faulthandler_timeout=3000 $(SIMULATIONS)
+
+test-long-runs: $(WITH)test-long bytecode
+	$(PYTEST) --target=test-long -n $(BUSY_WORKERS) $(addprefix --ignore=,$(SIMULATIONS))
 
 # The console in a browser, the metrics in Prometheus, and `kraft top` in a terminal.
-test-tools: lint-console
-	$(MAKE) pytest SELECTED="-m tools"
+test-tools: lint-console bytecode
+	$(PYTEST) --target=test-tools -n auto $(ARGS)
 
 # Tests against Apache Kafka and a schema registry. Both need Java 17, and Maven fetches them to ~/.cache/kraft-node.
 KAFKA := 4
@@ -101,37 +135,51 @@ test-apache:
 test-apache-admin-3:
 	$(MAKE) test-apache-admin KAFKA=3
 
-test-apache-sdk: $(TOOLS) bytecode
-	$(BESIDE_APACHE) -- $(PYTEST) -n 3 -m apache $(or $(ARGS),$(APACHE_TESTS))
+test-apache-sdk: $(WITH)test-apache bytecode
+	$(BESIDE_APACHE) -- $(PYTEST) -n 3 --target=test-apache $(or $(ARGS),$(APACHE_TESTS))
 
-# One test at a time and in a fixed order, because some tests change the whole cluster. The console's tests also need Chromium.
-test-apache-admin: $(TOOLS) bytecode
-	$(BESIDE_APACHE) --cluster -- $(PYTEST) -p no:randomly -m apache $(or $(ARGS),tests/admin)
+# One test at a time, because some tests change the whole cluster. The console's tests also need Chromium.
+test-apache-admin: $(WITH)test-apache bytecode
+	$(BESIDE_APACHE) --cluster -- $(PYTEST) --target=test-apache $(or $(ARGS),tests/admin)
 
 test-apache-oldest:
 	$(MAKE) test-apache-sdk KAFKA=2
 
 # The tests of the code that calls a runtime library, and one failover of a real cluster.
 LIBRARY_TESTS := $(addprefix tests/, \
-	kafkawire logstore/recovery metadata quorum transport security joining metrics formats released cli \
-	$(addprefix admin/,frame as_code records top console) \
-	$(addprefix sdk/,schemas celery telemetry security reading/test_arrow.py sending/test_value_types.py) \
-	chaos/test_report.py cluster/test_cluster_failover.py)
-SIMULATIONS := --ignore-glob='*_simulation.py' --ignore-glob='*_model.py'
+	$(addprefix kafkawire/,test_compression.py test_records.py) coordinator/test_patterns.py \
+	metadata/test_metadata_serde.py quorum/test_quorum_on_a_real_loop.py formats transport cli metrics \
+	$(addprefix security/,tls sasl/test_oauth.py) joining/test_certificate_keeper.py \
+	$(addprefix admin/,frame as_code records/test_decoding.py top console) \
+	$(addprefix sdk/,schemas celery telemetry reading/test_arrow.py sending/test_value_types.py) \
+	chaos/test_report.py cluster/test_cluster_failover.py::test_sigterm_moves_leaderships_first)
 
 test-lowest:
-	$(MAKE) pytest $(LOWEST) WORKERS=$(BUSY_WORKERS) SELECTED="$(SELECTED) $(SIMULATIONS)" \
-		ARGS="$(or $(ARGS),$(LIBRARY_TESTS))"
+	$(MAKE) $(LOWEST_VENV)/.installed-test-lowest $(LOWEST)
+	HYPOTHESIS_PROFILE=quick $(LOWEST_VENV)/bin/python -m pytest --durations=30 -p no:randomly -n $(BUSY_WORKERS) \
+		--target=test --target=test-full $(or $(ARGS),$(LIBRARY_TESTS))
 
-bench: $(TOOLS) bytecode
+# The code that reads bytecode, on each Python that pyproject.toml names.
+PYTHONS := $(shell sed -n 's/.*"Programming Language :: Python :: \(3\.[0-9]*\)".*/\1/p' pyproject.toml)
+
+test-pythons:
+	set -e; for version in $(PYTHONS); do \
+		python=$$(.ci/find-python $$version); \
+		$(MAKE) test-bytecode PYTHON=$$python VENV=$(VENV)/pythons/$$version; \
+	done
+
+test-bytecode: $(WITH)pytest
+	$(PYTEST) tests/sdk/reading/test_unwinding.py
+
+bench: tools bytecode
 	$(BIN)/python -m benchmarks $(ARGS)
 
 # The pictures of README, from a small cluster with live traffic.
-pictures: $(TOOLS) bytecode
+pictures: $(WITH)test-tools bytecode
 	$(BIN)/python -m tests.admin.top.picture
 	$(BIN)/python -m tests.admin.console.browser.pictures
 
-interop: $(TOOLS) bytecode
+interop: $(WITH)interop bytecode
 	$(BIN)/python -m interop $(ARGS)
 
 clean:

@@ -1,26 +1,43 @@
-"""Shared test setup: Hypothesis profiles, a clean environment, and the `cluster` marker."""
+"""Shared test setup: Hypothesis profiles, fixed seeds, a clean environment, and cheap garbage collection."""
 
 from __future__ import annotations
 
 import gc
 import os
-from pathlib import Path
+import random
 
 import pytest
 from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
 
 from tests.example_counts import SUITE_EXAMPLES
 from tests.forked_nodes import FORKS
-from tests.started_processes import noting_processes
+
+pytest_plugins = ["tests.targets"]
 
 settings.register_profile(
-    "suite", deadline=None, max_examples=SUITE_EXAMPLES, suppress_health_check=[HealthCheck.too_slow]
+    "random",
+    max_examples=SUITE_EXAMPLES,
+    derandomize=False,
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],
 )
-settings.register_profile("thorough", parent=settings.get_profile("suite"), max_examples=2000)
+settings.register_profile("thorough", settings.get_profile("random"), max_examples=2000)
+settings.register_profile("suite", settings.get_profile("random"), derandomize=True, database=None)
+settings.register_profile("quick", settings.get_profile("suite"), max_examples=SUITE_EXAMPLES // 5)
 settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "suite"))
 
-PROCESS_FOLDERS = tuple(f"{Path(__file__).with_name(name)}/" for name in ("node", "interop", "cluster"))
-"""Folders whose tests all have the `cluster` marker."""
+if settings().derandomize:
+    # Hypothesis also draws constants from the source of all modules that are imported at the time. The
+    # examples would depend on the tests that a worker has run before, and on any edit of the product.
+    providers._get_local_constants = lambda: providers._local_constants
+
+
+@pytest.fixture(autouse=True)
+def fixed_seed(request: pytest.FixtureRequest) -> None:
+    """The module `random` gives a test the same numbers in each run, unless the profile allows chance."""
+    if settings().derandomize:
+        random.seed(request.node.nodeid)
 
 
 @pytest.fixture(autouse=True)
@@ -35,6 +52,13 @@ def no_logs_of_earlier_tests(request: pytest.FixtureRequest) -> None:
     """asyncio logs a dropped future when it is collected, so a test that reads the log collects first."""
     if "caplog" in request.fixturenames:
         gc.collect()
+
+
+@pytest.fixture(autouse=True, scope="module")
+def no_walk_through_earlier_modules() -> None:
+    """Spare a module's garbage collections the objects that earlier modules keep."""
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.fixture(scope="session")
@@ -60,43 +84,10 @@ def registry_url(tmp_path_factory: pytest.TempPathFactory):
     yield from shared("registry", str, running_registry, tmp_path_factory)
 
 
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Leave out the tests that need Java, unless `-m` names their marker."""
-    if "apache" not in config.option.markexpr:
-        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("apache")])
-        items[:] = [item for item in items if not item.get_closest_marker("apache")]
-
-
 def pytest_configure() -> None:
     """Collect garbage rarely."""
     gc.set_threshold(20_000, 10, 50)
 
 
-def pytest_collection_finish() -> None:
-    """Spare full collections the walk through all modules and tests."""
-    gc.collect()
-    gc.freeze()
-
-
 def pytest_unconfigure() -> None:
     FORKS.close()
-
-
-def pytest_itemcollected(item: pytest.Item) -> None:
-    needs_programs = item.get_closest_marker("tools") or item.get_closest_marker("apache")
-    if needs_programs or str(item.path).startswith(PROCESS_FOLDERS):
-        item.add_marker(pytest.mark.cluster)
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_call(item: pytest.Item):
-    """Fail a test that starts a process without the `cluster` marker, also in its fixtures."""
-    if item.get_closest_marker("cluster"):
-        return (yield)
-    with noting_processes() as started:
-        result = yield
-    assert not started, f"a test that starts processes needs the `cluster` marker: {started}"
-    return result
-
-
-pytest_runtest_setup = pytest_runtest_teardown = pytest_runtest_call

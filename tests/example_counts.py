@@ -1,6 +1,8 @@
-"""Scales a test's own number of examples by the Hypothesis profile."""
+"""Scales the effort of a test by the Hypothesis profile."""
 
 from __future__ import annotations
+
+import math
 
 from hypothesis import settings
 
@@ -9,5 +11,10 @@ SUITE_EXAMPLES = 60
 
 
 def scaled(examples: int) -> int:
-    """The value for `max_examples`: `examples` in the default profile, and more in a larger profile."""
-    return max(1, examples * settings().max_examples // SUITE_EXAMPLES)
+    """The value for `max_examples`: `examples` in the default profile, and in proportion in the others."""
+    return math.ceil(examples * settings().max_examples / SUITE_EXAMPLES)
+
+
+def stride() -> int:
+    """The step of a sweep over each byte, operation or seed: 1, except in the `quick` profile."""
+    return math.ceil(SUITE_EXAMPLES / settings().max_examples)

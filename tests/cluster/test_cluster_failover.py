@@ -164,6 +164,7 @@ async def test_leaders_go_on_without_controllers(world: Any, start_load: Callabl
     assert verdict.totals.read == verdict.totals.sent
 
 
+@pytest.mark.quick
 async def test_a_killed_leader_is_replaced_before_its_session_ends(tmp_path: Path) -> None:
     """The session outlasts the test, so only the broken link can tell the controller."""
     plan = plan_cluster(1, 3, tmp_path)

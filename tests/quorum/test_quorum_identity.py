@@ -16,6 +16,7 @@ from kraft.server.quorum.storage.state_file import decode_state, encode_state
 from kraft.server.quorum.storage.stored import LOG_DIRECTORY, STATE_FILE
 from kraft.server.quorum.storage.synced_mark import MARK_FILE
 from logstore.disk.storage import StorageError
+from tests.example_counts import stride
 
 STATE = f"{DIRECTORY}/{LOG_DIRECTORY}/{STATE_FILE}"
 
@@ -170,7 +171,7 @@ def test_an_earlier_release_finds_its_fields_unchanged():
     assert earlier.items() < json.loads(encode_state(Vote(2, 3), QuorumIdentity((1,), "x"))).items()
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", range(0, 12, stride()))
 def test_histories_with_a_mistake_keep_every_invariant(seed):
     assert run_history(seed, Scenario(rates={"mistake": True, "length": 0.5})).problem is None
 

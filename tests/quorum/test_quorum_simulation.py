@@ -15,6 +15,7 @@ from chaos.quorum.simulation import run_history
 pytestmark = pytest.mark.cluster
 
 
+@pytest.mark.quick
 def test_one_seed_is_one_history() -> None:
     results = [run_history(11) for _ in range(2)]
     assert results[0] == results[1]
@@ -46,6 +47,7 @@ def test_histories_meet_what_they_are_to_meet() -> None:
     assert sum(result.lost_disks for result in results) > 5
 
 
+@pytest.mark.quick
 def test_nothing_is_unpickled(monkeypatch: pytest.MonkeyPatch) -> None:
     """Snapshots are sent and installed, and commands applied, while every way to load a pickle is blocked."""
 

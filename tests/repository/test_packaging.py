@@ -88,7 +88,7 @@ def test_the_wheel_runs_dev_beside_an_application(installed: Path, application: 
     assert_dev_serves(installed, application)
 
 
-@pytest.mark.skipif(not KAFKA_PYTHON_2.exists(), reason="`make test` installs kafka-python 2")
+@pytest.mark.skipif(not KAFKA_PYTHON_2.exists(), reason="`make test-full` installs kafka-python 2")
 def test_the_wheel_runs_dev_beside_kafka_python_2(
     installed: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

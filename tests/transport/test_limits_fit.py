@@ -168,6 +168,7 @@ async def test_a_record_passes_a_cluster_with_extreme_sizes(
         assert fetched.records.size == len(batch)
 
 
+@pytest.mark.long
 async def test_the_longest_lists_pass_a_cluster(tmp_path: Path) -> None:
     topics = [
         CreateTopicsRequest.CreatableTopic(name=f"{number:0249}", num_partitions=1, replication_factor=1)

@@ -37,7 +37,7 @@ _COMMANDS = """\
     python -m interop.security.clients --kafka kcat     # against Apache Kafka, with the same properties
 
 The clients need Java 17, Maven, Go, Node and kcat. `keytool` makes Java's stores. The other clients read PEM
-files. `make test` runs the Python clients.
+files. `make test-full` runs the Python clients.
 """
 
 SILENT = "yes¹"

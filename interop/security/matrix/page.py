@@ -44,8 +44,8 @@ _INTRODUCTION = """\
 
 The comparison covers the error codes at every level of a response, the entries that are left out, the
 authorized operations, and whether an entry reveals records, offsets, members or configs. At the end, the
-super user looks at each principal's resources, to see what the requests changed. `make test` holds the broker
-to [Kafka's recorded answers](../../interop/recordings/apache-kafka-permissions.json).
+super user looks at each principal's resources, to see what the requests changed. `make test-full` holds the
+broker to [Kafka's recorded answers](../../interop/recordings/apache-kafka-permissions.json).
 
 ## Principals
 

@@ -5,13 +5,9 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 import pytest
-from playwright.async_api import expect
 
 from kraft.admin.console.state import ConsoleOptions
 from kraft.admin.operations.target import REGISTRY_URL, Target
-from tests.admin.console.browser.chromium import PHONE, console_page, visit
-from tests.admin.console.browser.gestures import confirm, figure, link, open_dialog, rows, tab
-from tests.admin.console.browser.test_accessibility import violations
 from tests.admin.console.calling import console_of
 from tests.admin.console.test_permissions import Security
 from tests.admin.records.registry import avro_record, serving_registry
@@ -51,6 +47,12 @@ async def test_a_user_sees_the_subjects_of_the_visible_topics(with_registry: Tar
 @pytest.mark.tools
 @only_kraft
 async def test_the_page_shows_schemas_and_writes_avro(with_registry: Target, topic: str) -> None:
+    from playwright.async_api import expect
+
+    from tests.admin.console.browser.chromium import PHONE, console_page, visit
+    from tests.admin.console.browser.gestures import confirm, figure, link, open_dialog, rows, tab
+    from tests.admin.console.browser.test_accessibility import violations
+
     async with console_page(with_registry, ConsoleOptions(writable=True), viewport=PHONE) as page:
         await visit(page, "#/topics")
         await link(page, "Schemas").click()

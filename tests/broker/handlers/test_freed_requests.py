@@ -33,7 +33,6 @@ def garbage() -> Iterator[list[object]]:
     finally:
         gc.set_debug(0)
         gc.garbage.clear()
-        gc.unfreeze()
 
 
 async def test_checked_batches_are_not_left_to_the_garbage_collector(

@@ -36,6 +36,7 @@ from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError
 from logstore.log import Log, Origin
 from logstore.steps import LogStep, LogSteps, run
+from tests.example_counts import stride
 from tests.long_appends import append_prepared
 
 OpenLog = Callable[..., Log]
@@ -765,7 +766,7 @@ def test_a_stop_at_any_operation_loses_nothing(power: bool, do_all: DoAll) -> No
         assert after.aborted_transactions(0, after.end_offset) == [(9, 1)]
         names = storage.list(DIRECTORY)
         assert not [name for name in names if name.endswith((".cleaned", ".swap", ".deleted"))]
-        operations += 1
+        operations += stride()
     assert operations > 40
 
 

@@ -19,6 +19,7 @@ from logstore.disk.files import read_whole, write_whole
 from logstore.log import Log
 from logstore.manifest import MANIFEST
 from logstore.steps import run
+from tests.example_counts import stride
 from tests.rotten_logs import (
     COMPACTED,
     DIRECTORY,
@@ -89,10 +90,10 @@ def assert_says_nothing_wrong(log: Log, healthy: Log) -> None:
 @either_policy
 @pytest.mark.parametrize("how", ["clean", "killed after a sync"])
 def test_no_lost_file_goes_unnoticed(do_all: DoAll, config: LogConfig, how: str) -> None:
-    for number in itertools.count():
+    for number in itertools.count(step=stride()):
         harmed, healthy = filled(config, config)
         start, end = stop(harmed, how), healthy.log.end_offset
-        if number == len(losses(harmed)):
+        if number >= len(losses(harmed)):
             break
         paths, size = losses(harmed)[number]
         for path in paths:
@@ -266,7 +267,7 @@ BOTH = replace(LISTED, cleanup_policy="compact,delete")
 @either_change
 @pytest.mark.parametrize("loses_power", [False, True])
 def test_a_stop_at_any_operation_raises_no_alarm(do_all: DoAll, change: str, loses_power: bool) -> None:
-    for operations in itertools.count():
+    for operations in itertools.count(step=stride()):
         storage, is_done = CuttableStorage(random.Random(operations)), False
         (replica,) = filled(BOTH, storage=storage)
         sync(replica.log)

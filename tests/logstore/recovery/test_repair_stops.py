@@ -11,6 +11,7 @@ from chaos.simulation.disk import CuttableStorage, PowerCutError
 from kafkawire.records import headers, records
 from logstore.config import LogConfig
 from logstore.log import Log
+from tests.example_counts import stride
 from tests.rotten_logs import (
     COMPACTED,
     COUNT,
@@ -94,5 +95,5 @@ def test_a_stop_at_any_operation_loses_nothing(
             repair(log, healthy.log, do_all)
         assert table(log) == wanted
         assert set(healthy.log.aborted_transactions(0, end)) <= set(log.aborted_transactions(0, end))
-        operations += 1
+        operations += stride()
     assert operations > COUNT

@@ -7,6 +7,7 @@ import pytest
 from kafkawire.records import headers
 from logstore.config import LogConfig
 from logstore.log import Log
+from tests.example_counts import stride
 from tests.rotten_logs import (
     COMPACTED,
     DIRECTORY,
@@ -39,7 +40,7 @@ def test_a_flipped_bit_in_any_byte_of_a_header_is_repaired(
     (healthy,) = filled(SMALL)
     wanted, end = batches_of(healthy.log), healthy.log.end_offset
     producers = {each.producer_id: each.last_sequence for each in healthy.log.producers}
-    for byte in range(HEADER + 1):
+    for byte in range(0, HEADER + 1, stride()):
         (replica,) = filled(SMALL)
         path = replica.segments()[segment]
         replica.close_cleanly()
@@ -97,7 +98,7 @@ def test_a_flipped_bit_in_what_lies_beside_the_records_costs_nothing(
     names = [name for name in healthy.storage.list(DIRECTORY) if name.endswith(kind)]
     for name in names[-2:]:
         size = healthy.storage.open(f"{DIRECTORY}/{name}").size()
-        for byte in range(size):
+        for byte in range(0, size, stride()):
             (replica,) = filled(config)  # type: ignore[arg-type]
             replica.close_cleanly()
             replica.storage.flip_bit(f"{DIRECTORY}/{name}", 8 * byte + byte % 8)

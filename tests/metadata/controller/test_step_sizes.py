@@ -90,6 +90,7 @@ def test_large_requests(name: str) -> None:
 
 
 @pytest.mark.parametrize("topics", [1, 10_000])
+@pytest.mark.long
 def test_fencing_with_30_000_partitions(topics: int) -> None:
     cluster = with_topics(topics, 10_000 // topics, requests=3)
     cluster.now += 10

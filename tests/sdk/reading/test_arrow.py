@@ -231,6 +231,7 @@ def test_a_number_beyond_64_bits_is_refused() -> None:
         columns(Order, b'{"id":"a","cents":1}', b'{"id":"a","cents":18446744073709551615}')
 
 
+@pytest.mark.long
 def test_duckdb_takes_objects_that_are_always_empty() -> None:
     import duckdb
 

@@ -91,6 +91,7 @@ def test_a_unit_test_cannot_make_an_impossible_record() -> None:
             kraft.testing.batch(records)
 
 
+@pytest.mark.long
 def test_a_notebook_shows_key_and_value_and_a_log_does_not() -> None:
     from IPython.lib.pretty import pretty
 

@@ -145,6 +145,7 @@ def test_a_union_without_tags_is_refused_with_advice(kind: Any, words: str) -> N
         topic(kind)
 
 
+@pytest.mark.long
 def test_the_values_of_a_data_frame_are_sent_as_pythons() -> None:
     import numpy as np
     import pandas as pd

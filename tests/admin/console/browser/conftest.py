@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import json
 from collections.abc import AsyncIterator
+from typing import TYPE_CHECKING
 
 import pytest
-from playwright.async_api import Page
 
 from kraft.admin.console.state import ConsoleOptions
 from kraft.admin.operations.groups.offsets import commit_offsets
 from kraft.admin.operations.records.producing import RecordDraft, produce_records
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import create_topic
-from tests.admin.console.browser.chromium import console_page
+
+if TYPE_CHECKING:
+    from playwright.async_api import Page
 
 NOON_MS = 1_735_732_800_000
 """2025-01-01 12:00 UTC."""
@@ -21,6 +23,9 @@ NOON_MS = 1_735_732_800_000
 
 @pytest.fixture
 async def page(target: Target) -> AsyncIterator[Page]:
+    # Tests without a browser borrow the other fixtures, and their target does not install Playwright.
+    from tests.admin.console.browser.chromium import console_page
+
     async with console_page(target, ConsoleOptions(writable=True)) as opened:
         yield opened
 

@@ -21,6 +21,8 @@ from metadata.controller.commands.all_commands import AlterConfigOp
 from tests.own_nodes import OwnNodes
 from tests.waiting import until
 
+pytestmark = pytest.mark.cluster
+
 SET, DELETE, APPEND, SUBTRACT = AlterConfigOp
 API_VERSIONS = bytes.fromhex("0000000a 0012 0000 00000007 0000")
 Start = Callable[[int, int], Awaitable[OwnNodes]]

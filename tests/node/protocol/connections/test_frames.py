@@ -201,6 +201,7 @@ def test_a_client_that_expects_another_broker_must_rebootstrap(wire: Any) -> Non
     assert error(ours, -1) == error(None, 1) == ErrorCode.INVALID_REQUEST
 
 
+@pytest.mark.cluster
 async def test_the_doctor_names_old_clients_and_streams_applications(connect: Any, broker: Any) -> None:
     old, streams = connect(), connect()
     old.send(struct.pack(">ihhih6s", 16, ApiKey.OFFSET_COMMIT, 1, 1, 6, b"sarama"))

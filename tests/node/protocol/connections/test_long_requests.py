@@ -121,6 +121,7 @@ async def auto_create(nodes: OwnNodes, names: list[str]) -> list[int]:
     return [topic.error_code for topic in response.topics]
 
 
+@pytest.mark.cluster
 async def test_long_names_that_no_topic_may_have_are_refused_by_the_broker(
     start_nodes: Callable[..., Awaitable[OwnNodes]],
 ) -> None:
@@ -131,6 +132,7 @@ async def test_long_names_that_no_topic_may_have_are_refused_by_the_broker(
     assert set(await auto_create(nodes, names)) == {ErrorCode.INVALID_TOPIC_EXCEPTION}
 
 
+@pytest.mark.cluster
 async def test_only_some_of_many_unknown_names_reach_the_controller(tmp_path: Path) -> None:
     """The controller refuses each name that it gets, because one broker cannot hold two replicas."""
     async with AsyncExitStack() as stack:

@@ -16,6 +16,8 @@ from tests.forked_nodes import forked_cluster
 from tests.node.protocol.conftest import TIMEOUT, RunningBroker, Wire
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.cluster
+
 TEST = ("client-id", "test")
 """The entity of each `Wire`."""
 

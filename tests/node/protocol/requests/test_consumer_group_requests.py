@@ -5,6 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.groups.consumer_group_describe import ConsumerGroupDescribeRequest
@@ -78,6 +80,7 @@ def test_groups_of_both_protocols_write_to_the_log(wire: Any, broker: Any, topic
     assert "client_reason=closing" in lines[6]
 
 
+@pytest.mark.cluster
 async def test_a_broker_with_only_the_classic_protocol_refuses_kip_848(tmp_path: Path) -> None:
     nodes = forked_cluster(plan_cluster(1, 1, tmp_path), {"group.coordinator.rebalance.protocols": "classic"})
     (process,) = nodes.processes.values()
