@@ -10,6 +10,8 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Sequence
 
+import msgspec
+
 from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import (
@@ -20,7 +22,6 @@ from kafkawire.records import (
     stamp,
     stamp_log_append_time,
 )
-from logstore.appended import LogAppendInfo
 from logstore.compaction.compaction import Compaction
 from logstore.config import LOG_APPEND_TIME, LogConfig
 from logstore.content import LogContent
@@ -62,6 +63,18 @@ __all__ = [
 _CLIENT, _SAMPLED = Origin.CLIENT, Origin.SAMPLED  # looking up an enum member would cost every append
 _FROM_CLIENTS = (Origin.CLIENT, Origin.SAMPLED, Origin.PREPARED)
 _WRONG_CHECKSUM = "the checksum is wrong"
+
+
+class LogAppendInfo(msgspec.Struct, frozen=True, gc=False):
+    """The offsets of an append. An empty append has `last_offset` below `first_offset`."""
+
+    first_offset: int
+    last_offset: int
+    log_append_time_ms: int
+    """The LogAppendTime; -1 if the records keep their CreateTime."""
+    log_start_offset: int
+    duplicate: bool
+    """Whether the log already had the batch at these offsets, so nothing was written."""
 
 
 class Log:

@@ -5,15 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Generator, Iterable
 from contextlib import AbstractAsyncContextManager
-from typing import TYPE_CHECKING, Any, Self, Unpack, overload
+from typing import TYPE_CHECKING, Any, Self, Unpack, cast, overload
 
 from kraft.client.cluster import describe_topics
 from kraft.sdk.errors import UsageError, explained
-from kraft.sdk.lazy import LazyTopic, current_runtime
 from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.serializers import BYTES, PLAIN_KEY, PlainKey, serializer_for
 from kraft.sdk.settings import ClientSettings, SettingsSource, parse_settings
-from kraft.sdk.topic import Topic
+from kraft.sdk.topic import AsyncTopic, Topic
 from kraft.sdk.typed_topic import K, V
 
 if TYPE_CHECKING:
@@ -27,6 +26,25 @@ if TYPE_CHECKING:
     from kraft.sdk.serializers import ValueType
 
 TopicNames = str | Iterable[str] | re.Pattern[str]
+
+
+def current_runtime() -> ClientRuntime:
+    """A property that follows a lazy client's current runtime. Other clients keep the faster attribute."""
+
+    def current(owner: object) -> ClientRuntime:
+        first: ClientRuntime = vars(owner)["runtime"]
+        return first.current()
+
+    def remember(owner: object, first: ClientRuntime) -> None:
+        vars(owner)["runtime"] = first
+
+    return cast(ClientRuntime, property(current, remember))
+
+
+class LazyTopic(AsyncTopic[K, V]):
+    """A topic of a lazy client."""
+
+    runtime = current_runtime()
 
 
 class AsyncClient:

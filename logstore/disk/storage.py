@@ -14,7 +14,6 @@ from functools import partial
 from typing import Final, Protocol, TypeVar
 
 from kafkawire.aliases import Buffer
-from logstore.disk.data_sync import sync_data
 from logstore.disk.write_back import PIECE, check_written, write_back
 
 T = TypeVar("T")
@@ -28,6 +27,9 @@ Stamp = tuple[int, int, int]
 
 MakeRoom = Callable[[str, int], bool]
 """Frees space for that many bytes of the file at a path, and returns whether it did. Any thread may call."""
+
+sync_data: Final[Callable[[int], None]] = getattr(os, "fdatasync", os.fsync)
+"""Syncs a descriptor; raises OSError. macOS has only `fsync`, which leaves data in the drive's cache."""
 
 
 class StorageError(Exception):

@@ -26,7 +26,7 @@ def test_an_old_name_gives_the_same_module() -> None:
     [
         *kraft._MOVED.items(),
         ("kraft.operations.topics.listing", "kraft.admin.operations.topics.listing"),
-        ("kraft.console.gateway.relay", "kraft.server.gateway.relay"),
+        ("kraft.console.gateway.forwarding", "kraft.server.gateway.forwarding"),
         ("kraft.broker.network.turns", "kraft.server.stepping.turns"),
     ],
 )

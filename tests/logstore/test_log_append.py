@@ -11,9 +11,8 @@ from crc32c import crc32c
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import build_batch, headers, read_header, records
-from logstore.appended import LogAppendInfo
 from logstore.disk.memory import MemoryStorage
-from logstore.log import Log, OffsetsOutOfOrder, Origin
+from logstore.log import Log, LogAppendInfo, OffsetsOutOfOrder, Origin
 
 OpenLog = Callable[..., Log]
 NOW_MS = 1_700_000_000_000

@@ -13,9 +13,8 @@ from msgspec import structs
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import build_batch, check_crc, headers, read_header, records
-from logstore.appended import LogAppendInfo
 from logstore.config import LogConfig
-from logstore.log import Log, Origin
+from logstore.log import Log, LogAppendInfo, Origin
 from logstore.preparation import LongPreparation, prepare_at_once
 from logstore.steps import LogStep
 

@@ -71,7 +71,7 @@ BUGS = {
     ),
     # The cluster stands still.
     "record-for-each-partition": PlantedEdit(
-        "metadata.controller.topics.additions:Additions.records",
+        "metadata.controller.topics.topics:Additions.records",
         "partitions_record(self._partitions)",
         "*(partitions_record([AddedPartitions(topic, index, [each])]) "
         "for topic, first, added in self._partitions for index, each in enumerate(added, first))",

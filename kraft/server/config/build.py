@@ -6,6 +6,7 @@ import os
 from collections.abc import Mapping
 from typing import Final
 
+from kraft.credentials.secret_keys import is_secret_key, variable_of
 from kraft.server.config.acls import check_acls
 from kraft.server.config.cluster import read_cluster, read_membership
 from kraft.server.config.cordons import check_cordoned
@@ -16,8 +17,7 @@ from kraft.server.config.network import read_network
 from kraft.server.config.providers import resolve_references
 from kraft.server.config.reader import SettingsReader
 from kraft.server.config.sasl import drop_invalid_tunings, read_sasl
-from kraft.server.config.secrecy import guard_secrets
-from kraft.server.config.setting import Setting
+from kraft.server.config.setting import Setting, SettingSource
 from kraft.server.config.unknown_keys import report_unknown
 from kraft.server.config.values import Secret, parse_items, parse_text
 from metadata.configs.broker_keys import CORDONED_LOG_DIRS
@@ -35,7 +35,7 @@ def build_config(
     machine = machine or MachineDefaults()
     reader = SettingsReader(given)
     resolve_references(reader, machine.environment)
-    guard_secrets(reader)
+    _guard_secrets(reader)
     given = {name: setting for name, setting in reader.given.items() if name in reader.unread}
     keys = {name: key for name in given if (key := find_broker_key(name))}
     of_plugins = [name for name in given if name not in keys and report_unknown(reader, name)]
@@ -139,3 +139,25 @@ def _parse_directories(text: str) -> tuple[str, ...]:
     if len(set(map(os.path.normpath, directories))) < len(directories):
         raise ValueError("a directory is listed twice. List each directory once")
     return directories
+
+
+def _guard_secrets(reader: SettingsReader) -> None:
+    """Warn of secrets on the command line, and refuse the lines of a broken secret without quoting them.
+
+    Without its backslashes, each further line of a private key or a JAAS entry reads as an unknown key.
+    """
+    secret_above = None
+    for name, setting in list(reader.given.items()):
+        key = find_broker_key(name)
+        if key is None and secret_above and setting.source is SettingSource.FILE and "." not in name:
+            reader.withhold(
+                name,
+                secret_above,
+                f"{setting.origin} has no known key, and may be a part of this value. End each line of a "
+                "value but the last with a backslash",
+            )
+            continue
+        secret_above = name if key is not None and key.sensitive else None
+        if setting.origin == "--set" and is_secret_key(name) and not setting.written:
+            advice = f"Use a file, or set {variable_of(name)}"
+            reader.warn(name, f"every user of this machine can read a command line. {advice}")

@@ -13,7 +13,6 @@ from typing import Any
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.controller.service import ControllerService
-from kraft.server.controller.snapshots import Snapshots
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
@@ -35,13 +34,34 @@ from metadata.controller.commands.all_commands import (
     RegisterBrokerReply,
     Reply,
 )
-from metadata.image import BrokerState
+from metadata.image import EMPTY_IMAGE, BrokerState, MetadataImage
 from metadata.log import CommittedBatch
 from metadata.pieces import from_pieces, to_pieces
 from metadata.serde import from_wire, to_wire
+from metadata.snapshot import encode_snapshot
 
 FEED_ITEM = 64 * 1024
 """The target size of a metadata feed item, in bytes of records or snapshot."""
+
+
+class _Snapshots:
+    """Encodes snapshots for lagging brokers on a thread. Concurrent requests share one encoding."""
+
+    def __init__(self) -> None:
+        self._image = EMPTY_IMAGE
+        self._encoded: asyncio.Future[bytes] | None = None
+
+    async def of(self, image: MetadataImage) -> bytes:
+        """The image as bytes."""
+        if self._encoded is None or self._image is not image:
+            self._image = image
+            self._encoded = asyncio.ensure_future(asyncio.to_thread(encode_snapshot, image))
+            self._encoded.add_done_callback(self._forget)
+        return await asyncio.shield(self._encoded)
+
+    def _forget(self, encoded: asyncio.Future[bytes]) -> None:
+        if self._encoded is encoded:
+            self._encoded = None
 
 
 class ControllerEndpoints:
@@ -72,7 +92,7 @@ class ControllerEndpoints:
         service.observe(self._leadership_may_have_changed)
         self._was_active = False
         self._changed = asyncio.Event()
-        self._snapshots = Snapshots()
+        self._snapshots = _Snapshots()
         self._voters: dict[str, object] = {}
         """The feed's key `voters`, once the quorum is dynamic."""
 

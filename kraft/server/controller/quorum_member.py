@@ -17,7 +17,6 @@ from kraft.server.controller.controller_levels import ControllerLevels
 from kraft.server.controller.endpoints import ControllerEndpoints
 from kraft.server.controller.quorum_description import QuorumDescriber
 from kraft.server.controller.quorum_entry import EntrySettings, QuorumEntry, Whereabouts
-from kraft.server.controller.quorum_journal import open_journal
 from kraft.server.controller.quorum_links import TransportLinks
 from kraft.server.controller.quorum_watch import QuorumSight, QuorumWatch
 from kraft.server.controller.service import ControllerService
@@ -27,6 +26,8 @@ from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.driver import DriverEvents, QuorumDriver
 from kraft.server.quorum.identity import VotersChangedError, listed
 from kraft.server.quorum.storage.disk import DiskWorker
+from kraft.server.quorum.storage.repair import open_store
+from kraft.server.quorum.storage.stored import QuorumStore
 from kraft.server.quorum.voter_set import VoterSet
 from kraft.server.system.loop_watch import LONG_STALL, TICK, LoopWatch
 from kraft.server.transport.client.client import MakePeer
@@ -77,7 +78,7 @@ class QuorumMember:
         self._make_peer = make_peer
         now = clock.monotonic
         self.links: TransportLinks = TransportLinks(lambda: self.driver)
-        self._store = open_journal(storage, setup.directory, setup.quorum, clock, rng)
+        self._store = _open_journal(storage, setup.directory, setup.quorum, clock, rng)
         self.service: ControllerService = ControllerService(
             controller, clock, rng, lambda: self.driver, self._support
         )
@@ -277,3 +278,18 @@ def _log_refusal(peer: int, reason: str) -> None:
         "earlier image. Empty their directories."
     )
     Events("quorum").error("quorum.peer_refused", peer=peer, reason=reason, advice=advice)
+
+
+def _open_journal(
+    storage: Storage, directory: str, config: QuorumConfig, clock: Clock, rng: random.Random
+) -> QuorumStore:
+    """Open the journal in the data directory `directory`, and log a repair. Raises StorageError."""
+    store, repair = open_store(storage, directory, config, clock.wall_ms(), rng)
+    if repair is not None:
+        Events("quorum").warning(
+            "quorum.set_aside",
+            reason=repair.reason,
+            files=repair.aside or "none",
+            result="returns as a learner" if repair.has_new_identity else "has lost nothing",
+        )
+    return store

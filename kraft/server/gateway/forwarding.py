@@ -8,27 +8,33 @@ The node sends the page's files itself, so a browser loads them while the child 
 from __future__ import annotations
 
 import asyncio
+import io
 import os
+from collections.abc import Mapping
 from ipaddress import ip_network
 from typing import Final, cast
 
+import aiohttp
 import msgspec
 from aiohttp import web
 
-from kraft.admin.console.guard import AccessRules, ApiError, RequestSlots, read_body
+from kraft.admin.console.guard import WRITE_SECONDS, AccessRules, ApiError, RequestSlots, cut_off, read_body
 from kraft.admin.console.handover import CALLER_HEADER, CLUSTER_PATH, ELECTIONS_HEADER, ChildSettings
 from kraft.process.events import Events
 from kraft.server.config import NodeConfig
 from kraft.server.gateway.broker_listener import ListenerChoice
 from kraft.server.gateway.node_view import LocalClusterView
 from kraft.server.gateway.process import ConsoleProcess
-from kraft.server.gateway.relay import relay
 from kraft.server.security.tls.node_tls import NodeTls
 
 FINISH_SECONDS: Final = 600.0
 """Time for an idle console to finish plans whose callers have left. A stopping node does not wait."""
 _NETWORKS: Final = "console.allowed.networks"
 _HOSTS: Final = "console.allowed.hosts"
+
+_REQUEST_HEADERS: Final = ("Authorization", "Cookie", "Content-Type", "Host")
+_CONNECTION_HEADERS: Final = ("Connection", "Transfer-Encoding")
+_CALLER_CHECK_INTERVAL: Final = 0.5
 
 
 def access_rules(config: NodeConfig) -> AccessRules:
@@ -129,3 +135,49 @@ class ConsoleGateway:
         for process in self._supervisors.values():
             process.stop(0)
         await asyncio.gather(*self._supervisors)
+
+
+async def relay(
+    http: aiohttp.ClientSession, request: web.Request, body: bytes, added: Mapping[str, str]
+) -> web.StreamResponse:
+    """Forward a request with `added` headers. Raises ApiError, or ConnectionError if the caller leaves."""
+    exchange = asyncio.create_task(_exchange(http, request, body, added))
+    try:
+        # A node's server does not cancel handlers, and a search must end when its caller has left.
+        while not (await asyncio.wait([exchange], timeout=_CALLER_CHECK_INTERVAL))[0]:
+            if request.transport is None:
+                raise ConnectionResetError
+        return exchange.result()
+    finally:
+        exchange.cancel()
+
+
+async def _exchange(
+    http: aiohttp.ClientSession, request: web.Request, body: bytes, added: Mapping[str, str]
+) -> web.StreamResponse:
+    headers = {name: request.headers[name] for name in _REQUEST_HEADERS if name in request.headers}
+    given = request.rel_url
+    url = given.build(
+        scheme="http", host="console", path=given.raw_path, query_string=given.raw_query_string, encoded=True
+    )
+    response = web.StreamResponse()
+    try:
+        async with http.request(
+            request.method, url, headers={**headers, **added}, data=io.BytesIO(body)
+        ) as upstream:
+            response.set_status(upstream.status)
+            response.headers.update(
+                {k: v for k, v in upstream.headers.items() if k not in _CONNECTION_HEADERS}
+            )
+            await response.prepare(request)
+            async for chunk in upstream.content.iter_any():
+                async with asyncio.timeout(WRITE_SECONDS):
+                    await response.write(chunk)
+    except (aiohttp.ClientError, OSError):
+        if not response.prepared:
+            advice = (
+                "A change may have taken effect. See the node's log; the next request starts a new process."
+            )
+            raise ApiError(502, "unavailable", "the console's process has ended", advice) from None
+        cut_off(request)
+    return response

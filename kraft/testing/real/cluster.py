@@ -7,10 +7,9 @@ import itertools
 from collections.abc import Generator
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, Self, overload
+from typing import TYPE_CHECKING, Any, Final, Literal, Self, overload
 
 from kraft.launch.local_cluster import HOST
-from kraft.testing.real.client_settings import client_settings
 from kraft.testing.real.driver import SupervisorThread
 from kraft.testing.real.errors import ClusterError
 from kraft.testing.real.layout import ConfigValues, checked_layout, config_texts
@@ -19,9 +18,12 @@ from kraft.testing.real.nodes import ClusterNode
 if TYPE_CHECKING:
     from typing_extensions import TypeForm
 
+    from kraft.launch.secure.local_security import LocalSecurity
     from kraft.sdk.serializers import ValueType
     from kraft.sdk.typed_topic import K, TypedTopic, V
     from kraft.sync.typed_topic import SyncTypedTopic
+
+_LIBRARIES: Final = ("kraft", "confluent-kafka", "aiokafka", "kafka-python")
 
 
 class TopicName(str):
@@ -104,7 +106,7 @@ class ProcessCluster:
 
         `admin` may do everything, `writer` may write every topic, and `reader` may read in any group.
         """
-        return client_settings(self.bootstrap_servers, self._running.supervisor.security, user, library)
+        return _client_settings(self.bootstrap_servers, self._running.supervisor.security, user, library)
 
     def client_file(self, user: Literal["admin", "writer", "reader"] = "admin") -> Path:
         """A user's properties file in a secure cluster, for Java's clients and for `--command-config`."""
@@ -194,3 +196,17 @@ class ProcessCluster:
 
 
 Cluster = ProcessCluster
+
+
+def _client_settings(
+    bootstrap: str, security: LocalSecurity | None, user: str, library: str
+) -> dict[str, Any]:
+    """A new dictionary in the library's spelling. Raises ValueError for an unknown user or library."""
+    if library not in _LIBRARIES:
+        raise ValueError(f"{library!r} is not a known library. Choose from {', '.join(_LIBRARIES)}.")
+    login = None if security is None else security.login(user)
+    if library == "confluent-kafka":
+        return {"bootstrap.servers": bootstrap} if login is None else login.librdkafka()
+    if login is None:
+        return {"bootstrap_servers": bootstrap}
+    return login.kraft() if library == "kraft" else login.aiokafka()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 from uuid import UUID
 
@@ -36,7 +36,6 @@ from metadata.controller.decision import (
     step_is_full,
 )
 from metadata.controller.partitions.replica_moves import assignment_of
-from metadata.controller.topics.additions import Additions
 from metadata.controller.topics.assignment import check_replicas, numbered
 from metadata.controller.topics.mutations import MutationCharges
 from metadata.controller.topics.origins import default_factor, origin_and_configs, placed_at_creation
@@ -48,7 +47,15 @@ from metadata.controller.topics.topic_names import (
     check_name,
     check_not_internal,
 )
-from metadata.image import CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE, MetadataImage, TopicImage
+from metadata.image import (
+    CONSUMER_OFFSETS,
+    SHARE_GROUP_STATE,
+    TRANSACTION_STATE,
+    MetadataImage,
+    PartitionImage,
+    TopicImage,
+)
+from metadata.partition_records import AddedPartitions, partitions_record
 from metadata.quotas.buckets import Buckets, TokenBucket, Windows
 from metadata.records import (
     ConfigRecord,
@@ -78,6 +85,44 @@ INTERNAL_TOPIC_CONFIGS: Final = {
 Retention must not delete offsets, and an unclean election must not undo a transaction's outcome. The share
 coordinator prunes its own topic, whose updates compaction would destroy.
 """
+
+
+class Additions:
+    """Packs the topics and partitions that one step adds to the image of `view` into few records."""
+
+    def __init__(self, view: View) -> None:
+        self.view = view
+        self._images: dict[ReplicaIds, PartitionImage] = {}
+        self._partitions: list[AddedPartitions] = []
+        self._records: list[MetadataRecord] = []
+
+    def add(
+        self, topic_id: UUID, first: int, partitions: Sequence[ReplicaIds], *records: MetadataRecord
+    ) -> None:
+        """Add partitions to a topic, from the given number on, preceded by `records`.
+
+        Raises KafkaError and adds nothing if a partition has no active replica.
+        """
+        added = [self._images.get(replicas) or self._image(replicas) for replicas in partitions]
+        self._records += records
+        self._partitions.append(AddedPartitions(topic_id, first, added))
+
+    def _image(self, replicas: ReplicaIds) -> PartitionImage:
+        """A new partition: every active replica is in sync, the first of them leads."""
+        isr = tuple(broker_id for broker_id in replicas if self.view.is_active(broker_id))
+        if not isr:
+            raise KafkaError(
+                ErrorCode.INVALID_REPLICA_ASSIGNMENT,
+                f"All brokers of {list(replicas)} are fenced or in controlled shutdown.",
+            )
+        # A broker may have a log of this partition that restored metadata do not know of.
+        epoch = self.view.image.leader_epoch_floor
+        image = self._images[replicas] = PartitionImage(replicas, isr, isr[0], epoch, 0)
+        return image
+
+    def records(self) -> list[MetadataRecord]:
+        """The records of all additions."""
+        return [*self._records, partitions_record(self._partitions)] if self._partitions else []
 
 
 class Topics:

@@ -8,7 +8,7 @@ import msgspec
 
 from kraft.admin.console.handover import MAX_ELECTIONS, RememberedElection
 from kraft.process.http_port import MAX_HEADER_BYTES
-from kraft.server.gateway.elections import ElectionMemory
+from kraft.server.gateway.node_view import ElectionMemory
 from metadata.image import PartitionImage, TopicImage, TopicsImage
 
 

@@ -14,8 +14,8 @@ from kafkawire.protocol.groups.list_groups import ListGroupsRequest
 from kraft.client.admin import Admin
 from kraft.client.coordinators import Coordinator, CoordinatorType, top_error
 from kraft.testing import Cluster, ClusterError
-from kraft.testing.real.logs import DIVIDER
 from kraft.testing.real.pool import ClusterPool
+from kraft.testing.real.supervisor import DIVIDER
 
 pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("kit")]
 
