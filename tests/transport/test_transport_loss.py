@@ -377,4 +377,4 @@ async def test_a_peer_that_is_closed_while_its_link_ends_leaves_nothing_open(loo
         for _ in range(passes):
             await asyncio.sleep(0)
         await peer.close()
-        assert (connection._http.closed, connection._socket.closed) == (True, True), passes
+        assert (connection.http.closed, connection._socket.closed) == (True, True), passes

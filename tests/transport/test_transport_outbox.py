@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from kraft.server.transport.outbox import SendQueue
+from kraft.server.transport.before_0_5 import SendQueue
 
 
 class Socket:

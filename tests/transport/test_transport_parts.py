@@ -11,9 +11,9 @@ import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.transport import CallResult, Limits, Link, PeerOptions, ProtocolError
+from kraft.server.transport.before_0_5 import SendQueue
 from kraft.server.transport.handshake import HELLO_PATH, LINK_PATH, PROOF_PATH, ClientHandshake, Identity
 from kraft.server.transport.messages import Kind, LinkMessage, decode, encode
-from kraft.server.transport.outbox import SendQueue
 from kraft.server.transport.parts import Parts, PartsSender, Reassembly
 
 SMALL = Limits(max_header=1000, max_payload=1000, whole=100, part=40)

@@ -15,12 +15,12 @@ from typing import Any, cast
 from yarl import URL
 
 from chaos.cluster.machines.streams import SocketAddress, StreamEnd, Streams
+from kraft.server.transport.before_0_5 import SendQueue, WebSocketConnection
 from kraft.server.transport.client.client import Peer, PeerOptions
 from kraft.server.transport.client.connection import PeerConnection
 from kraft.server.transport.errors import PeerError, PeerUnavailable, ProtocolError
 from kraft.server.transport.handshake import Identity, PeerSession
 from kraft.server.transport.limits import DEFAULT_LIMITS
-from kraft.server.transport.outbox import SendQueue
 from kraft.server.transport.server.dispatcher import LinkDispatcher
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
@@ -62,8 +62,8 @@ class SimulatedSocket:
         self._end.close()
 
 
-class SimulatedConnection(PeerConnection):
-    """A `PeerConnection` that receives each message directly, without waking a WebSocket reader."""
+class SimulatedConnection(WebSocketConnection):
+    """A connection that receives each message directly, without waking a WebSocket reader."""
 
     def __init__(self, end: StreamEnd, url: URL, peer: Identity) -> None:
         socket = cast(Any, SimulatedSocket(end))

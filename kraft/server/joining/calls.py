@@ -25,9 +25,9 @@ from kraft.server.joining.exchange import (
     mismatch_response,
 )
 from kraft.server.joining.tokens import JoinToken
-from kraft.server.transport.bulk import read_at_most
 from kraft.server.transport.client.names import SharedLookupResolver
 from kraft.server.transport.errors import PeerUnavailable, ProtocolError
+from kraft.server.transport.handshake import read_at_most
 from kraft.server.transport.limits import DEFAULT_LIMITS
 
 CONNECT_TIMEOUT: Final = 5.0
@@ -44,7 +44,7 @@ async def ask(
         async with aiohttp.ClientSession(connector=connector, timeout=limits, auto_decompress=False) as http:
             url = URL.build(scheme="http", host=address.host, port=address.port, path=path)
             async with http.post(url, data=asking.request, allow_redirects=False) as response:
-                body = await read_at_most(response.content, MAX_ANSWER_BYTES)
+                body = await read_at_most(response.content.iter_any(), MAX_ANSWER_BYTES)
         match response.status:
             case 200:
                 return asking.answer(body)
@@ -72,7 +72,7 @@ async def respond(
     """The response to a request at JOIN_PATH."""
     try:
         async with asyncio.timeout(DEFAULT_LIMITS.handshake_seconds):
-            answering = Answering(token, await read_at_most(request.content, MAX_QUESTION_BYTES))
+            answering = Answering(token, await read_at_most(request.content.iter_any(), MAX_QUESTION_BYTES))
     except OtherTokenError:
         return web.Response(status=403, body=mismatch_response(token))
     except (ProtocolError, TimeoutError, ConnectionError):

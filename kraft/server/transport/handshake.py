@@ -40,7 +40,7 @@ import hmac
 import re
 import secrets
 from collections import OrderedDict
-from collections.abc import Callable
+from collections.abc import AsyncIterable, Callable
 from typing import Any, Final
 
 import cbor2
@@ -395,3 +395,13 @@ class Signer:
         expected = reply_proof(self._key, counter, header).hex()
         if not hmac.compare_digest(expected.encode(), proof.encode("ascii", "replace")):
             raise AuthenticationError("the reply to a bulk call has a wrong signature")
+
+
+async def read_at_most(chunks: AsyncIterable[bytes], limit: int) -> bytes:
+    """The whole body of an HTTP message; ProtocolError as soon as it is larger than `limit` bytes."""
+    body = bytearray()
+    async for chunk in chunks:
+        body += chunk
+        if len(body) > limit:
+            raise ProtocolError(f"a body larger than {limit} bytes")
+    return bytes(body)

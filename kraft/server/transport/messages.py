@@ -157,14 +157,6 @@ def channel_of(data: Buffer) -> int | None:
     return None if header_size else id_
 
 
-def encode_value(name: str, value: Any, limits: Limits) -> bytes:
-    """Encode a bare value for a bulk call. Raises TooLargeError beyond the header limit."""
-    body = cbor2.dumps(value)
-    if len(body) > limits.max_header:
-        raise TooLargeError(f"{name!r}: {len(body)} bytes exceed the limit of {limits.max_header}")
-    return body
-
-
 def check_payload_size(name: str | int, size: int, limits: Limits) -> None:
     """Raise TooLargeError if `size` exceeds the payload limit."""
     if size > limits.max_payload:
@@ -208,8 +200,3 @@ def decode_value(data: Buffer) -> Any:
 def item_cost(data: Buffer) -> int:
     """An item's share of the stream window: its bytes plus a fixed memory overhead."""
     return len(data) + ITEM_OVERHEAD
-
-
-def header_end(data: Buffer) -> int:
-    """The end position of the header in `data`, for signing or verifying only the header."""
-    return LENGTH_SIZE + int.from_bytes(data[:LENGTH_SIZE], "big")

@@ -15,10 +15,10 @@ from yarl import URL
 
 from kraft.process.events import Events
 from kraft.server.stepping.backoff import Backoff
-from kraft.server.transport import bulk, handshake
+from kraft.server.transport import before_0_5, handshake
 from kraft.server.transport.bug_log import BugLog
 from kraft.server.transport.client.channel import Channel
-from kraft.server.transport.client.connection import FramedConnection, PeerConnection
+from kraft.server.transport.client.connection import PeerConnection
 from kraft.server.transport.client.connector import AbortableConnector
 from kraft.server.transport.client.names import SharedLookupResolver
 from kraft.server.transport.client.tls_failures import PlainPeerError, tls_failure
@@ -199,12 +199,12 @@ class Peer:
     async def call(self, method: str, value: Any, *, timeout: float, bulk: bool = False) -> CallReply:
         """Call a method, and wait up to `timeout` seconds for the reply.
 
-        Use `bulk` for payloads of 64 KiB or more: a separate HTTP request, answered with sendfile. Raises
-        PeerUnavailable, PeerTimeout, or the handler's KafkaError. Cancelling the call cancels the handler.
+        Raises PeerUnavailable, PeerTimeout, or the handler's KafkaError. Cancelling the call cancels the
+        handler. `bulk` is for old peers; see `before_0_5`.
         """
         connection = self._connection()
         if bulk:
-            return await connection.bulk(method, value, timeout)
+            return await before_0_5.bulk_call(connection, method, value, timeout)
         return await connection.call(method, value, timeout)
 
     async def stream(self, method: str, value: Any) -> AsyncGenerator[CallReply, None]:
@@ -347,7 +347,7 @@ class Peer:
             connector=connector,
             cookie_jar=aiohttp.DummyCookieJar(),
             timeout=aiohttp.ClientTimeout(total=None),
-            read_bufsize=bulk.READ_BUFFER,
+            read_bufsize=before_0_5.READ_BUFFER,
             auto_decompress=False,
         )
         try:
@@ -403,7 +403,7 @@ class Peer:
             max_msg_size=limits.frame_for(transcript.server.incarnation),
             **connector.tls,
         )
-        connection = FramedConnection if is_framed else PeerConnection
+        connection = PeerConnection if is_framed else before_0_5.WebSocketConnection
         return connection(socket, http, connector, signer, url, limits, transcript.server)
 
     async def _prove(
@@ -436,7 +436,9 @@ class Peer:
                 )
             if response.status != 200:
                 raise ProtocolError(f"{url.authority}: status {response.status} to the handshake")
-            content = await bulk.read_at_most(response.content, self._options.limits.handshake_bytes)
+            content = await handshake.read_at_most(
+                response.content.iter_any(), self._options.limits.handshake_bytes
+            )
             return content, response.headers
 
 

@@ -5,8 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
-import ssl
-from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from collections.abc import AsyncGenerator, Callable
 from typing import Any
 
 import aiohttp
@@ -14,7 +13,7 @@ from yarl import URL
 
 from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.server.transport import bulk, handshake, messages
+from kraft.server.transport import messages
 from kraft.server.transport.client.channel import Channel
 from kraft.server.transport.client.connector import AbortableConnector
 from kraft.server.transport.client.incoming import IncomingStream
@@ -24,7 +23,7 @@ from kraft.server.transport.handshake import Identity, Signer
 from kraft.server.transport.keepalive import ControlFrames, Keepalive
 from kraft.server.transport.limits import Limits
 from kraft.server.transport.messages import CHANNEL_PREFIX_SIZE, CallReply, Kind, LinkMessage
-from kraft.server.transport.outbox import Outbox, SendQueue
+from kraft.server.transport.outbox import Outbox
 from kraft.server.transport.parts import Parts, PartsSender, Reassembly
 
 GRACE = 0.2
@@ -40,9 +39,9 @@ def kafka_error(code: Any, message: Any) -> KafkaError:
 
 
 class PeerConnection:
-    """A WebSocket with its pending calls and streams, and the HTTP connections for bulk calls."""
+    """A link's pending calls, streams and channels. The frames bypass `socket`, which is only closed."""
 
-    has_channels = False
+    has_channels = True
     """Whether the peer knows channels."""
 
     def __init__(
@@ -57,25 +56,29 @@ class PeerConnection:
     ) -> None:
         self.peer = peer
         self._socket = socket
-        self._http = http
-        self._connector = connector
-        self._signer = signer
-        self._url = url
-        self._limits = limits
+        self.http = http
+        self.connector = connector
+        self.signer = signer
+        self.url = url
+        self.limits = limits
         self._whole = limits.whole_for(peer.incarnation)
         self._loop = asyncio.get_running_loop()
-        self._lost: asyncio.Future[PeerError] = self._loop.create_future()
+        self.lost: asyncio.Future[PeerError] = self._loop.create_future()
         self._outbox, self._control_frames = self._open_outbox()
         self._next_id = 0
         self._calls: dict[int, asyncio.Future[CallReply]] = {}
         self._streams: dict[int, IncomingStream] = {}
         self._channels: dict[int, Channel] = {}
-        self._bulk_timeouts: list[asyncio.Timeout] = []
         self._reassembly = Reassembly(limits)
         self._parts = PartsSender(self._outbox, self._incomplete)
 
     def _open_outbox(self) -> tuple[Outbox, ControlFrames]:
-        return SendQueue(self._socket.send_bytes, self._limits.outgoing_bytes, self._overflowed), self._socket
+        transport, limits = self.connector.latest, self.limits
+        assert transport is not None, "the upgrade was the latest request"
+        max_frame = limits.frame_for(self.peer.incarnation)
+        self._frames = FramedSocket(transport, max_frame, limits.outgoing_bytes, self._overflowed)
+        self._frames.start(self._received, sends_first=True)
+        return self._frames, self._frames
 
     async def run(self) -> PeerError:
         """Read until the link is lost, and return the reason. Fails all pending work and cleans up."""
@@ -84,17 +87,17 @@ class PeerConnection:
             lambda: self._socket.get_extra_info("socket"),
             self._control_frames,
             self._fell_silent,
-            self._limits.dead_after,
+            self.limits.dead_after,
         )
         grace = GRACE
         try:
-            await asyncio.wait((reading, self._lost), return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait((reading, self.lost), return_when=asyncio.FIRST_COMPLETED)
             grace = 0.0
-            return reading.result() if reading.done() else self._lost.result()
+            return reading.result() if reading.done() else self.lost.result()
         finally:
             keepalive.stop()
             reading.cancel()
-            self._fail(f"{self._url.authority}: the link was lost before the reply arrived")
+            self._fail(f"{self.url.authority}: the link was lost before the reply arrived")
             try:
                 await asyncio.wait((reading,))
             finally:  # the owner may cancel a link that is ending by itself
@@ -107,34 +110,31 @@ class PeerConnection:
     async def _close(self, grace: float) -> None:
         """Flush for up to `grace` seconds, then abort the connection, which closes the WebSocket."""
         if grace == 0.0:
-            self._connector.abort()
+            self.connector.abort()
         try:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(grace or None):
-                    await self._http.close()
+                    await self.http.close()
         finally:
-            self._connector.abort()
+            self.connector.abort()
             await self._socket.close()
 
     def drop(self, reason: PeerError) -> None:
         """Make `run` return."""
-        if not self._lost.done():
-            self._lost.set_result(reason)
+        if not self.lost.done():
+            self.lost.set_result(reason)
 
     def _fell_silent(self) -> None:
-        self.drop(PeerUnavailable(f"nothing was received for {self._limits.dead_after} s"))
+        self.drop(PeerUnavailable(f"nothing was received for {self.limits.dead_after} s"))
 
     def _overflowed(self) -> None:
-        self.drop(PeerUnavailable(f"the peer did not read, with {self._limits.outgoing_bytes} bytes waiting"))
+        self.drop(PeerUnavailable(f"the peer did not read, with {self.limits.outgoing_bytes} bytes waiting"))
 
     def _incomplete(self, error: Exception) -> None:
         self.drop(PeerUnavailable(f"a request could not be completed: {error}"))
 
     def _fail(self, reason: str) -> None:
         self.drop(PeerUnavailable(reason))
-        for limit in self._bulk_timeouts:
-            if not limit.expired():
-                limit.reschedule(self._loop.time())
         self._outbox.close()
         self._parts.close()
         calls, self._calls = self._calls, {}
@@ -148,19 +148,11 @@ class PeerConnection:
             self._channels.popitem()[1].failed(PeerUnavailable(reason))
 
     async def _read(self) -> PeerError:
-        while True:
-            try:
-                message = await self._socket.receive()
-            except (aiohttp.ClientError, ConnectionError) as error:
-                # aiohttp was answering a ping while the link closed.
-                return PeerUnavailable(f"the link was lost: {error}")
-            if message.type is not aiohttp.WSMsgType.BINARY:
-                failure = self._socket.exception()
-                return PeerUnavailable(f"the link was lost{f': {failure}' if failure else ''}")
-            try:
-                self._received(message.data)
-            except ProtocolError as error:
-                return error
+        try:
+            await self._frames.ended()
+        except ProtocolError as error:
+            return error
+        return PeerUnavailable("the link was lost")
 
     def _received(self, data: Buffer) -> None:
         id_ = messages.channel_of(data)
@@ -168,7 +160,7 @@ class PeerConnection:
             if (channel := self._channels.get(id_)) is not None:
                 channel.received(memoryview(data)[CHANNEL_PREFIX_SIZE:])
             return
-        message = messages.decode(data, self._limits)
+        message = messages.decode(data, self.limits)
         match message.kind:
             case Kind.REPLY:
                 self._replied(message)
@@ -200,29 +192,29 @@ class PeerConnection:
         if data is not None and messages.channel_of(data) == part.id:
             self._received(data)
         elif data is not None:
-            message = messages.decode(data, self._limits)
+            message = messages.decode(data, self.limits)
             if message.kind != Kind.REPLY:
                 raise ProtocolError(f"a server sends no message of kind {message.kind} in parts")
             self._replied(message)
 
     def _post(self, kind: int, id_: int, name: str | int, value: Any = None) -> bool:
-        return self._outbox.post(messages.encode(kind, id_, name, value, limits=self._limits))
+        return self._outbox.post(messages.encode(kind, id_, name, value, limits=self.limits))
 
     def notify(self, method: str, value: Any) -> bool:
         """Send and forget; False if the link is lost before or by this send. Raises TooLargeError."""
-        data = messages.encode(Kind.NOTIFY, 0, method, value, limits=self._limits)
-        messages.check_frame_size(method, data, self._limits)
+        data = messages.encode(Kind.NOTIFY, 0, method, value, limits=self.limits)
+        messages.check_frame_size(method, data, self.limits)
         return self._outbox.post(data)
 
     async def call(self, method: str, value: Any, timeout: float) -> CallReply:
         """Make a call over the link. Raises PeerUnavailable, PeerTimeout, KafkaError."""
         id_ = self._next_id
         self._next_id += 1
-        data = messages.encode(Kind.CALL, id_, method, value, limits=self._limits)
+        data = messages.encode(Kind.CALL, id_, method, value, limits=self.limits)
         if len(data) > self._whole:
-            self._parts.post(Parts(id_, data, (), self._limits))
+            self._parts.post(Parts(id_, data, (), self.limits))
         elif not self._outbox.post(data):
-            raise PeerUnavailable(f"{self._url.authority}: the link is lost")
+            raise PeerUnavailable(f"{self.url.authority}: the link is lost")
         future: asyncio.Future[CallReply] = self._loop.create_future()
         self._calls[id_] = future
         timer = self._loop.call_later(timeout, self._expire, id_, method, timeout)
@@ -249,7 +241,7 @@ class PeerConnection:
             return
         future = self._calls.pop(id_, None)
         if future is not None and not future.done():
-            text = f"{self._url.authority} did not answer {method!r} within {timeout} s"
+            text = f"{self.url.authority} did not answer {method!r} within {timeout} s"
             future.set_exception(PeerTimeout(text))
             self._give_up(id_)
 
@@ -261,9 +253,9 @@ class PeerConnection:
         id_ = self._next_id
         self._next_id += 1
         if not self._post(Kind.STREAM, id_, method, value):
-            raise PeerUnavailable(f"{self._url.authority}: the link is lost")
+            raise PeerUnavailable(f"{self.url.authority}: the link is lost")
         credit = functools.partial(self._post, Kind.CREDIT, id_)
-        stream = IncomingStream(self._limits.stream_window, credit)
+        stream = IncomingStream(self.limits.stream_window, credit)
         self._streams[id_] = stream
         try:
             while (item := await stream.take()) is not None:
@@ -280,7 +272,7 @@ class PeerConnection:
         id_ = self._next_id
         self._next_id += 1
         if not self._post(Kind.OPEN, id_, method):
-            raise PeerUnavailable(f"{self._url.authority}: the link is lost")
+            raise PeerUnavailable(f"{self.url.authority}: the link is lost")
 
         def close() -> None:
             if self._channels.pop(id_, None) is not None:
@@ -288,101 +280,9 @@ class PeerConnection:
 
         has_progressed = functools.partial(self._reassembly.has_progressed, id_)
         channel = self._channels[id_] = Channel(
-            messages.channel_prefix(id_), self._outbox, self._limits, received, failed, close, has_progressed
+            messages.channel_prefix(id_), self._outbox, self.limits, received, failed, close, has_progressed
         )
         return channel
-
-    async def bulk(self, method: str, value: Any, timeout: float) -> CallReply:
-        """Make a call as a separate HTTP request.
-
-        The timeout restarts with each received byte. Raises PeerUnavailable, PeerTimeout,
-        AuthenticationError, KafkaError.
-        """
-        path = handshake.RPC_PATH + method
-        body = messages.encode_value(method, value, self._limits)
-        if len(body) > self._limits.max_frame:
-            return await self.call(method, value, timeout)
-        counter, authorization = self._signer.sign(path, body)
-        try:
-            async with (
-                self._bulk_timeout(timeout) as on_progress,
-                self._http.post(
-                    self._url.with_path(path),
-                    data=body,
-                    headers={"Authorization": authorization},
-                    **self._connector.tls,
-                ) as response,
-            ):
-                data = await self._bulk_body(response, on_progress)
-        except TimeoutError:
-            self._check_link()
-            text = f"{self._url.authority} did not answer {method!r} within {timeout} s"
-            raise PeerTimeout(text) from None
-        except (aiohttp.ClientError, ConnectionError, ssl.SSLError) as error:
-            raise PeerUnavailable(f"{self._url.authority}: {str(error) or type(error).__name__}") from error
-        proof = response.headers.get(handshake.PROOF_HEADER, "")
-        self._signer.check_reply(counter, data[: messages.header_end(data)], proof)
-        return _reply_of(messages.decode(data, self._limits))
-
-    @contextlib.asynccontextmanager
-    async def _bulk_timeout(self, timeout: float) -> AsyncIterator[Callable[[], None]]:
-        """A timeout that expires early if the link is lost; yields a function that restarts the timeout.
-
-        Closing aiohttp's session does not wake a call that waits for its body.
-        """
-
-        def restart() -> None:
-            self._check_link()
-            limit.reschedule(self._loop.time() + timeout)
-
-        self._check_link()
-        async with asyncio.timeout(timeout) as limit:
-            self._bulk_timeouts.append(limit)
-            try:
-                yield restart
-            finally:
-                self._bulk_timeouts.remove(limit)
-
-    def _check_link(self) -> None:
-        if self._lost.done():
-            raise PeerUnavailable(f"{self._url.authority}: the link is lost")
-
-    async def _bulk_body(self, response: aiohttp.ClientResponse, on_progress: Callable[[], None]) -> bytes:
-        if response.status == 401:
-            raise PeerUnavailable(f"{self._url.authority}: the session has ended")
-        size = response.content_length
-        if response.status != 200 or size is None:
-            raise ProtocolError(f"status {response.status} to a bulk call")
-        if size > self._limits.max_message:
-            raise ProtocolError(f"a reply of {size} bytes exceeds the limit of {self._limits.max_message}")
-        return await bulk.read_exactly(response.content, size, on_progress)
-
-
-class FramedConnection(PeerConnection):
-    """A link whose connection carries `frames`. The WebSocket only remains to be closed."""
-
-    has_channels = True
-
-    def _open_outbox(self) -> tuple[Outbox, ControlFrames]:
-        transport, limits = self._connector.latest, self._limits
-        assert transport is not None, "the upgrade was the latest request"
-        max_frame = limits.frame_for(self.peer.incarnation)
-        self._frames = FramedSocket(transport, max_frame, limits.outgoing_bytes, self._overflowed)
-        self._frames.start(self._received, sends_first=True)
-        return self._frames, self._frames
-
-    async def _read(self) -> PeerError:
-        try:
-            await self._frames.ended()
-        except ProtocolError as error:
-            return error
-        return PeerUnavailable("the link was lost")
-
-
-def _reply_of(message: LinkMessage) -> CallReply:
-    if message.name != 0:
-        raise kafka_error(message.name, message.value)
-    return CallReply(message.value, message.payload)
 
 
 def _resolve(future: asyncio.Future[CallReply], message: LinkMessage) -> None:

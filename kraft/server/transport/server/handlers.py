@@ -19,7 +19,7 @@ import msgspec
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.transport import messages
 from kraft.server.transport.limits import Limits
-from kraft.server.transport.messages import Attachment, CallResult, Kind, payload_size
+from kraft.server.transport.messages import CallResult, payload_size
 from kraft.server.transport.parts import Parts
 from kraft.server.transport.server.channel import ChannelReceiver, ServedChannel
 from kraft.server.transport.server.link import Link
@@ -132,7 +132,7 @@ class Handlers(msgspec.Struct, frozen=True):
                 return self._encode_result(kind, id_, outcome, whole)
             except Exception as error:  # noqa: BLE001 - as in `begin`
                 outcome = self.refusal(error)
-        return self._encode_refusal(kind, id_, outcome)
+        return self.encode_refusal(kind, id_, outcome)
 
     def _encode_result(self, kind: int, id_: int, reply: CallResult, whole: int) -> bytes | Parts:
         limits = self.limits
@@ -145,19 +145,7 @@ class Handlers(msgspec.Struct, frozen=True):
         data = self.encode_reply(kind, id_, reply)
         return data if len(data) <= whole else Parts(id_, data, (), limits)
 
-    def render_header(self, outcome: CallOutcome) -> tuple[bytes, tuple[Attachment, ...]]:
-        """The encoded header of a bulk reply, and its still unread payload."""
-        if isinstance(outcome, CallResult):
-            try:
-                messages.check_payload_size("reply", payload_size(outcome.payload), self.limits)
-                return messages.encode(Kind.REPLY, 0, 0, outcome.value, limits=self.limits), tuple(
-                    outcome.payload
-                )
-            except Exception as error:  # noqa: BLE001 - as in `render`
-                outcome = self.refusal(error)
-        return self._encode_refusal(Kind.REPLY, 0, outcome), ()
-
-    def _encode_refusal(self, kind: int, id_: int, refusal: KafkaError) -> bytes:
+    def encode_refusal(self, kind: int, id_: int, refusal: KafkaError) -> bytes:
         """Encode an error. Never fails: long text is truncated, and invalid characters are replaced."""
         text = refusal.message[:MAX_ERROR_LENGTH].encode(errors="replace").decode()
         return messages.encode(kind, id_, int(refusal.code), text, limits=self.limits)

@@ -1,4 +1,4 @@
-"""A node's HTTP port: handshake, links, bulk calls, and additional routes for operators.
+"""A node's HTTP port: handshake, links, and additional routes for operators.
 
 `kraft.server.transport.handshake` describes authentication. Before authentication, only the handshake's small
 bodies are read. Silent connections are closed.
@@ -10,16 +10,15 @@ import asyncio
 import ssl
 from collections.abc import Awaitable, Callable
 
-from aiohttp import WSMsgType, web
+from aiohttp import web
 from aiohttp.typedefs import Middleware
 
-from kafkawire.errors import KafkaError
 from kraft.process.clock import SystemClock
 from kraft.process.events import Events
 from kraft.process.http_port import HttpPort, trust
 from kraft.process.line_budget import LineBudget
 from kraft.server.system import open_files
-from kraft.server.transport import bulk, handshake
+from kraft.server.transport import before_0_5, handshake
 from kraft.server.transport.binding import bind_host, start_listening
 from kraft.server.transport.bug_log import BugLog
 from kraft.server.transport.errors import AuthenticationError, ProtocolError
@@ -27,17 +26,13 @@ from kraft.server.transport.frames import FramedSocket
 from kraft.server.transport.handshake import Identity, ServerHandshake
 from kraft.server.transport.keepalive import Keepalive
 from kraft.server.transport.limits import DEFAULT_LIMITS, Limits
-from kraft.server.transport.messages import CallResult, decode_value
-from kraft.server.transport.outbox import SendQueue
-from kraft.server.transport.parts import ShortFileError
 from kraft.server.transport.security import SECRET_ONLY, LinkSecurity
 from kraft.server.transport.server.acceptor import Acceptor
 from kraft.server.transport.server.dispatcher import LinkDispatcher
-from kraft.server.transport.server.handlers import CallOutcome, Handlers
+from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
 from kraft.server.transport.server.routes import NODES, Routes
 from kraft.version import __version__
-from logstore.disk.storage import StorageError
 
 _BACKLOG = 128
 
@@ -100,7 +95,8 @@ class NodeServer:
         self.routes.add("POST", handshake.HELLO_PATH, self._hello, NODES)
         self.routes.add("POST", handshake.PROOF_PATH, self._proof, NODES)
         self.routes.add("GET", handshake.LINK_PATH, self._link, NODES)
-        self.routes.add("POST", handshake.RPC_PATH + "{method}", self._bulk, NODES)
+        bulk = before_0_5.BulkServer(self._links, self.handlers, self._body, self._events)
+        self.routes.add("POST", handshake.RPC_PATH + "{method}", bulk.handle, NODES)
 
     @property
     def links(self) -> tuple[Link, ...]:
@@ -161,7 +157,7 @@ class NodeServer:
             raise ProtocolError(f"a body of {size} bytes where {limit} are allowed")
         try:
             async with asyncio.timeout(self._limits.handshake_seconds):
-                return await bulk.read_at_most(request.content, limit)
+                return await handshake.read_at_most(request.content.iter_any(), limit)
         except TimeoutError:
             raise ProtocolError("the request body did not arrive") from None
 
@@ -195,7 +191,7 @@ class NodeServer:
         frames = None
         if request.query.get(handshake.FRAMES_QUERY) == handshake.FRAMES_VERSION and request.transport:
             frames = FramedSocket(request.transport, max_frame, max_queued, abort)
-        outbox = frames or SendQueue(socket.send_bytes, max_queued, abort)
+        outbox = frames or before_0_5.SendQueue(socket.send_bytes, max_queued, abort)
         self._links[session.id] = link
         keepalive = Keepalive(
             lambda: None if request.transport is None else request.transport.get_extra_info("socket"),
@@ -208,7 +204,7 @@ class NodeServer:
                 tell(link)
             dispatcher = LinkDispatcher(link, self.handlers, outbox)
             if frames is None:
-                await self._serve_link(socket, dispatcher)
+                await before_0_5.serve_websocket(socket, dispatcher)
             else:
                 frames.start(dispatcher.received, sends_first=False)
                 await frames.ended()
@@ -223,70 +219,3 @@ class NodeServer:
             abort()  # a plain close would hang on a peer that does not read
             await link.ended(self.handlers.on_bug)
         return socket
-
-    async def _serve_link(self, socket: web.WebSocketResponse, dispatcher: LinkDispatcher) -> None:
-        while True:
-            try:
-                message = await socket.receive()
-            except ConnectionError:
-                return  # aiohttp was answering a ping while the link closed
-            if message.type is not WSMsgType.BINARY:
-                return
-            dispatcher.received(message.data)
-
-    async def _bulk(self, request: web.Request) -> web.StreamResponse:
-        session_id, counter, proof = handshake.parse_authorization(request.headers.get("Authorization", ""))
-        link = self._links.get(session_id)
-        if link is None:
-            raise AuthenticationError("a bulk call of a session that has no link")
-        body = await self._body(request, self._limits.max_frame)
-        link.session.verify(request.path, counter, proof, body)
-        trust(request)
-        outcome = await self._outcome(link, request.match_info["method"], decode_value(body))
-        if link.closed:
-            return web.Response(status=401, text="the session has ended")
-        header, payload = self.handlers.render_header(outcome)
-        size = len(header) + sum(len(part) if isinstance(part, bytes) else part.size for part in payload)
-        signature = handshake.reply_proof(link.session.key, counter, header).hex()
-        response = web.StreamResponse(
-            headers={"Content-Length": str(size), handshake.PROOF_HEADER: signature}
-        )
-        sending = self._abort_with_link(link, request)
-        try:
-            await response.prepare(request)
-            await response.write(header)
-            await bulk.write_payload(request, response, payload)
-            await response.write_eof()
-        except (OSError, StorageError, ShortFileError) as error:
-            # Aborting the connection is the only way to signal an incomplete body.
-            self._events.info("bulk.cut", peer=link.peer_id, reason=str(error))
-            if request.transport is not None:
-                request.transport.abort()
-        finally:
-            sending.cancel()
-        return response
-
-    @staticmethod
-    def _abort_with_link(link: Link, request: web.Request) -> asyncio.Future[None]:
-        """Abort a bulk call's connection when its link closes, since the peer may have stopped reading.
-
-        Cancel the future once the response is sent.
-        """
-        sending: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-
-        def ended(_: asyncio.Future[None]) -> None:
-            if link.closed and request.transport is not None:
-                request.transport.abort()
-
-        sending.add_done_callback(ended)
-        link.own(sending)
-        return sending
-
-    async def _outcome(self, link: Link, method: str, value: object) -> CallOutcome:
-        outcome = self.handlers.begin(link, method, value)
-        if isinstance(outcome, asyncio.Future):
-            link.own(outcome)
-            await asyncio.wait((outcome,))
-            settled: CallResult | KafkaError = self.handlers.settled(outcome)
-            return settled
-        return outcome

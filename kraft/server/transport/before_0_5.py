@@ -1,0 +1,418 @@
+"""Links to nodes before 0.5.0: messages on the WebSocket itself, and bulk calls.
+
+Such a node knows neither `frames` nor channels. A bulk call is a separate HTTP request of a link's session,
+whose payload is sent by `sendfile`. Only the replica fetches of `broker.replication.before_0_5` make bulk
+calls. Drop both modules with the first release that takes no rolling upgrade from a release before 0.5.0.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import ssl
+import types
+from collections import deque
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Mapping
+from typing import Any, Final
+
+import aiohttp
+import cbor2
+from aiohttp import StreamReader, WSMsgType, web
+
+from kafkawire.errors import KafkaError
+from kraft.process.events import Events
+from kraft.process.http_port import trust
+from kraft.server.system.sending import send_file
+from kraft.server.transport import handshake, messages
+from kraft.server.transport.client.connection import PeerConnection, kafka_error
+from kraft.server.transport.errors import (
+    AuthenticationError,
+    PeerError,
+    PeerTimeout,
+    PeerUnavailable,
+    ProtocolError,
+)
+from kraft.server.transport.keepalive import ControlFrames
+from kraft.server.transport.messages import Attachment, CallReply, CallResult, FileSlice, Kind, TooLargeError
+from kraft.server.transport.outbox import Outbox
+from kraft.server.transport.parts import ShortFileError
+from kraft.server.transport.server.dispatcher import LinkDispatcher
+from kraft.server.transport.server.handlers import CallOutcome, Handlers
+from kraft.server.transport.server.link import Link
+from logstore.disk.storage import StorageError
+
+BYTES_PER_PASS: Final = 1 << 20
+"""Sent bytes after which the event loop serves others."""
+READ_SIZE: Final = 1 << 18
+READ_BUFFER: Final = 1 << 20
+"""aiohttp's read buffer for bulk replies. The default of 64 KiB pauses reading too often."""
+
+
+class WebSocketConnection(PeerConnection):
+    """The client's side of a link whose messages are those of the WebSocket."""
+
+    has_channels = False
+
+    def _open_outbox(self) -> tuple[Outbox, ControlFrames]:
+        return SendQueue(self._socket.send_bytes, self.limits.outgoing_bytes, self._overflowed), self._socket
+
+    async def _read(self) -> PeerError:
+        while True:
+            try:
+                message = await self._socket.receive()
+            except (aiohttp.ClientError, ConnectionError) as error:
+                # aiohttp was answering a ping while the link closed.
+                return PeerUnavailable(f"the link was lost: {error}")
+            if message.type is not WSMsgType.BINARY:
+                failure = self._socket.exception()
+                return PeerUnavailable(f"the link was lost{f': {failure}' if failure else ''}")
+            try:
+                self._received(message.data)
+            except ProtocolError as error:
+                return error
+
+
+async def serve_websocket(socket: web.WebSocketResponse, dispatcher: LinkDispatcher) -> None:
+    """Pass a client's messages on, until the link closes. Raises ProtocolError."""
+    while True:
+        try:
+            message = await socket.receive()
+        except ConnectionError:
+            return  # aiohttp was answering a ping while the link closed
+        if message.type is not WSMsgType.BINARY:
+            return
+        dispatcher.received(message.data)
+
+
+class SendQueue:
+    """The `Outbox` of a WebSocket.
+
+    `send` is the WebSocket's `send_bytes`, which writes first and then may wait for the socket. So the common
+    case needs no task. If `send` waits, a task takes over and later messages queue. Posting with more than
+    `limit` bytes queued calls `overflow`, which must close the link.
+    """
+
+    def __init__(
+        self, send: Callable[[bytes], Coroutine[Any, Any, None]], limit: int, overflow: Callable[[], None]
+    ) -> None:
+        self._send = send
+        self._limit = limit
+        self._overflow = overflow
+        self._queue: deque[bytes] = deque()
+        self._queued = 0
+        self._draining: asyncio.Task[None] | None = None
+        self._closed = False
+
+    @property
+    def queued_bytes(self) -> int:
+        """Bytes that the socket has not taken yet."""
+        return self._queued
+
+    @property
+    def is_full(self) -> bool:
+        """See `Outbox`."""
+        return self._draining is not None
+
+    def post(self, *pieces: bytes) -> bool:
+        """See `Outbox`."""
+        if self._closed:
+            return False
+        data = b"".join(pieces)
+        if self._draining is None:
+            return self._write(data)
+        if self._queued > self._limit:
+            self.close()
+            self._overflow()
+            return False
+        self._queue.append(data)
+        self._queued += len(data)
+        return True
+
+    async def drained(self) -> None:
+        """Return when nothing is queued, or the outbox is closed."""
+        while self._draining is not None:
+            await asyncio.wait((self._draining,))
+
+    def close(self) -> None:
+        """Discard queued messages, and stop writing."""
+        self._closed = True
+        self._queue.clear()
+        self._queued = 0
+        if self._draining is not None:
+            self._draining.cancel()
+
+    def _write(self, data: bytes) -> bool:
+        sending = self._send(data)
+        try:
+            waiting_for = sending.send(None)
+        except StopIteration:
+            return True
+        except ConnectionError:
+            self._closed = True
+            return False
+        self._draining = asyncio.get_running_loop().create_task(self._drain(sending, waiting_for))
+        self._draining.add_done_callback(self._drain_ended)
+        return True
+
+    async def _drain(self, sending: Coroutine[Any, Any, None], waiting_for: Any) -> None:
+        try:
+            await _resume(sending, waiting_for)
+            while self._queue:
+                data = self._queue.popleft()
+                self._queued -= len(data)
+                await self._send(data)
+            # The done callback runs one pass later: a message queued meanwhile would never be sent.
+            self._draining = None
+        except ConnectionError:
+            self.close()
+
+    def _drain_ended(self, task: asyncio.Task[None]) -> None:
+        if self._draining is task:
+            self._draining = None
+        if not task.cancelled():
+            task.result()
+
+
+@types.coroutine
+def _resume(sending: Coroutine[Any, Any, None], waiting_for: Any) -> Generator[Any, Any, None]:
+    """Continue, in the awaiting task, a coroutine that is suspended at its first wait."""
+    while True:
+        try:
+            received = yield waiting_for
+        except BaseException as error:  # noqa: BLE001 - thrown into the coroutine
+            step = functools.partial(sending.throw, error)
+        else:
+            step = functools.partial(sending.send, received)
+        try:
+            waiting_for = step()
+        except StopIteration:
+            return
+
+
+async def bulk_call(link: PeerConnection, method: str, value: Any, timeout: float) -> CallReply:
+    """Make a call as a separate HTTP request.
+
+    The timeout restarts with each received byte. Raises PeerUnavailable, PeerTimeout, AuthenticationError,
+    KafkaError, TooLargeError.
+    """
+    path, body, limits = handshake.RPC_PATH + method, cbor2.dumps(value), link.limits
+    if len(body) > limits.max_header:
+        raise TooLargeError(f"{method!r}: {len(body)} bytes exceed the limit of {limits.max_header}")
+    if len(body) > limits.max_frame:
+        return await link.call(method, value, timeout)
+    counter, authorization = link.signer.sign(path, body)
+    url, headers = link.url.with_path(path), {"Authorization": authorization}
+    try:
+        async with (
+            _bulk_timeout(link, timeout) as on_progress,
+            link.http.post(url, data=body, headers=headers, **link.connector.tls) as response,
+        ):
+            data = await _read_exactly(response.content, _body_size(link, response), on_progress)
+    except TimeoutError:
+        _check_link(link)
+        raise PeerTimeout(f"{url.authority} did not answer {method!r} within {timeout} s") from None
+    except (aiohttp.ClientError, ConnectionError, ssl.SSLError) as error:
+        raise PeerUnavailable(f"{url.authority}: {str(error) or type(error).__name__}") from error
+    header_end = messages.LENGTH_SIZE + int.from_bytes(data[: messages.LENGTH_SIZE], "big")
+    link.signer.check_reply(counter, data[:header_end], response.headers.get(handshake.PROOF_HEADER, ""))
+    reply = messages.decode(data, limits)
+    if reply.name != 0:
+        raise kafka_error(reply.name, reply.value)
+    return CallReply(reply.value, reply.payload)
+
+
+@contextlib.asynccontextmanager
+async def _bulk_timeout(link: PeerConnection, timeout: float) -> AsyncIterator[Callable[[], None]]:
+    """A timeout that expires early if the link is lost; yields a function that restarts the timeout.
+
+    Closing aiohttp's session does not wake a call that waits for its body.
+    """
+    now, is_running = asyncio.get_running_loop().time, True
+
+    def restart() -> None:
+        _check_link(link)
+        limit.reschedule(now() + timeout)
+
+    def expire(_: object) -> None:
+        if is_running and not limit.expired():
+            limit.reschedule(now())
+
+    _check_link(link)
+    async with asyncio.timeout(timeout) as limit:
+        link.lost.add_done_callback(expire)
+        try:
+            yield restart
+        finally:
+            is_running = False  # the callback may be scheduled already
+            link.lost.remove_done_callback(expire)
+
+
+def _check_link(link: PeerConnection) -> None:
+    if link.lost.done():
+        raise PeerUnavailable(f"{link.url.authority}: the link is lost")
+
+
+def _body_size(link: PeerConnection, response: aiohttp.ClientResponse) -> int:
+    if response.status == 401:
+        raise PeerUnavailable(f"{link.url.authority}: the session has ended")
+    size = response.content_length
+    if response.status != 200 or size is None:
+        raise ProtocolError(f"status {response.status} to a bulk call")
+    if size > link.limits.max_message:
+        raise ProtocolError(f"a reply of {size} bytes exceeds the limit of {link.limits.max_message}")
+    return size
+
+
+async def _read_exactly(content: StreamReader, size: int, on_progress: Callable[[], None]) -> bytes:
+    """The whole body of `size` bytes; ProtocolError when there are fewer or more.
+
+    `on_progress` is called after each chunk. Joining the chunks costs less than copying them into a zeroed
+    buffer.
+    """
+    chunks = []
+    received = 0
+    async for chunk in content.iter_any():
+        received += len(chunk)
+        on_progress()
+        if received > size:
+            raise ProtocolError(f"more than the {size} bytes that were announced")
+        chunks.append(chunk)
+    if received < size:
+        raise ProtocolError(f"{received} of {size} bytes")
+    return b"".join(chunks)
+
+
+class BulkServer:
+    """Answers bulk calls. `links` are the open links by session id."""
+
+    def __init__(
+        self,
+        links: Mapping[bytes, Link],
+        handlers: Handlers,
+        read_body: Callable[[web.Request, int], Awaitable[bytes]],
+        events: Events,
+    ) -> None:
+        self._links = links
+        self._handlers = handlers
+        self._read_body = read_body
+        self._events = events
+
+    async def handle(self, request: web.Request) -> web.StreamResponse:
+        """The route's handler. Raises AuthenticationError, ProtocolError."""
+        session_id, counter, proof = handshake.parse_authorization(request.headers.get("Authorization", ""))
+        link = self._links.get(session_id)
+        if link is None:
+            raise AuthenticationError("a bulk call of a session that has no link")
+        body = await self._read_body(request, self._handlers.limits.max_frame)
+        link.session.verify(request.path, counter, proof, body)
+        trust(request)
+        outcome = await self._outcome(link, request.match_info["method"], messages.decode_value(body))
+        if link.closed:
+            return web.Response(status=401, text="the session has ended")
+        header, payload = self._render(outcome)
+        size = len(header) + messages.payload_size(payload)
+        signature = handshake.reply_proof(link.session.key, counter, header).hex()
+        response = web.StreamResponse(
+            headers={"Content-Length": str(size), handshake.PROOF_HEADER: signature}
+        )
+        sending = self._abort_with_link(link, request)
+        try:
+            await response.prepare(request)
+            await response.write(header)
+            await _write_payload(request, response, payload)
+            await response.write_eof()
+        except (OSError, StorageError, ShortFileError) as error:
+            # Aborting the connection is the only way to signal an incomplete body.
+            self._events.info("bulk.cut", peer=link.peer_id, reason=str(error))
+            if request.transport is not None:
+                request.transport.abort()
+        finally:
+            sending.cancel()
+        return response
+
+    @staticmethod
+    def _abort_with_link(link: Link, request: web.Request) -> asyncio.Future[None]:
+        """Abort a bulk call's connection when its link closes, since the peer may have stopped reading.
+
+        Cancel the future once the response is sent.
+        """
+        sending: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+
+        def ended(_: asyncio.Future[None]) -> None:
+            if link.closed and request.transport is not None:
+                request.transport.abort()
+
+        sending.add_done_callback(ended)
+        link.own(sending)
+        return sending
+
+    async def _outcome(self, link: Link, method: str, value: object) -> CallOutcome:
+        outcome = self._handlers.begin(link, method, value)
+        if isinstance(outcome, asyncio.Future):
+            link.own(outcome)
+            await asyncio.wait((outcome,))
+            settled: CallResult | KafkaError = self._handlers.settled(outcome)
+            return settled
+        return outcome
+
+    def _render(self, outcome: CallOutcome) -> tuple[bytes, tuple[Attachment, ...]]:
+        """The encoded header of a reply, and its still unread payload."""
+        limits = self._handlers.limits
+        if isinstance(outcome, CallResult):
+            try:
+                messages.check_payload_size("reply", messages.payload_size(outcome.payload), limits)
+                return messages.encode(Kind.REPLY, 0, 0, outcome.value, limits=limits), tuple(outcome.payload)
+            except Exception as error:  # noqa: BLE001 - an unsendable reply counts as a handler's failure
+                outcome = self._handlers.refusal(error)
+        return self._handlers.encode_refusal(Kind.REPLY, 0, outcome), ()
+
+
+async def _write_payload(
+    request: web.Request, response: web.StreamResponse, payload: tuple[Attachment, ...]
+) -> None:
+    """Send the parts in order.
+
+    Raises ShortFileError, StorageError, or OSError (disconnect).
+    """
+    budget = BYTES_PER_PASS
+    for part in payload:
+        if isinstance(part, bytes):
+            await response.write(part)
+            continue
+        done = 0
+        while done < part.size:
+            if budget <= 0:
+                await asyncio.sleep(0)
+                budget = BYTES_PER_PASS
+            sent = _send_file(request, part, done) or await _copy(response, part, done)
+            done += sent
+            budget -= sent
+
+
+def _send_file(request: web.Request, part: FileSlice, done: int) -> int:
+    """Continue the slice with sendfile, without waiting. Returns the bytes sent, or 0 if `_copy` must send.
+
+    `loop.sendfile` takes two passes of the loop for each slice. It also hangs, and keeps a stale descriptor,
+    if the connection or the file closes meanwhile.
+    """
+    transport = request.transport
+    if transport is None or transport.is_closing():
+        raise ConnectionResetError("the peer has gone")
+    source = part.file.fileno()
+    if source < 0 or transport.get_write_buffer_size() or transport.get_extra_info("sslcontext") is not None:
+        return 0
+    target = transport.get_extra_info("socket").fileno()
+    try:
+        return send_file(target, source, part.position + done, min(BYTES_PER_PASS, part.size - done))
+    except OSError:
+        return 0  # `_copy` waits for a full socket, and raises any lasting error
+
+
+async def _copy(response: web.StreamResponse, part: FileSlice, done: int) -> int:
+    """Read and write the slice's next piece, at the peer's pace. Returns the piece's size."""
+    piece = part.file.read_at(part.position + done, min(READ_SIZE, part.size - done))
+    if not piece:
+        raise ShortFileError(f"{done} of {part.size} bytes at {part.position}")
+    await response.write(piece)
+    return len(piece)
