@@ -26,7 +26,7 @@ from kafkawire.records import (
 )
 from logstore.config import LogConfig
 from logstore.record_checks import InvalidRecordsError, check_records
-from logstore.steps import Aside, LogSteps, run
+from logstore.steps import BlockingCall, LogSteps, run
 from logstore.validation import check_client_batch, check_size, writable
 
 AT_ONCE = 16 * 1024
@@ -110,17 +110,17 @@ def prepare(
     if header.compression is not kind:
         if kind is Compression.NONE:
             check_size(BATCH_OVERHEAD + len(payload), config, recompressed=True)
-        compressing = Aside(lambda: recompress_batch(header, payload, kind, config.compression_level))
+        compressing = BlockingCall(lambda: recompress_batch(header, payload, kind, config.compression_level))
         yield compressing
         records = compressing.result
         check_size(len(records), config, recompressed=True)
     if header.compression is not Compression.NONE and len(payload) > AT_ONCE:
-        yield Aside(lambda: give_back(payload))
+        yield BlockingCall(lambda: give_back(payload))
     return records
 
 
 def _decompress(kind: Compression, section: memoryview, limit: int) -> LogSteps[memoryview | None]:
-    unpacking = Aside(lambda: unpack(kind, section, limit))
+    unpacking = BlockingCall(lambda: unpack(kind, section, limit))
     yield unpacking
     try:
         payload = unpacking.result

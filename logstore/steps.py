@@ -1,7 +1,8 @@
 """Long work as a generator of short steps, which a shell spreads over time.
 
-`LogSteps` yields None after each step, or an `Aside` for slow work that touches no shared state. The shell
-runs an `Aside` in a thread. The log may change between steps, and the generator may be closed at any step.
+`LogSteps` yields None after each step, or a `BlockingCall` for slow work that touches no shared state. The
+shell runs a `BlockingCall` in a thread. The log may change between steps, and the generator may be closed at
+any step.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ RECORDS_PER_STEP = 64
 """Records that one step decodes."""
 
 
-class Aside(Generic[T]):
+class BlockingCall(Generic[T]):
     """Work to call once, before reading `result`.
 
     `size` is its disk traffic in bytes. `is_short` means that the work is quick on a healthy disk.
@@ -53,7 +54,7 @@ class Aside(Generic[T]):
         return self._result[0]
 
 
-LogStep = Aside[Any] | None
+LogStep = BlockingCall[Any] | None
 LogSteps = Generator[LogStep, None, T]
 
 
@@ -70,10 +71,10 @@ def run(steps: LogSteps[T]) -> T:
 
 
 def in_thread(work: Callable[[], T], size: int = 0) -> LogSteps[T]:
-    """One step that runs `work` in a thread (see `Aside`), and returns its result."""
-    aside = Aside(work, size)
-    yield aside
-    return aside.result
+    """One step that runs `work` in a thread (see `BlockingCall`), and returns its result."""
+    call = BlockingCall(work, size)
+    yield call
+    return call.result
 
 
 def guarded(steps: LogSteps[T], check: Callable[[], object]) -> LogSteps[T]:
@@ -90,7 +91,7 @@ def guarded(steps: LogSteps[T], check: Callable[[], object]) -> LogSteps[T]:
 
 
 def together(works: Sequence[LogSteps[T]]) -> LogSteps[list[T]]:
-    """Run several generators in lockstep, merging their `Aside` work; return their results.
+    """Run several generators in lockstep, merging their `BlockingCall` work; return their results.
 
     Closing this generator closes all of them.
     """
@@ -98,7 +99,7 @@ def together(works: Sequence[LogSteps[T]]) -> LogSteps[list[T]]:
     under_way = dict(enumerate(works))
     try:
         while under_way:
-            asides: list[Aside[Any]] = []
+            calls: list[BlockingCall[Any]] = []
             for number, steps in tuple(under_way.items()):
                 try:
                     step = next(steps)
@@ -107,18 +108,18 @@ def together(works: Sequence[LogSteps[T]]) -> LogSteps[list[T]]:
                     del under_way[number]
                 else:
                     if step is not None:
-                        asides.append(step)
+                        calls.append(step)
             if under_way:
-                yield _as_one(asides) if asides else None
+                yield _as_one(calls) if calls else None
     finally:
         for steps in under_way.values():
             steps.close()
     return [results[number] for number in range(len(works))]
 
 
-def _as_one(asides: Sequence[Aside[Any]]) -> Aside[None]:
+def _as_one(calls: Sequence[BlockingCall[Any]]) -> BlockingCall[None]:
     def work() -> None:
-        for aside in asides:
-            aside()
+        for call in calls:
+            call()
 
-    return Aside(work, sum(aside.size for aside in asides), is_short=all(aside.is_short for aside in asides))
+    return BlockingCall(work, sum(call.size for call in calls), is_short=all(call.is_short for call in calls))

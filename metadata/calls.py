@@ -29,7 +29,7 @@ METADATA_FEED = "metadata.feed"
 - `leader` (None without a leader), `term`, and in a dynamic quorum `voters`, as for QUORUM_VOTERS
 """
 
-WHEREABOUTS = "quorum.whereabouts"
+KNOWN_QUORUM = "quorum.whereabouts"
 """Call without an argument; every controller replies with its `quorum_entry.Whereabouts`."""
 
 QUORUM_VOTERS = "quorum.voters"

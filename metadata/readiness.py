@@ -59,7 +59,7 @@ def lagging_controllers(quorum: QuorumDescription, own_id: int, *, only_own: boo
         for each in replicas
         if lags(each)
     ]
-    # A voter with a new disk is a learner while its old seat is removed, and its new seat added.
+    # A voter with a new disk is a learner while its old directory leaves the voters, and its new one joins.
     if quorum.is_changing and (learners or not only_own):
         reasons.append("the voters are changing")
     return reasons

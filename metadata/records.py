@@ -411,7 +411,7 @@ class ControllerMark(IntEnum):
 
     NONE = 0
     RETURNING = 1
-    """The controller lost its disk, and gets its seat back when it has caught up."""
+    """The controller lost its disk, and gets its vote back when it has caught up."""
     REMOVED = 2
     """An administrator removed the controller, so it does not become a voter unasked."""
     UNREGISTERED = 3

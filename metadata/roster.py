@@ -25,7 +25,7 @@ class RosterEntry(msgspec.Struct, frozen=True):
     was_removed: bool = False
     """Whether an administrator removed this learner from the voters. Nothing promotes it unasked."""
     is_returning: bool = False
-    """Whether this learner had a seat before it lost its disk. It gets the seat back by itself."""
+    """Whether this learner was a voter before it lost its disk. It gets its vote back by itself."""
 
     @property
     def is_alive(self) -> bool:

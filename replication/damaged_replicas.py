@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from kafkawire.errors import KafkaError
 from logstore.log import Log
-from replication.fetches.fetch_messages import Health
+from replication.fetches.fetch_messages import ReplicaHealth
 from replication.isr import CommittedIsr
 from replication.leader import LeaderRole, ReplicaRole
 
@@ -64,7 +64,7 @@ def is_stuck_at_uncommitted(leader: LeaderRole, log: Log, follower_id: int) -> b
 
 def awaits_new_copy(leader: LeaderRole, log: Log, follower_id: int) -> bool:
     """Whether a follower is beyond repair, and the leader has found its own log intact since."""
-    return leader.damaged.get(follower_id) == Health.BEYOND_REPAIR and not log.integrity.is_suspect
+    return leader.damaged.get(follower_id) == ReplicaHealth.BEYOND_REPAIR and not log.integrity.is_suspect
 
 
 def may_be_emptied(leader: LeaderRole, log: Log, follower_id: int) -> bool:

@@ -113,7 +113,7 @@ class LeaderRole:
         self.reserve_taken = 0
         """Bytes of dead letters that were appended since the partition ran out of room."""
         self.damaged: dict[int, int] = {}
-        """The `Health` of the damaged replicas, the leader included; see `damaged_replicas`."""
+        """The `ReplicaHealth` of the damaged replicas, the leader included; see `damaged_replicas`."""
 
     def __repr__(self) -> str:
         return f"Leader(epoch={self.epoch}, start_offset={self.start_offset}, isr={self.isr!r})"

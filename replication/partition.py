@@ -1,7 +1,7 @@
 """One replica of a partition: takes its role from the metadata, serves clients, and leads or follows.
 
 Synchronous and without a clock: events carry `now` (monotonic seconds). Effects show at once in the log, in
-`PendingWork` (work for the shell) and through the waiters, `Acknowledgement` and `Watcher`.
+`PendingWork` (work for the shell) and through the waiters, `DelayedProduce` and `Watcher`.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from replication.damaged_replicas import (
     is_stuck_at_uncommitted,
     may_be_emptied,
 )
-from replication.fetches.fetch_messages import Health
+from replication.fetches.fetch_messages import ReplicaHealth
 from replication.follower import FollowerRole, OfflineRole, agreed_end
 from replication.full_replicas import replicas_to_drop, why_no_room, withholds_records
 from replication.isr import CommittedIsr, IsrChange, PendingExpand, PendingShrink
@@ -34,7 +34,7 @@ from replication.missed_purges import COPY_ANEW, has_missed_purges
 from replication.outbox import PendingWork
 from replication.settings import ReplicationSettings
 from replication.sync_schedule import SyncSchedule
-from replication.waiting import Acknowledgement, Acknowledgements, Watcher
+from replication.waiting import DelayedProduce, ProducePurgatory, Watcher
 
 
 class LocalReplica:
@@ -65,7 +65,7 @@ class LocalReplica:
         """Whether the log's disk is full."""
         self.reports_full = False
         """Whether the log's disk is full, and the cluster's feature level lets other nodes learn of that."""
-        self.health: int = Health.INTACT
+        self.health: int = ReplicaHealth.INTACT
         """The log's health, as far as the cluster's feature level lets other nodes learn of it."""
         self.local_id = local_id
         self.settings = self._configured = settings
@@ -78,7 +78,7 @@ class LocalReplica:
         """The offset below which records are committed. Only `_set_high_watermark` changes it."""
         self.partition_epoch = -1
         self.is_electable = False
-        self.acknowledgements: Acknowledgements[LocalReplica] = Acknowledgements()
+        self.purgatory: ProducePurgatory[LocalReplica] = ProducePurgatory()
         """The produce requests that wait for the high watermark."""
         self.watchers: dict[Watcher[LocalReplica], None] = {}
         """An ordered set: each follower's `ReplicaSession`, and the waiting requests of clients."""
@@ -208,7 +208,7 @@ class LocalReplica:
         self._set_role(role)
         self.confirmed_start = None
         if was_leader:
-            self.acknowledgements.fail(self, ErrorCode.NOT_LEADER_OR_FOLLOWER)
+            self.purgatory.fail(self, ErrorCode.NOT_LEADER_OR_FOLLOWER)
         self.notify_watchers()
 
     def close(self) -> None:
@@ -266,12 +266,12 @@ class LocalReplica:
                 self.notify_watchers()
         return appended
 
-    def await_commit(self, next_offset: int, deadline: float, waiter: Acknowledgement[LocalReplica]) -> bool:
+    def await_commit(self, next_offset: int, deadline: float, waiter: DelayedProduce[LocalReplica]) -> bool:
         """Whether `next_offset` is committed; if not, `waiter` is called on commit, on failure, or by
         `expire` after `deadline` (monotonic seconds)."""
         if self.high_watermark >= next_offset:
             return True
-        self.acknowledgements.add(next_offset, deadline, waiter)
+        self.purgatory.add(next_offset, deadline, waiter)
         self.outbox.awake[self] = None  # join the replicas that get `tick`, which watches the deadline
         return False
 
@@ -388,14 +388,14 @@ class LocalReplica:
     # -- damaged logs ------------------------------------------------------------------------------
 
     def note_health(self, broker_id: int, health: int, now: float) -> None:
-        """Record the `Health` of a replica at the leader, and change the ISR if that is due."""
+        """Record the `ReplicaHealth` of a replica at the leader, and change the ISR if that is due."""
         leader = self.role
         if not isinstance(leader, LeaderRole) or not (health or leader.damaged):
             return
-        before = leader.damaged.pop(broker_id, Health.INTACT)
+        before = leader.damaged.pop(broker_id, ReplicaHealth.INTACT)
         if health and broker_id in leader.replicas:
             leader.damaged[broker_id] = health
-            if health == Health.BEYOND_REPAIR != before and broker_id != self.local_id:
+            if health == ReplicaHealth.BEYOND_REPAIR != before and broker_id != self.local_id:
                 self.log.integrity.mark_all_unverified()
         leaving = damaged_to_drop(leader, self.log, self.settings.min_insync_replicas)
         if leaving and now >= leader.retry_isr_at:
@@ -489,7 +489,7 @@ class LocalReplica:
                     follower_end=follower.end_offset,
                 )
         self._set_high_watermark(end)
-        self.acknowledgements.release(self, end)
+        self.purgatory.release(self, end)
         if self.watchers:
             self.notify_watchers()
 
@@ -637,7 +637,7 @@ class LocalReplica:
         end = min(agreed_end(log, diverging), log.end_offset)
         was_compacted = max(end, log.start_offset) < log.compaction.compacted_to
         # An empty leader's reply equals COPY_ANEW, which only damaged and compacted logs get.
-        is_replaced = diverging == COPY_ANEW and (self.health != Health.INTACT or log.config.compacts)
+        is_replaced = diverging == COPY_ANEW and (self.health != ReplicaHealth.INTACT or log.config.compacts)
         if self._follows_unclean_election or not is_replaced:
             self._keep_committed(end)
         if diverging == COPY_ANEW or (was_compacted and not self.is_electable):
@@ -672,7 +672,7 @@ class LocalReplica:
         self._set_high_watermark(min(self.high_watermark, self.log.end_offset))
         self.confirmed_start = None
         if not self.log.integrity.damaged:
-            self.health = Health.INTACT
+            self.health = ReplicaHealth.INTACT
         self.outbox.on_truncated(self)
         self.notify_watchers()
 
@@ -680,7 +680,7 @@ class LocalReplica:
 
     def tick(self, now: float) -> None:
         """Find lagging followers and timed-out produce requests (see `PendingWork.awake`)."""
-        self.acknowledgements.expire(self, now)
+        self.purgatory.expire(self, now)
         if self._syncs.is_due(now):
             self.outbox.want_sync(self)
         leader = self.role

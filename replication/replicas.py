@@ -192,8 +192,8 @@ class Replicas:
         """
         self.is_cut_off = is_cut_off
         for partition in tuple(self.outbox.awake) if is_cut_off else ():
-            if partition.acknowledgements and self.refuses(partition):
-                partition.acknowledgements.fail(partition, ErrorCode.NOT_LEADER_OR_FOLLOWER)
+            if partition.purgatory and self.refuses(partition):
+                partition.purgatory.fail(partition, ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
     def set_full(self, is_full: Callable[[LocalReplica], bool] | None) -> None:
         """Mark the replicas whose disk is full, and tell their leaders. None stands for no replica."""
@@ -213,7 +213,7 @@ class Replicas:
                 self._fetchers_changed[role.leader_id] = None
 
     def report_health(self, partition: LocalReplica, health: int, now: float) -> None:
-        """Tell the partition's leader of a log's `Health`. Each report lets the leader decide again."""
+        """Tell the leader of a log's `ReplicaHealth`. Each report lets the leader decide again."""
         if not allows(self._image, Level.BEST_COPY):
             return
         partition.health = health

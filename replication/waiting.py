@@ -13,7 +13,7 @@ P = TypeVar("P")
 P_contra = TypeVar("P_contra", contravariant=True)
 
 
-class Acknowledgement(Protocol[P_contra]):
+class DelayedProduce(Protocol[P_contra]):
     """A produce request that waits on one partition. It is called exactly once, with NONE or an error."""
 
     def acknowledged(self, partition: P_contra, error: ErrorCode) -> None: ...
@@ -28,10 +28,10 @@ class Watcher(Protocol[P_contra]):
 class _Wait(msgspec.Struct, Generic[P], frozen=True):
     offset: int
     deadline: float
-    waiter: Acknowledgement[P]
+    waiter: DelayedProduce[P]
 
 
-class Acknowledgements(Generic[P]):
+class ProducePurgatory(Generic[P]):
     """Waiting produce requests in append order. The high watermark releases them from the front."""
 
     __slots__ = ("_waits",)
@@ -42,7 +42,7 @@ class Acknowledgements(Generic[P]):
     def __len__(self) -> int:
         return len(self._waits)
 
-    def add(self, offset: int, deadline: float, waiter: Acknowledgement[P]) -> None:
+    def add(self, offset: int, deadline: float, waiter: DelayedProduce[P]) -> None:
         """Wait until the high watermark is at least `offset`, or `deadline` (monotonic seconds) is over."""
         self._waits.append(_Wait(offset, deadline, waiter))
 

@@ -24,7 +24,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.cluster.controller_links import ControllerLinks
 from kraft.server.broker.cluster.isolation import Isolation
 from kraft.server.broker.configuration import BrokerConfiguration
-from kraft.server.broker.coordination.host import Host, resolve
+from kraft.server.broker.coordination.host import ShardHost, resolve
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime, _Loading
 from kraft.server.broker.disks import log_directories, log_moves, log_syncs, offset_checkpoints, stray_logs
 from kraft.server.broker.disks.ballast import Ballast
@@ -99,7 +99,7 @@ def _accept_gaps(self: ProducerStates, header: BatchHeader) -> RememberedBatch |
         raise
 
 
-def _release_at_once(_: Host[Any], future: asyncio.Future[Any], reply: Any) -> None:
+def _release_at_once(_: ShardHost[Any], future: asyncio.Future[Any], reply: Any) -> None:
     resolve(future, reply)
 
 
@@ -272,7 +272,7 @@ MUTANTS: Mapping[str, Mutant] = {
     ),
     "coordinator-answers-early": Mutant(
         "an offset commit is acknowledged before the high watermark reaches it",
-        ((Host, "_release", _release_at_once),),
+        ((ShardHost, "_release", _release_at_once),),
         scenarios.ISOLATED_COORDINATORS,
     ),
     "stale-generation-commits": Mutant(

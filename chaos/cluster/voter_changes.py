@@ -19,7 +19,7 @@ from metadata.levels import KRAFT_VERSION
 
 KIND = "change-voters"
 SPARE_CONTROLLERS = 2
-"""Learners in a history with this kind of fault. The last one asks for a seat by itself."""
+"""Learners in a history with this kind of fault. The last one asks to become a voter by itself."""
 TIMEOUT = 3.0
 AFTER_HAND_OVER = 0.6
 """Seconds after which the operator asks the next active controller."""
@@ -37,7 +37,7 @@ class VoterChanges(BitFlips):
         self._removed: set[int] = set()
         """The controllers that must stay out of the voters."""
         self._damaged: Machine | None = None
-        """The voter that must get its seat back."""
+        """The voter that must get its vote back."""
         self._actions |= {KIND: self._change_voters}
 
     def quorum_problems(self) -> list[str]:

@@ -22,7 +22,7 @@ from kraft.server.quorum.driver import DriverEvents, QuorumDriver
 from kraft.server.quorum.identity import SupersededError
 from kraft.server.quorum.links import RaftMessage
 from kraft.server.quorum.members import Address
-from kraft.server.quorum.storage.repair import Repair, open_store
+from kraft.server.quorum.storage.repair import JournalRepair, open_store
 from metadata.log import CommittedBatch, Leadership, ProposalOutcome
 
 DIRECTORY = "kraft"
@@ -93,7 +93,7 @@ class SimulatedNode:
         self.context = context
         self._config = replace(config, directory_id=UUID(int=config.node_id))
         self.node_id = config.node_id
-        self.repair: Repair | None = None
+        self.repair: JournalRepair | None = None
         """The repair at the last start."""
         self.is_superseded = False
         """Whether the node has stopped because its quorum was recovered without it."""

@@ -1,4 +1,4 @@
-"""The Textual application, which connects the Cockpit to a terminal."""
+"""The Textual application, which connects the `TopNavigator` to a terminal."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from textual.strip import Strip
 from textual.widget import Widget
 
 from cli.top import keys
-from cli.top.cockpit import Cockpit
 from cli.top.drawing.lines import in_ascii
 from cli.top.layout import draw_screen
+from cli.top.navigation import TopNavigator
 from cli.top.views.output import OutputView
 
 _FRAME_PAUSE: Final = 0.1
@@ -56,10 +56,10 @@ class TopApp(App[None]):
     ENABLE_COMMAND_PALETTE = False
     CSS = "ScreenLines { height: 100%; }"
 
-    def __init__(self, cockpit: Cockpit, *, has_unicode: bool = True) -> None:
+    def __init__(self, navigator: TopNavigator, *, has_unicode: bool = True) -> None:
         super().__init__(_TolerantDriver, ansi_color=True)
         self.theme = "ansi-dark"
-        self.cockpit = cockpit
+        self.navigator = navigator
         self.canvas = ScreenLines()
         self._has_unicode = has_unicode
 
@@ -73,16 +73,16 @@ class TopApp(App[None]):
 
     def on_mount(self) -> None:
         """Called by Textual."""
-        self.cockpit.end.add_done_callback(lambda _: self.exit())
+        self.navigator.end.add_done_callback(lambda _: self.exit())
         self.app_resume_signal.subscribe(self, lambda _: self.canvas.refresh())
         self.begin_capture_print(self)
-        self.cockpit.spawn("drawing", self._keep_drawing())
+        self.navigator.spawn("drawing", self._keep_drawing())
 
     def on_print(self, event: events.Print) -> None:
         """Called by Textual. `configs check` and `configs show` print without a Terminal."""
-        if isinstance(self.cockpit.view, OutputView):
-            self.cockpit.view.terminal.write(event.text)
-            self.cockpit.changed()
+        if isinstance(self.navigator.view, OutputView):
+            self.navigator.view.terminal.write(event.text)
+            self.navigator.changed()
 
     def on_resize(self) -> None:
         """Called by Textual."""
@@ -95,30 +95,30 @@ class TopApp(App[None]):
                 self.action_suspend_process()
             case events.Key(key="ctrl+l"):
                 self.canvas.refresh()
-            case events.Key() if not self.cockpit.end.done():
+            case events.Key() if not self.navigator.end.done():
                 keys.press(
-                    self.cockpit, event.character if event.character and event.is_printable else event.key
+                    self.navigator, event.character if event.character and event.is_printable else event.key
                 )
                 self.draw()
             case events.Paste():
-                keys.paste(self.cockpit, event.text)
+                keys.paste(self.navigator, event.text)
                 self.draw()
             case _:
                 await super().on_event(event)
 
     def draw(self) -> None:
         """Draw the current state."""
-        lines = draw_screen(self.cockpit, *self.size)
+        lines = draw_screen(self.navigator, *self.size)
         self.canvas.show(lines if self._has_unicode else list(map(in_ascii, lines)))
 
     async def _keep_drawing(self) -> None:
-        while not self.cockpit.end.done():
-            self.cockpit.is_stale.clear()
+        while not self.navigator.end.done():
+            self.navigator.is_stale.clear()
             self.draw()
             await asyncio.sleep(_FRAME_PAUSE)
-            await self.cockpit.is_stale.wait()
+            await self.navigator.is_stale.wait()
 
     def _handle_exception(self, error: Exception) -> None:
         """Leave a bug to the command. Textual would print all local variables, which include passwords."""
-        self.cockpit.fail(error)
+        self.navigator.fail(error)
         self.panic()

@@ -77,19 +77,19 @@ async def top(
 async def _show(session: Invocation, words: Sequence[str]) -> int | str:
     """Show one cluster; returns the exit status, or the next context."""
     from cli.top.app import TopApp
-    from cli.top.cockpit import Cockpit
+    from cli.top.navigation import TopNavigator
 
-    loop, cockpit = asyncio.get_running_loop(), Cockpit(session)
+    loop, navigator = asyncio.get_running_loop(), TopNavigator(session)
     encodings = {codecs.lookup(each).name for each in (locale.getencoding(), session.terminal.err.encoding)}
-    cockpit.start(words)
+    navigator.start(words)
     for number in _STOP_SIGNALS:
-        loop.add_signal_handler(number, cockpit.quit, _SIGNALLED + number)
+        loop.add_signal_handler(number, navigator.quit, _SIGNALLED + number)
     try:
-        app = TopApp(cockpit, has_unicode=encodings == {"utf-8"})
+        app = TopApp(navigator, has_unicode=encodings == {"utf-8"})
         await app.run_async(mouse=False)  # the mouse keeps selecting text for the clipboard
-        cockpit.quit(app.return_code or 0)
+        navigator.quit(app.return_code or 0)
     finally:
         for number in _STOP_SIGNALS:
             loop.remove_signal_handler(number)
-        await cockpit.aclose()
-    return cockpit.end.result()
+        await navigator.aclose()
+    return navigator.end.result()

@@ -5,9 +5,9 @@ from __future__ import annotations
 import sys
 from typing import Final
 
-from cli.top.cockpit import Cockpit
 from cli.top.destinations import TABS
 from cli.top.drawing.panes import Pane, TablePane
+from cli.top.navigation import TopNavigator
 from cli.top.prompt import InputLine
 from cli.top.views.base import CommandDraft
 
@@ -15,40 +15,40 @@ _SIDE_SCROLL_CELLS: Final = 16
 _TAB_KEYS: Final = {str(number): name for number, name in enumerate(TABS, 1)}
 
 
-def press(cockpit: Cockpit, key: str) -> None:
+def press(navigator: TopNavigator, key: str) -> None:
     """Act on a printable character, or on another key in Textual's spelling."""
-    cockpit.notice = ""
-    with cockpit.failure_as_notice():
-        if cockpit.input is not None:
-            _edit(cockpit, cockpit.input, key)
-        elif action := next((each for each in cockpit.view.actions() if each.key == key), None):
+    navigator.notice = ""
+    with navigator.failure_as_notice():
+        if navigator.input is not None:
+            _edit(navigator, navigator.input, key)
+        elif action := next((each for each in navigator.view.actions() if each.key == key), None):
             action.act()
         elif key == "/":
-            cockpit.view.ask_filter()
-        elif _scroll(cockpit.view.pane, key):
+            navigator.view.ask_filter()
+        elif _scroll(navigator.view.pane, key):
             pass
-        elif (command := cockpit.running) is None:
-            _navigate(cockpit, key)
+        elif (command := navigator.running) is None:
+            _navigate(navigator, key)
         elif key != "ctrl+c":
-            cockpit.notice = "The command is still running. Esc interrupts the command."
+            navigator.notice = "The command is still running. Esc interrupts the command."
         elif command.terminal.is_interrupted:
-            cockpit.quit()
+            navigator.quit()
         else:
             command.terminal.interrupt()
 
 
-def paste(cockpit: Cockpit, text: str) -> None:
+def paste(navigator: TopNavigator, text: str) -> None:
     """Insert text into an open prompt. Pasted text never presses Enter or any other key."""
-    if cockpit.input is not None:
-        cockpit.input.insert(text.replace("\r\n", "\n").replace("\r", "\n").rstrip("\n"))
+    if navigator.input is not None:
+        navigator.input.insert(text.replace("\r\n", "\n").replace("\r", "\n").rstrip("\n"))
 
 
-def _edit(cockpit: Cockpit, typed: InputLine, key: str) -> None:
+def _edit(navigator: TopNavigator, typed: InputLine, key: str) -> None:
     if key == "enter":
-        cockpit.input = None
+        navigator.input = None
         typed.on_enter(typed.text)
     elif key in ("escape", "ctrl+c"):
-        cockpit.input = None
+        navigator.input = None
         typed.on_cancel()
     else:
         typed.press(key)
@@ -82,23 +82,23 @@ def _scroll(pane: Pane, key: str) -> bool:
     return True
 
 
-def _navigate(cockpit: Cockpit, key: str) -> None:
+def _navigate(navigator: TopNavigator, key: str) -> None:
     match key:
         case ":":
-            cockpit.propose(CommandDraft(""), "A view such as topics, or any kraft command. Tab completes.")
+            navigator.propose(CommandDraft(""), "A view such as topics, or any kraft command. Tab completes.")
         case "?":
-            cockpit.toggle_help()
+            navigator.toggle_help()
         case "escape":
-            cockpit.back()
-        case "q" if len(cockpit.stack) > 1:
-            cockpit.back()
+            navigator.back()
+        case "q" if len(navigator.stack) > 1:
+            navigator.back()
         case "q" | "ctrl+c":
-            cockpit.quit()
+            navigator.quit()
         case "ctrl+r":
-            cockpit.refresh()
+            navigator.refresh()
         case "tab" | "shift+tab":
-            names, current = list(TABS), cockpit.stack[0].title
+            names, current = list(TABS), navigator.stack[0].title
             index = names.index(current) if current in names else -1
-            cockpit.show(names[(index + (1 if key == "tab" else -1)) % len(names)])
+            navigator.show(names[(index + (1 if key == "tab" else -1)) % len(names)])
         case _ if key in _TAB_KEYS:
-            cockpit.show(_TAB_KEYS[key])
+            navigator.show(_TAB_KEYS[key])

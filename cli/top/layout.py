@@ -9,9 +9,9 @@ from textual.strip import Strip
 
 from cli.commands.cluster.cluster import health_label
 from cli.terminal.tables import Styled
-from cli.top.cockpit import Cockpit
 from cli.top.destinations import TABS
 from cli.top.drawing.lines import BLANK, fitted, flowed, line, paragraph, spread
+from cli.top.navigation import TopNavigator
 from cli.top.views.base import brief_time
 from kraft.admin.operations.safe_text import counted
 
@@ -21,22 +21,22 @@ _MESSAGE_LINES: Final = 3
 _SLOW_INTERVAL_MS: Final = 5000
 
 
-def draw_screen(cockpit: Cockpit, width: int, height: int) -> list[Strip]:
+def draw_screen(navigator: TopNavigator, width: int, height: int) -> list[Strip]:
     """Exactly `height` lines of `width` cells. A terminal below SMALLEST_SIZE shows the lower left part."""
     columns, rows = max(width, SMALLEST_SIZE[0]), max(height, SMALLEST_SIZE[1])
-    cockpit.width = columns - _MARGINS
-    cockpit.view.sync()
-    header = [_status(cockpit, columns), _tabs(cockpit, columns)]
-    footer = [line(" ") + each for each in _footer(cockpit, columns - 2)][-(rows // 2) :]
-    lines = header + _framed(cockpit, columns, rows - len(header) - len(footer)) + footer
+    navigator.width = columns - _MARGINS
+    navigator.view.sync()
+    header = [_status(navigator, columns), _tabs(navigator, columns)]
+    footer = [line(" ") + each for each in _footer(navigator, columns - 2)][-(rows // 2) :]
+    lines = header + _framed(navigator, columns, rows - len(header) - len(footer)) + footer
     return [fitted(each, width) for each in lines[rows - height :]]
 
 
-def _status(cockpit: Cockpit, width: int) -> Strip:
-    context, cluster = cockpit.context, cockpit.cluster
+def _status(navigator: TopNavigator, width: int) -> Strip:
+    context, cluster = navigator.context, navigator.cluster
     name = f" {context.name.partition(',')[0]}{' (protected)' * context.protected} "
     parts = [Styled(name, f"bold reverse {context.colour or 'blue'}")]
-    if cockpit.outage:
+    if navigator.outage:
         parts.append(Styled("● unreachable", "bold red"))
         parts.append(Styled(f"showing the state of {brief_time(cluster.time_ms).text}" if cluster else ""))
     elif cluster is None:
@@ -59,11 +59,11 @@ def _status(cockpit: Cockpit, width: int) -> Strip:
     return flowed(map(line, parts), width)[0]
 
 
-def _tabs(cockpit: Cockpit, width: int) -> Strip:
+def _tabs(navigator: TopNavigator, width: int) -> Strip:
     tabs = Strip.join(
         line(
             Styled(f" {number} ", "cyan"),
-            Styled(name, "bold underline" * (name == cockpit.stack[0].title)),
+            Styled(name, "bold underline" * (name == navigator.stack[0].title)),
             " ",
         )
         for number, name in enumerate(TABS, 1)
@@ -71,8 +71,8 @@ def _tabs(cockpit: Cockpit, width: int) -> Strip:
     return spread(tabs.crop(0, tabs.cell_length - 1), _hint("?", "help "), width)
 
 
-def _framed(cockpit: Cockpit, width: int, height: int) -> list[Strip]:
-    view, cluster, colour = cockpit.view, cockpit.cluster, cockpit.context.colour or "blue"
+def _framed(navigator: TopNavigator, width: int, height: int) -> list[Strip]:
+    view, cluster, colour = navigator.view, navigator.cluster, navigator.context.colour or "blue"
     inner_width, inner_height = width - _MARGINS, height - 2
 
     def edge(corners: str, left: Strip, right: Strip = BLANK) -> Strip:
@@ -87,7 +87,7 @@ def _framed(cockpit: Cockpit, width: int, height: int) -> list[Strip]:
         )
 
     body = (view.draw(inner_width, inner_height) + [BLANK] * inner_height)[:inner_height]
-    path = "".join(f" {each.title} ▸" for each in cockpit.stack[:-1])
+    path = "".join(f" {each.title} ▸" for each in navigator.stack[:-1])
     words, position = view.pane.words, view.pane.position
     title = line(
         Styled(path, "dim"), Styled(f" {view.title} ", "bold"), Styled(words and f"/{words} ", "yellow")
@@ -97,7 +97,7 @@ def _framed(cockpit: Cockpit, width: int, height: int) -> list[Strip]:
         cluster
         and cluster.measured_ms
         and cluster.interval_ms > _SLOW_INTERVAL_MS
-        and len(cockpit.stack) == 1
+        and len(navigator.stack) == 1
     ):
         age = f" numbers of {brief_time(cluster.measured_ms).text}; ctrl+r refreshes "
     left, right = line(Styled("│ ", colour)), line(Styled(" │", colour))
@@ -108,9 +108,9 @@ def _framed(cockpit: Cockpit, width: int, height: int) -> list[Strip]:
     ]
 
 
-def _footer(cockpit: Cockpit, width: int) -> list[Strip]:
-    view, typed = cockpit.view, cockpit.input
-    if error := cockpit.notice or cockpit.outage or view.problem:
+def _footer(navigator: TopNavigator, width: int) -> list[Strip]:
+    view, typed = navigator.view, navigator.input
+    if error := navigator.notice or navigator.outage or view.problem:
         lines = paragraph(error, width, "red")[:_MESSAGE_LINES]
     else:
         lines = [fitted(line(Styled(f"incomplete: {gap}", "yellow")), width) for gap in view.gaps[:1]]
@@ -119,8 +119,8 @@ def _footer(cockpit: Cockpit, width: int) -> list[Strip]:
         return [*lines, *advice, typed.draw(width)]
     keys = {each.key: each.label for each in view.actions()}
     height = max(1, len(flowed(starmap(_hint, keys.items()), width)))
-    if not cockpit.running:  # the keys of all views get no line of their own
-        leave = ("escape", "back") if len(cockpit.stack) > 1 else ("q", "quit")
+    if not navigator.running:  # the keys of all views get no line of their own
+        leave = ("escape", "back") if len(navigator.stack) > 1 else ("q", "quit")
         for key, label in (("/", "filter"), (":", "command"), leave):
             keys.setdefault(key, label)
     return lines + flowed(starmap(_hint, keys.items()), width)[:height]

@@ -29,7 +29,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from kafkawire.codec.properties import decode_text
 from kraft.credentials.certificates import (
     CLOCK_SKEW,
-    Identity,
+    CertifiedKey,
     Validity,
     as_pem,
     hosts_of,
@@ -174,7 +174,9 @@ class CertificateFolder:
                 "See `kraft certificates rollover --help`."
             )
 
-    def make_authority(self, days: float = AUTHORITY_DAYS, own: Identity | None = None) -> StoredCertificate:
+    def make_authority(
+        self, days: float = AUTHORITY_DAYS, own: CertifiedKey | None = None
+    ) -> StoredCertificate:
         """Make the folder's first authority, or store the operator's `own`."""
         self.require_no_authority()
         authority = own or self._new_authority(days)
@@ -214,7 +216,7 @@ class CertificateFolder:
     # -- rollover: three steps, between which the files are distributed ---------------------------
 
     def trust_next_authority(
-        self, days: float = AUTHORITY_DAYS, own: Identity | None = None
+        self, days: float = AUTHORITY_DAYS, own: CertifiedKey | None = None
     ) -> StoredCertificate:
         """Step 1: add a new authority, or the operator's `own`, to the trust store."""
         trusted = [each.certificate for each in self.authorities()]
@@ -266,11 +268,11 @@ class CertificateFolder:
         chain = self.issuing_chain()
         return any(each.certificate not in chain for each in self.authorities())
 
-    def _new_authority(self, days: float) -> Identity:
+    def _new_authority(self, days: float) -> CertifiedKey:
         # Two authorities of one name would confuse clients during a rollover.
         return make_authority(f"kraft-node authority {secrets.token_hex(4)}", Validity.days(days, self.now))
 
-    def _authority(self) -> Identity:
+    def _authority(self) -> CertifiedKey:
         return read_identity(self._existing_key())
 
     def _existing_key(self) -> Path:
@@ -280,7 +282,7 @@ class CertificateFolder:
             )
         return self.authority_key
 
-    def _trust(self, others: Sequence[x509.Certificate], authority: Identity) -> StoredCertificate:
+    def _trust(self, others: Sequence[x509.Certificate], authority: CertifiedKey) -> StoredCertificate:
         """Write the trust store with the authority's chain at its end, and return the authority."""
         chain = authority.chain
         replace_file(
@@ -307,7 +309,7 @@ def _read_certificates(path: Path) -> list[x509.Certificate]:
         ) from None
 
 
-def read_identity(path: Path) -> Identity:
+def read_identity(path: Path) -> CertifiedKey:
     """The key and the certificates of a PEM file. Raises CertificateFolderError or OSError."""
     certificate, *issuers = _read_certificates(path)
     try:
@@ -321,4 +323,4 @@ def read_identity(path: Path) -> Identity:
         raise CertificateFolderError(
             f"{path} lacks the unencrypted EC key or RSA key of its first certificate. Restore the file."
         )
-    return Identity(certificate, key, tuple(issuers))
+    return CertifiedKey(certificate, key, tuple(issuers))

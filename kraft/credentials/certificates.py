@@ -51,7 +51,7 @@ class Validity(NamedTuple):
         return self.start <= moment < self.end
 
 
-class Identity(NamedTuple):
+class CertifiedKey(NamedTuple):
     """A certificate and its private key."""
 
     certificate: x509.Certificate
@@ -94,14 +94,14 @@ def is_issued_by(certificate: x509.Certificate, authority: x509.Certificate) -> 
     return True
 
 
-def make_authority(name: str, validity: Validity) -> Identity:
+def make_authority(name: str, validity: Validity) -> CertifiedKey:
     """A self-signed authority, which can issue certificates to nodes and clients, and to no authority."""
     key = ec.generate_private_key(ec.SECP256R1())
     builder = _builder(name, key, validity, authority=True).issuer_name(_subject(name))
-    return Identity(builder.sign(key, hashes.SHA256()), key)
+    return CertifiedKey(builder.sign(key, hashes.SHA256()), key)
 
 
-def issue_node(authority: Identity, name: str, hosts: Sequence[str], validity: Validity) -> Identity:
+def issue_node(authority: CertifiedKey, name: str, hosts: Sequence[str], validity: Validity) -> CertifiedKey:
     """A certificate for `CN=name` at the host names and addresses `hosts`.
 
     A node both accepts and opens connections, so the certificate is a server's and a client's. Raises
@@ -112,7 +112,7 @@ def issue_node(authority: Identity, name: str, hosts: Sequence[str], validity: V
     return _issue(authority, name, hosts, validity)
 
 
-def issue_client(authority: Identity, name: str, validity: Validity) -> Identity:
+def issue_client(authority: CertifiedKey, name: str, validity: Validity) -> CertifiedKey:
     """A certificate for `CN=name`, with which nobody can pose as a server. Raises ValueError."""
     return _issue(authority, name, (), validity)
 
@@ -131,7 +131,7 @@ def hosts_of(certificate: x509.Certificate) -> tuple[str, ...]:
     return tuple(str(each.value) for each in names if isinstance(each, x509.DNSName | x509.IPAddress))
 
 
-def _issue(authority: Identity, name: str, hosts: Sequence[str], validity: Validity) -> Identity:
+def _issue(authority: CertifiedKey, name: str, hosts: Sequence[str], validity: Validity) -> CertifiedKey:
     key = ec.generate_private_key(ec.SECP256R1())
     uses = [ExtendedKeyUsageOID.SERVER_AUTH] if hosts else []
     builder = (
@@ -143,10 +143,10 @@ def _issue(authority: Identity, name: str, hosts: Sequence[str], validity: Valid
     if hosts:
         builder = builder.add_extension(x509.SubjectAlternativeName(_alternative_names(hosts)), False)
     intermediates = authority.chain[:-1]  # for clients that trust only the root
-    return Identity(builder.sign(authority.key, hashes.SHA256()), key, intermediates)
+    return CertifiedKey(builder.sign(authority.key, hashes.SHA256()), key, intermediates)
 
 
-def _key_identifier(authority: Identity) -> x509.AuthorityKeyIdentifier:
+def _key_identifier(authority: CertifiedKey) -> x509.AuthorityKeyIdentifier:
     """The identifier that the authority has given itself. Other tools derive it in other ways."""
     try:
         own = authority.certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value

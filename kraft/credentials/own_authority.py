@@ -11,7 +11,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from kraft.credentials.certificate_folder import CertificateFolderError, read_identity
-from kraft.credentials.certificates import Identity, Validity, is_issued_by
+from kraft.credentials.certificates import CertifiedKey, Validity, is_issued_by
 
 MAX_CHAIN: Final = 5
 MIN_RSA_BITS: Final = 2048
@@ -21,7 +21,7 @@ _CONTENT: Final = (
 )
 
 
-def read_own_authority(path: Path, now: datetime) -> Identity:
+def read_own_authority(path: Path, now: datetime) -> CertifiedKey:
     """The authority in a PEM file. Raises CertificateFolderError or OSError."""
     try:
         authority = read_identity(path)
@@ -32,7 +32,7 @@ def read_own_authority(path: Path, now: datetime) -> Identity:
     return authority
 
 
-def _problem(authority: Identity, now: datetime) -> str | None:
+def _problem(authority: CertifiedKey, now: datetime) -> str | None:
     chain, validity = authority.chain, Validity.of(authority.chain)
     if len(chain) > MAX_CHAIN or not all(is_issued_by(*pair) for pair in pairwise((*chain, chain[-1]))):
         return f"the certificates do not lead to a root within {MAX_CHAIN} steps. {_CONTENT}"

@@ -31,7 +31,7 @@ class Version(NamedTuple):
     command: str = ""
 
 
-class Progress(msgspec.Struct, frozen=True):
+class RolloverProgress(msgspec.Struct, frozen=True):
     """The version of a copy, and the step that the nodes will take by themselves."""
 
     version: Version = Version()
@@ -48,7 +48,7 @@ class Authority(msgspec.Struct, frozen=True):
     trusted: str
     key: str
     next_key: str = ""
-    progress: Progress = Progress()
+    progress: RolloverProgress = RolloverProgress()
 
     def __repr__(self) -> str:
         return "<authority>"
@@ -61,12 +61,12 @@ class SharedAuthority:
         self._folder = folder
         self._path = folder.path / PROGRESS_FILE
 
-    def progress(self) -> Progress:
+    def progress(self) -> RolloverProgress:
         """A copy without a readable file has the first version, and so yields to any other."""
         try:
-            return msgspec.json.decode(self._path.read_bytes(), type=Progress)
+            return msgspec.json.decode(self._path.read_bytes(), type=RolloverProgress)
         except (FileNotFoundError, msgspec.MsgspecError, UnicodeError):
-            return Progress()
+            return RolloverProgress()
 
     def export(self) -> Authority:
         """The copy, for another node."""
@@ -87,7 +87,7 @@ class SharedAuthority:
         if authority.progress != self.progress():
             self._write(authority.progress)
 
-    def note_command(self, step: str, wait: timedelta | None = None) -> Progress:
+    def note_command(self, step: str, wait: timedelta | None = None) -> RolloverProgress:
         """Record a step that a command has taken. With a `wait`, the nodes take the remaining steps.
 
         They also do so if they were to take this step.
@@ -95,7 +95,7 @@ class SharedAuthority:
         before = self.progress()
         seconds = before.wait if wait is None else int(wait.total_seconds())
         return self._write(
-            Progress(
+            RolloverProgress(
                 Version(before.version.steps + 1, secrets.token_hex(8)),
                 None if wait is None and before.next_step is None else _FOLLOWING[step],
                 int(self._folder.now.timestamp()) + seconds,
@@ -115,6 +115,6 @@ class SharedAuthority:
         following = _FOLLOWING[before.next_step]
         self._write(replace(before, version=version, next_step=following, due=before.due + before.wait))
 
-    def _write(self, progress: Progress) -> Progress:
+    def _write(self, progress: RolloverProgress) -> RolloverProgress:
         replace_file(self._path, msgspec.json.encode(progress).decode() + "\n", PUBLIC)
         return progress

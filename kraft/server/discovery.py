@@ -11,7 +11,7 @@ from kafkawire.errors import KafkaError
 from kraft.process.events import Events
 from kraft.server.broker.cluster.lifecycle import CopiedNodeError
 from kraft.server.config import Address, NodeConfig
-from kraft.server.controller.quorum_entry import ASK_INTERVAL, Whereabouts, whereabouts_of
+from kraft.server.controller.quorum_entry import ASK_INTERVAL, KnownQuorum, known_quorum
 from kraft.server.ports import advertised_problem
 from kraft.server.quorum.storage.stored import LOG_DIRECTORY, STATE_FILE
 from kraft.server.transport.client.client import MakePeer, Peer
@@ -90,7 +90,7 @@ async def _has_quorum(servers: Sequence[Address], make_peer: MakePeer) -> bool:
         while True:
             await connected.wait()
             connected.clear()
-            replies = await asyncio.gather(*map(whereabouts_of, peers))
+            replies = await asyncio.gather(*map(known_quorum, peers))
             if any(each is not None and each.voters for each in replies):
                 return True
             if None not in replies:
@@ -107,13 +107,13 @@ async def _has_dynamic_quorum(servers: Sequence[Address], make_peer: MakePeer) -
             await asyncio.sleep(_DIAL_POLL)
             for peer in [each for each, error in undialled.items() if each.last_error is not error]:
                 del undialled[peer]
-                if (found := await whereabouts_of(peer)) is not None and found.is_dynamic:
+                if (found := await known_quorum(peer)) is not None and found.is_dynamic:
                     return True
     return False
 
 
 async def report_other_quorums(
-    config: NodeConfig, own: Callable[[], Whereabouts], make_peer: MakePeer
+    config: NodeConfig, own: Callable[[], KnownQuorum], make_peer: MakePeer
 ) -> None:
     """Log the bootstrap servers that have another metadata log than this controller, if it is the only voter.
 
@@ -127,7 +127,7 @@ async def report_other_quorums(
         while unknown:
             await asyncio.sleep(ASK_INTERVAL)
             for peer in tuple(unknown):
-                found, origin = await whereabouts_of(peer), own().origin
+                found, origin = await known_quorum(peer), own().origin
                 if found is None or found.origin is None or origin is None:
                     continue
                 unknown.remove(peer)
@@ -143,7 +143,7 @@ async def report_other_quorums(
 
 async def _knows_no_quorum(peer: Peer) -> bool:
     """Whether a controller is a learner that no quorum has taken yet. Such a controller lists only itself."""
-    found = await whereabouts_of(peer)
+    found = await known_quorum(peer)
     return found is not None and not found.voters
 
 

@@ -201,7 +201,7 @@ class Node:
             if member is not None:
                 stack.push_async_callback(member.close)
                 self._spawn(stack, member.run())
-                self._spawn(stack, report_other_quorums(config, member.whereabouts, self._peer))
+                self._spawn(stack, report_other_quorums(config, member.known_quorum, self._peer))
             if broker is not None:
                 stack.push_async_callback(self._close_broker, broker)
                 self._spawn(stack, broker.run(reached, partial(started, addresses)))
@@ -283,8 +283,8 @@ class Node:
             await _cancel(task)
 
     async def _check_no_original(self, member: QuorumMember) -> None:
-        seat = member.driver.voters.get(self._config.node_id)
-        former = (seat.address if seat is not None and seat.port else None, self._config.former_address)
+        voter = member.driver.voters.get(self._config.node_id)
+        former = (voter.address if voter is not None and voter.port else None, self._config.former_address)
         await check_no_original(self._config, [each for each in former if each is not None], self._peer)
 
     async def _listen(
@@ -387,10 +387,10 @@ class Node:
             serve_rotation(server.handlers, member.service, has_token=self._config.is_member)
         if member is None or broker is None or not self._config.is_member:
             return self._ready
-        from kraft.server.joining.keeper import Keeper
+        from kraft.server.joining.keeper import MembershipKeeper
 
         try:
-            keeper = Keeper(self._config, member, broker, server)
+            keeper = MembershipKeeper(self._config, member, broker, server)
         except JoinError as error:
             raise NodeFailureError(str(error)) from None
         self._spawn(stack, keeper.run(self._ready))

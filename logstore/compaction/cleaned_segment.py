@@ -11,7 +11,7 @@ from logstore.disk.storage import Storage
 from logstore.segments.aborted import AbortedTransaction, AbortedTransactions
 from logstore.segments.indexes import Indexes
 from logstore.segments.segment import Segment
-from logstore.steps import Aside, LogSteps, in_thread
+from logstore.steps import BlockingCall, LogSteps, in_thread
 
 _LARGEST_FILE = 2**31 - 1
 """Positions in an index are int32."""
@@ -61,7 +61,7 @@ class BatchReader:
     def _fill(self, size: int) -> LogSteps[None]:
         start = self.position
         size = min(size, self._segment.size - start)
-        aside = Aside(partial(self._segment.file.reader(), start, size), size)
+        aside = BlockingCall(partial(self._segment.file.reader(), start, size), size)
         yield aside
         self._start, self._data = start, aside.result
 

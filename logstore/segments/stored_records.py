@@ -9,7 +9,7 @@ from kafkawire.batches.unpacking import give_back, unpack
 from kafkawire.compression import Compression
 from kafkawire.errors import KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, RawRecord, raw_records
-from logstore.steps import RECORDS_PER_STEP, Aside, LogSteps, in_thread
+from logstore.steps import RECORDS_PER_STEP, BlockingCall, LogSteps, in_thread
 
 SMALL_SECTION = 32 * 1024
 """Limit of a codec's input bytes within a step. Larger input goes to a thread."""
@@ -27,7 +27,7 @@ def visit_records(
     payload = yield from _decompress(header.compression, memoryview(batch)[BATCH_OVERHEAD:])
     stopped = yield from visit_payload(header, payload, visit)
     if header.compression is not Compression.NONE and len(payload) > _SMALL_PAYLOAD:
-        yield Aside(lambda: give_back(payload))
+        yield BlockingCall(lambda: give_back(payload))
     return stopped
 
 

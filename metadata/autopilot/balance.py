@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 
 from metadata.autopilot.obstacles import ObstacleKind
 from metadata.autopilot.repairs import CROWDED
-from metadata.autopilot.survey import SMALLEST_WEIGHT, Entry, Load, Pauses, Survey, in_steps, swapped
+from metadata.autopilot.survey import SMALLEST_WEIGHT, Entry, Load, Pauses, ReplicaCounts, in_steps, swapped
 from metadata.records import MoveReason
 
 ROOMY: Final = 0.75
@@ -54,10 +54,10 @@ class _Measure(NamedTuple):
         return min(self.of_broker(source) - mean, mean - self.of_broker(target)) > self.least / 2
 
 
-class Balance:
+class BalancePlanner:
     """Plans one wave of one kind of move."""
 
-    def __init__(self, survey: Survey) -> None:
+    def __init__(self, survey: ReplicaCounts) -> None:
         self._survey = survey
         self._view = survey.situation.view
         image = survey.image

@@ -15,11 +15,11 @@ from typing import Final
 
 import msgspec
 
-from metadata.autopilot.balance import Balance
+from metadata.autopilot.balance import BalancePlanner
 from metadata.autopilot.obstacles import Obstacle
 from metadata.autopilot.repairs import find_grown, plan_repairs, withdrawals
 from metadata.autopilot.situation import Situation
-from metadata.autopilot.survey import Survey
+from metadata.autopilot.survey import ReplicaCounts
 from metadata.autopilot.votes import VoteChange, next_vote_change
 from metadata.controller.commands.autopilot_commands import Move, Withdrawal
 from metadata.image import TopicImage
@@ -46,9 +46,9 @@ class Plan(msgspec.Struct, frozen=True):
         return bool(self.moves or self.withdrawals or self.grown or self.vote)
 
 
-def decide(situation: Situation) -> Generator[None, None, tuple[Plan, Survey]]:
+def decide(situation: Situation) -> Generator[None, None, tuple[Plan, ReplicaCounts]]:
     """Decide in short steps. The survey has the brokers' loads after the plan."""
-    survey = Survey(situation)
+    survey = ReplicaCounts(situation)
     yield from survey.take()
     if outage := _outage(survey):
         return Plan(outage=outage), survey
@@ -61,14 +61,14 @@ def decide(situation: Situation) -> Generator[None, None, tuple[Plan, Survey]]:
         yield from find_grown(survey, grown)
         is_busy = is_waiting or survey.moves or withdrawn or (survey.running and not situation.looks_ahead)
         if not is_busy and not unsettled_brokers(survey):
-            yield from Balance(survey).plan()
+            yield from BalancePlanner(survey).plan()
     vote = next_vote_change(situation)
     obstacles = (*survey.obstacles.values(), *([vote] if isinstance(vote, Obstacle) else []))
     change = vote if isinstance(vote, VoteChange) else None
     return Plan(tuple(survey.moves), withdrawn, tuple(grown), change, obstacles), survey
 
 
-def unsettled_brokers(survey: Survey) -> list[int]:
+def unsettled_brokers(survey: ReplicaCounts) -> list[int]:
     """The brokers that hold balancing up: they have just come, or they have replicas and may yet return."""
     situation, image = survey.situation, survey.image
     ready = situation.standing.settled & situation.sizes.keys()
@@ -82,7 +82,7 @@ def unsettled_brokers(survey: Survey) -> list[int]:
     ]
 
 
-def _outage(survey: Survey) -> tuple[int, ...]:
+def _outage(survey: ReplicaCounts) -> tuple[int, ...]:
     """The nodes that are down, if they are many among the brokers, or many among all nodes.
 
     A dead node counts only while it has a copy or a vote, and while no operator has drained it. A replica

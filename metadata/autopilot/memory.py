@@ -13,14 +13,14 @@ from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from metadata.autopilot.settings import AutopilotSettings
-from metadata.autopilot.situation import ReplicaKey, Standing
+from metadata.autopilot.situation import NodeStates, ReplicaKey
 from metadata.controller.commands.autopilot_commands import Move
 from metadata.image import MetadataImage
 from metadata.records import MoveReason
 from metadata.roster import ALIVE_WITHIN, Roster
 
 if TYPE_CHECKING:  # a standby plans nothing
-    from metadata.autopilot.survey import Survey
+    from metadata.autopilot.survey import ReplicaCounts
 
 REMEMBERED: Final = 24 * 3600.0
 """Seconds for which a replica does not return to a broker that it has left for balance."""
@@ -41,7 +41,7 @@ class _Since(NamedTuple):
     time: float
 
 
-class Memory:
+class AutopilotMemory:
     """`now` is monotonic seconds."""
 
     def __init__(self) -> None:
@@ -95,7 +95,7 @@ class Memory:
             if broker.offline_log_dirs
         }
 
-    def standing(self, roster: Roster | None, settings: AutopilotSettings, now: float) -> Standing:
+    def standing(self, roster: Roster | None, settings: AutopilotSettings, now: float) -> NodeStates:
         """Sort the nodes by their state and its duration. The time of an outage makes no node lost."""
         if self._has_outage:
             self._outage_ended = now
@@ -105,7 +105,7 @@ class Memory:
         stable, late = now - settings.stabilization, now - settings.replace_after
         counts = self._outage_ended <= late
         brokers = self._brokers.items()
-        return Standing(
+        return NodeStates(
             settled=frozenset(
                 each for each, since in brokers if since.epoch != _DOWN and since.time <= stable
             ),
@@ -159,7 +159,7 @@ class Memory:
             freed[broker_id] += size
         return freed
 
-    def note_survey(self, survey: Survey, now: float, *, has_outage: bool) -> None:
+    def note_survey(self, survey: ReplicaCounts, now: float, *, has_outage: bool) -> None:
         """Note the state that a decision has found."""
         self._has_outage = has_outage
         self._note_progress(survey, now)
@@ -179,7 +179,7 @@ class Memory:
         for broker_id in set(move.before).difference(move.target) if move.size else ():
             self._leaving[move.topic_id, move.partition, broker_id] = move.size, now
 
-    def _note_progress(self, survey: Survey, now: float) -> None:
+    def _note_progress(self, survey: ReplicaCounts, now: float) -> None:
         missing = {
             (entry.topic.topic_id, entry.number, broker_id): entry.size - survey.size_on(broker_id, entry)
             for entry in survey.running

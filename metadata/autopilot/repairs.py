@@ -11,7 +11,15 @@ from typing import Final
 
 from metadata.autopilot.obstacles import ObstacleKind
 from metadata.autopilot.settings import GROWN_REPLICAS, grows, is_grown
-from metadata.autopilot.survey import PARTITIONS_PER_STEP, Entry, Load, Pauses, Survey, in_steps, swapped
+from metadata.autopilot.survey import (
+    PARTITIONS_PER_STEP,
+    Entry,
+    Load,
+    Pauses,
+    ReplicaCounts,
+    in_steps,
+    swapped,
+)
 from metadata.controller.commands.autopilot_commands import Withdrawal
 from metadata.controller.partitions.replica_moves import assignment_of
 from metadata.image import TopicImage
@@ -29,7 +37,7 @@ MAX_GROWN_TOPICS: Final = 100
 _REPAIRS_PER_STEP: Final = 20
 
 
-def withdrawals(survey: Survey) -> Iterator[Withdrawal]:
+def withdrawals(survey: ReplicaCounts) -> Iterator[Withdrawal]:
     """The new replicas of running moves that cannot catch up, or that nobody wants any more."""
     image = survey.image
     for entry in survey.running:
@@ -46,7 +54,7 @@ def withdrawals(survey: Survey) -> Iterator[Withdrawal]:
                 break
 
 
-def _is_hopeless(survey: Survey, entry: Entry, broker_id: int) -> bool:
+def _is_hopeless(survey: ReplicaCounts, entry: Entry, broker_id: int) -> bool:
     image = survey.image
     return (
         _is_lost(survey, entry, broker_id)
@@ -55,7 +63,7 @@ def _is_hopeless(survey: Survey, entry: Entry, broker_id: int) -> bool:
     )
 
 
-def _is_lost(survey: Survey, entry: Entry, broker_id: int) -> bool:
+def _is_lost(survey: ReplicaCounts, entry: Entry, broker_id: int) -> bool:
     standing = survey.situation.standing
     return (
         broker_id in standing.lost
@@ -64,7 +72,7 @@ def _is_lost(survey: Survey, entry: Entry, broker_id: int) -> bool:
     )
 
 
-def plan_repairs(survey: Survey) -> Generator[None, None, bool]:
+def plan_repairs(survey: ReplicaCounts) -> Generator[None, None, bool]:
     """Plan as many repairs as may run. Returns whether a repair only waits for its turn."""
     situation = survey.situation
     staying = survey.loads.keys() - situation.standing.lost - situation.standing.lost_directories
@@ -90,7 +98,7 @@ def plan_repairs(survey: Survey) -> Generator[None, None, bool]:
 
 
 class _Repairs:
-    def __init__(self, survey: Survey) -> None:
+    def __init__(self, survey: ReplicaCounts) -> None:
         self._survey = survey
         self._most_replicas: dict[str, int] = {}
         has_processes = survey.machines < len(survey.loads)
@@ -199,7 +207,7 @@ def _has_space(load: Load, size: int) -> bool:
     return load.fits(size) and (load.used_share(size) <= BRIMFUL or size < NEGLIGIBLE * load.free)
 
 
-def find_grown(survey: Survey, found: list[TopicImage]) -> Pauses:
+def find_grown(survey: ReplicaCounts, found: list[TopicImage]) -> Pauses:
     """Collect the topics that have three replicas in sync for the first time."""
     lowered = {each.topic_id for each in survey.image.autopilot.lowered}
     seen = 0

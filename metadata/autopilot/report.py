@@ -19,7 +19,7 @@ from kafkawire.private.autopilot import (
 from metadata.autopilot.decide import Plan, decide, unsettled_brokers
 from metadata.autopilot.settings import is_true
 from metadata.autopilot.situation import Situation
-from metadata.autopilot.survey import Entry, Load, Survey, in_steps
+from metadata.autopilot.survey import Entry, Load, ReplicaCounts, in_steps
 from metadata.configs.autopilot_keys import ENABLE
 from metadata.controller.commands.autopilot_commands import Move
 from metadata.controller.partitions.replica_moves import assignment_of
@@ -45,8 +45,8 @@ def why(move: Move) -> str:
     return _WHY[move.reason].format(old=old, new=new)
 
 
-def running_move(survey: Survey, entry: Entry) -> Move:
-    """The move that one of `Survey.running` makes."""
+def running_move(survey: ReplicaCounts, entry: Entry) -> Move:
+    """The move that one of `ReplicaCounts.running` makes."""
     topic, sets = entry.topic, assignment_of(entry.image)
     reason, epoch = survey.own_moves[topic.topic_id, entry.number], entry.image.partition_epoch
     return Move(
@@ -108,7 +108,7 @@ def _without_waits(situation: Situation) -> Situation:
 
 
 def _summary(
-    situation: Situation, plan: Plan, survey: Survey, waits: Sequence[str]
+    situation: Situation, plan: Plan, survey: ReplicaCounts, waits: Sequence[str]
 ) -> tuple[AutopilotState, str]:
     settings, image = situation.settings, survey.image
     if not allows(image, Level.SELF_MANAGEMENT):
@@ -137,7 +137,10 @@ def _summary(
 
 
 def _waits(
-    situation: Situation, survey: Survey, down_for: Mapping[int, float], silent_for: Mapping[int, float]
+    situation: Situation,
+    survey: ReplicaCounts,
+    down_for: Mapping[int, float],
+    silent_for: Mapping[int, float],
 ) -> Iterator[str]:
     replace_after, standing = situation.settings.replace_after, situation.standing
     for broker_id in unsettled_brokers(survey):
@@ -175,7 +178,7 @@ def _steps(plan: Plan) -> Iterator[str]:
         yield f"Make sure of min.insync.replicas=2 for {some_of([each.name for each in plan.grown])}."
 
 
-def _shown(move: Move, situation: Situation, survey: Survey, entry: Entry | None) -> PilotedMove:
+def _shown(move: Move, situation: Situation, survey: ReplicaCounts, entry: Entry | None) -> PilotedMove:
     added = [each for each in move.target if each not in move.before]
     copied = 0 if entry is None else sum(min(move.size, survey.size_on(each, entry)) for each in added)
     to_copy = move.size * len(added)
@@ -194,7 +197,7 @@ def _shown(move: Move, situation: Situation, survey: Survey, entry: Entry | None
     )
 
 
-def _nodes(situation: Situation, survey: Survey) -> Generator[None, None, tuple[PilotedNode, ...]]:
+def _nodes(situation: Situation, survey: ReplicaCounts) -> Generator[None, None, tuple[PilotedNode, ...]]:
     """The nodes as they are now. The survey's own counts are those after the plan."""
     held, led, size = Counter[int](), Counter[int](), Counter[int]()
     for entries in in_steps(survey.entries):

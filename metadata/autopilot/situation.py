@@ -20,7 +20,7 @@ ReplicaKey: TypeAlias = tuple[UUID, int, int]
 """A topic, a partition and a broker."""
 
 
-class Standing(msgspec.Struct, frozen=True):
+class NodeStates(msgspec.Struct, frozen=True):
     """The nodes by their state and its duration."""
 
     settled: frozenset[int] = frozenset()
@@ -42,7 +42,7 @@ class Situation(msgspec.Struct, frozen=True):
 
     view: View
     settings: AutopilotSettings
-    standing: Standing
+    standing: NodeStates
     sizes: Mapping[int, ReplicaSizes]
     """By broker. A partition stays where it is until its leader has reported."""
     disks: Mapping[int, tuple[DiskUse, ...]] = {}

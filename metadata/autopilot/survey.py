@@ -95,7 +95,7 @@ class Load:
         return 1 - (self.free - added) / self.capacity if self.capacity else 0.0
 
 
-class Survey:
+class ReplicaCounts:
     """Counts the cluster in `take`, and then keeps the counts true while moves are planned."""
 
     def __init__(self, situation: Situation) -> None:

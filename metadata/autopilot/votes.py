@@ -1,8 +1,8 @@
 """Decides the next change of the voters, one at a time: 1, 3 or 5 voters, spread over racks.
 
 A dead voter is removed before its successor is added, so no step needs a larger majority. A drained voter
-that runs is removed after its successor was added. Deaths never take a quorum of three below three seats:
-the dead voter keeps its seat until a successor is there. If the successor dies before its promotion, the
+that runs is removed after its successor was added. Deaths never take a quorum of three below three voters:
+the dead voter stays a voter until a successor is there. If the successor dies before its promotion, the
 two voters stay two.
 """
 
@@ -31,11 +31,11 @@ def next_vote_change(situation: Situation) -> VoteChange | Obstacle | None:
     roster = situation.roster
     if roster is None or roster.is_changing:
         return None
-    seats = _Seats(situation, roster)
-    if seats.leaving:
-        return seats.replace(min(seats.leaving, key=lambda each: (each.is_alive, each.node_id)))
+    voters = _Voters(situation, roster)
+    if voters.leaving:
+        return voters.replace(min(voters.leaving, key=lambda each: (each.is_alive, each.node_id)))
     if roster.is_dynamic and situation.settings.is_enabled and all(each.is_alive for each in roster.voters):
-        return seats.adjust()
+        return voters.adjust()
     return None
 
 
@@ -44,7 +44,7 @@ def quorum_size(nodes: int) -> int:
     return max((size for size in QUORUM_SIZES if size <= nodes), default=1)
 
 
-class _Seats:
+class _Voters:
     def __init__(self, situation: Situation, roster: Roster) -> None:
         self._roster = roster
         self._image = image = situation.view.image

@@ -12,15 +12,15 @@ from metadata.configs.types import (
     ConfigKey,
     ConfigType,
     ConfigValue,
-    Scope,
-    Update,
+    KeyScope,
+    UpdateMode,
     Validator,
 )
 
 
 def _key(name: str, kind: ConfigType, default: ConfigValue, doc: str, limits: Validator) -> ConfigKey:
     return broker_setting(
-        name, kind, default, f"Ours. {doc}", limits, update=Update.CLUSTER_WIDE, scope=Scope.NODE
+        name, kind, default, f"Ours. {doc}", limits, update=UpdateMode.CLUSTER_WIDE, scope=KeyScope.NODE
     )
 
 

@@ -34,9 +34,9 @@ from metadata.configs.types import (
     BuiltInClass,
     ConfigKey,
     ConfigType,
+    KeyScope,
     PositiveOrUnlimited,
-    Scope,
-    Update,
+    UpdateMode,
 )
 
 _BOOLEAN = ConfigType.BOOLEAN
@@ -59,7 +59,7 @@ TOPICS: Final = (
         1,
         "Default number of partitions of a new topic.",
         Between(1, INT_MAX),
-        scope=Scope.NODE,
+        scope=KeyScope.NODE,
     ),
     broker_setting(
         "default.replication.factor",
@@ -67,9 +67,11 @@ TOPICS: Final = (
         1,
         "Default replication factor of a new topic.",
         Between(1, 32767),
-        scope=Scope.NODE,
+        scope=KeyScope.NODE,
     ),
-    broker_setting("delete.topic.enable", _BOOLEAN, True, "Whether topics can be deleted.", scope=Scope.NODE),
+    broker_setting(
+        "delete.topic.enable", _BOOLEAN, True, "Whether topics can be deleted.", scope=KeyScope.NODE
+    ),
     controller_setting(
         "auto.leader.rebalance.enable",
         _BOOLEAN,
@@ -152,8 +154,8 @@ REPLICA_FETCHING: Final = (
             LONG_MAX,
             f"Bytes a second {what}.",
             _NATURAL,
-            Scope.BROKER,
-            Update.PER_BROKER,
+            KeyScope.BROKER,
+            UpdateMode.PER_BROKER,
             hides_default=True,
         )
         for name, what in (
@@ -175,8 +177,8 @@ LOG_MANAGER: Final = (
         ConfigType.LIST,
         (),
         "The entries of `log.dirs` that get no new replicas, or `*` for all.",
-        scope=Scope.BROKER,
-        update=Update.PER_BROKER,
+        scope=KeyScope.BROKER,
+        update=UpdateMode.PER_BROKER,
     ),
     broker_setting(
         "log.dir.failure.timeout.ms",
@@ -226,7 +228,7 @@ LOG_MANAGER: Final = (
         15_000,
         "Pause when no log needs compaction.",
         _NATURAL,
-        update=Update.CLUSTER_WIDE,
+        update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(
         "log.cleaner.dedupe.buffer.size",
@@ -234,7 +236,7 @@ LOG_MANAGER: Final = (
         134_217_728,
         "Memory for keys during compaction. A log with more keys is compacted in several passes.",
         _POSITIVE,
-        update=Update.CLUSTER_WIDE,
+        update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(
         "log.cleaner.io.buffer.size",
@@ -242,7 +244,7 @@ LOG_MANAGER: Final = (
         524_288,
         "Size of each read and write during compaction.",
         _POSITIVE,
-        update=Update.CLUSTER_WIDE,
+        update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(
         "log.cleaner.io.max.bytes.per.second",
@@ -250,7 +252,7 @@ LOG_MANAGER: Final = (
         1.7976931348623157e308,
         "Limit on the sum of compaction's reads and writes.",
         Between(1, None),
-        update=Update.CLUSTER_WIDE,
+        update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(
         "log.validate.all.records",
@@ -258,7 +260,7 @@ LOG_MANAGER: Final = (
         False,
         "Ours. Decode and check every produced record, as Kafka does, at a much higher CPU cost. Otherwise "
         "the first batches of each connection and codec, doubtful batches and a sample are decoded.",
-        update=Update.CLUSTER_WIDE,
+        update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(
         "log.dir.reserve.bytes",
@@ -267,7 +269,7 @@ LOG_MANAGER: Final = (
         "Ours. Free space below which a log directory takes no records. -1 is 5 % of its volume, from 16 MiB "
         "to 1 GiB.",
         Between(-1, LONG_MAX),
-        update=Update.CLUSTER_WIDE,
+        update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(
         "log.scrub.interval.ms",
@@ -288,14 +290,19 @@ LOG_MANAGER: Final = (
         ConfigType.DOUBLE,
         0.9,
         "Load factor of compaction's key map. Accepted, without effect.",
-        update=Update.CLUSTER_WIDE,
+        update=UpdateMode.CLUSTER_WIDE,
     ),
 )
 
 THREADS: Final = tuple(
     # A node is one event loop. These keys stay dynamic, since Kafka's documentation uses one as its example.
     broker_setting(
-        name, _INT, default, f"Threads {what}. Accepted, without effect.", limits, update=Update.CLUSTER_WIDE
+        name,
+        _INT,
+        default,
+        f"Threads {what}. Accepted, without effect.",
+        limits,
+        update=UpdateMode.CLUSTER_WIDE,
     )
     for name, default, what, limits in (
         ("background.threads", 10, "for work in the background", _POSITIVE),
@@ -314,7 +321,7 @@ PRODUCERS: Final = (
         86_400_000,
         "Time after which an idle producer's state expires.",
         _POSITIVE,
-        update=Update.CLUSTER_WIDE,
+        update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(
         "producer.id.expiration.check.interval.ms",
@@ -399,8 +406,8 @@ def _topic_key_synonyms(own: frozenset[str]) -> tuple[ConfigKey, ...]:
                     default=topic_key.default if only else None,
                     doc=f"Default of the topic key `{topic_key.name}`.{more}",
                     limits=_RETENTION if synonym.name == "log.retention.ms" else topic_key.limits,
-                    scope=Scope.NODE,
-                    update=Update.CLUSTER_WIDE,
+                    scope=KeyScope.NODE,
+                    update=UpdateMode.CLUSTER_WIDE,
                     synonyms=(),
                 )
             )

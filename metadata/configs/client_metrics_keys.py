@@ -12,8 +12,8 @@ from metadata.configs.types import (
     ConfigKey,
     ConfigType,
     ConfigValue,
-    Scope,
-    Update,
+    KeyScope,
+    UpdateMode,
     Validator,
 )
 
@@ -41,7 +41,7 @@ class ClientSelectors(msgspec.Struct, frozen=True):
 
 
 def _key(name: str, kind: ConfigType, default: ConfigValue, doc: str, limits: Validator) -> ConfigKey:
-    return ConfigKey(name, kind, default, doc, limits, Scope.CLIENT_METRICS, Update.CLUSTER_WIDE)
+    return ConfigKey(name, kind, default, doc, limits, KeyScope.CLIENT_METRICS, UpdateMode.CLUSTER_WIDE)
 
 
 CLIENT_METRICS_KEYS: Final = {

@@ -12,8 +12,8 @@ from metadata.configs.keys import (
     NODE_KEY_GROUPS,
     TOPIC_KEY_GROUPS,
     ConfigKey,
-    Scope,
-    Update,
+    KeyScope,
+    UpdateMode,
     format_value,
 )
 from metadata.configs.types import NO_EFFECT, Unsupported
@@ -128,13 +128,13 @@ All broker keys of Kafka 4.4, and keys that files of Kafka 3 often have. A node 
 that it was given.
 """
 
-_ROLES: Final = {Scope.NODE: "both", Scope.BROKER: "broker", Scope.CONTROLLER: "controller"}
+_ROLES: Final = {KeyScope.NODE: "both", KeyScope.BROKER: "broker", KeyScope.CONTROLLER: "controller"}
 _UPDATES: Final = {
-    Update.READ_ONLY: "at start",
-    Update.PER_BROKER: "per broker",
-    Update.CLUSTER_WIDE: "cluster-wide",
-    Update.PER_TOPIC: "per topic",
-    Update.PER_GROUP: "per group",
+    UpdateMode.READ_ONLY: "at start",
+    UpdateMode.PER_BROKER: "per broker",
+    UpdateMode.CLUSTER_WIDE: "cluster-wide",
+    UpdateMode.PER_TOPIC: "per topic",
+    UpdateMode.PER_GROUP: "per group",
 }
 
 

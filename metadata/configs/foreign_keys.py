@@ -20,9 +20,9 @@ from metadata.configs.types import (
     ConfigKey,
     ConfigType,
     KafkaKey,
-    Scope,
+    KeyScope,
     Unsupported,
-    Update,
+    UpdateMode,
     Validator,
 )
 
@@ -49,8 +49,8 @@ def foreign_keys() -> Mapping[str, ConfigKey]:
 
 
 def _key(row: KafkaKey, doc: str, limits: Validator) -> ConfigKey:
-    update = Update.CLUSTER_WIDE if row.dynamic else Update.READ_ONLY
-    return ConfigKey(row.name, row.type, row.default, doc, limits, Scope.NODE, update)
+    update = UpdateMode.CLUSTER_WIDE if row.dynamic else UpdateMode.READ_ONLY
+    return ConfigKey(row.name, row.type, row.default, doc, limits, KeyScope.NODE, update)
 
 
 def listener_key_name(listener: str, name: str) -> str:
@@ -80,10 +80,12 @@ def _listener_key(name: str) -> ConfigKey | None:
     known = (find_broker_key(each) for each in endings if not each.startswith("authorizer."))
     base = next(filter(None, known), None) or plugin_key(endings[-1])
     # Logins are read at the start. A stored list of users would look as if it were in force.
-    return replace(base, name=name, update=Update.READ_ONLY if base in LOGINS else Update.CLUSTER_WIDE)
+    return replace(
+        base, name=name, update=UpdateMode.READ_ONLY if base in LOGINS else UpdateMode.CLUSTER_WIDE
+    )
 
 
 def plugin_key(name: str) -> ConfigKey:
     """A stand-in for an unknown key. Kafka keeps such keys for plugins, and never shows their values."""
     limits = Unsupported(None, _NO_SECURITY) if re.fullmatch(_SECURITY, name) else Anything()
-    return ConfigKey(name, ConfigType.UNKNOWN, None, NO_EFFECT, limits, Scope.NODE, Update.READ_ONLY)
+    return ConfigKey(name, ConfigType.UNKNOWN, None, NO_EFFECT, limits, KeyScope.NODE, UpdateMode.READ_ONLY)

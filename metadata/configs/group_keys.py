@@ -14,11 +14,11 @@ from metadata.configs.types import (
     ConfigKey,
     ConfigType,
     ConfigValue,
+    KeyScope,
     OneOf,
-    Scope,
     SomeOf,
     Synonym,
-    Update,
+    UpdateMode,
 )
 
 _SHORT, _INT, _LONG = ConfigType.SHORT, ConfigType.INT, ConfigType.LONG
@@ -143,7 +143,7 @@ GROUPS: Final = (
         1000,
         "Shortest time between two assignments of a KIP-848 group.",
         _NATURAL,
-        update=Update.CLUSTER_WIDE,
+        update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(
         "group.consumer.max.size", _INT, INT_MAX, "Maximum number of members of a KIP-848 group.", _POSITIVE
@@ -170,7 +170,7 @@ GROUPS: Final = (
             default,
             f"The {word} `consumer.{name}.ms` that a group may be given.",
             _NATURAL if name == "assignment.interval" else _POSITIVE,
-            scope=Scope.NODE,
+            scope=KeyScope.NODE,
         )
         for end, word, name, default in (
             ("min", "smallest", "session.timeout", 45_000),
@@ -191,8 +191,8 @@ CONSUMER: Final = (
         45_000,
         "Time without a heartbeat after which a member is removed from the KIP-848 group.",
         _POSITIVE,
-        Scope.GROUP,
-        Update.PER_GROUP,
+        KeyScope.GROUP,
+        UpdateMode.PER_GROUP,
         (Synonym("group.consumer.session.timeout.ms"),),
     ),
     ConfigKey(
@@ -201,8 +201,8 @@ CONSUMER: Final = (
         5000,
         "Heartbeat interval of the members of the KIP-848 group.",
         _POSITIVE,
-        Scope.GROUP,
-        Update.PER_GROUP,
+        KeyScope.GROUP,
+        UpdateMode.PER_GROUP,
         (Synonym("group.consumer.heartbeat.interval.ms"),),
     ),
     ConfigKey(
@@ -211,8 +211,8 @@ CONSUMER: Final = (
         1000,
         "Shortest time between two assignments of the KIP-848 group.",
         _NATURAL,
-        Scope.GROUP,
-        Update.PER_GROUP,
+        KeyScope.GROUP,
+        UpdateMode.PER_GROUP,
         (Synonym("group.consumer.assignment.interval.ms"),),
     ),
     ConfigKey(
@@ -220,8 +220,8 @@ CONSUMER: Final = (
         ConfigType.BOOLEAN,
         True,
         "The size of a group decides whether it is assigned in the background. Accepted, without effect.",
-        scope=Scope.GROUP,
-        update=Update.PER_GROUP,
+        scope=KeyScope.GROUP,
+        update=UpdateMode.PER_GROUP,
         hides_default=True,
     ),
 )

@@ -26,9 +26,9 @@ from metadata.configs.types import (
     ConfigSource,
     ConfigType,
     ConfigValue,
-    Scope,
+    KeyScope,
     Synonym,
-    Update,
+    UpdateMode,
     format_value,
     invalid_value,
     parse_value,
@@ -46,9 +46,9 @@ __all__ = [
     "ConfigSynonym",
     "ConfigType",
     "ConfigValue",
+    "KeyScope",
     "ResolvedConfig",
-    "Scope",
-    "Update",
+    "UpdateMode",
     "broker_key",
     "client_metrics_key",
     "format_value",
@@ -326,9 +326,9 @@ def topic_config(
 
 def _layer_values(key: ConfigKey, layers: ConfigLayers) -> Iterator[tuple[str, str, ConfigSource, int]]:
     """The key's values in all layers: name, text, source, and the factor to the key's unit."""
-    if key.scope & (Scope.TOPIC | Scope.GROUP):
+    if key.scope & (KeyScope.TOPIC | KeyScope.GROUP):
         if key.name in layers.topic:
-            of_topic = Scope.TOPIC in key.scope
+            of_topic = KeyScope.TOPIC in key.scope
             source = ConfigSource.DYNAMIC_TOPIC_CONFIG if of_topic else ConfigSource.DYNAMIC_GROUP_CONFIG
             yield key.name, layers.topic[key.name], source, 1
         names: tuple[Synonym, ...] = key.synonyms

@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from metadata.configs.node_keys import broker_setting
-from metadata.configs.types import INT_MAX, LONG_MAX, Between, ConfigType, ConfigValue, Update
+from metadata.configs.types import INT_MAX, LONG_MAX, Between, ConfigType, ConfigValue, UpdateMode
 
 _INT, _LONG = ConfigType.INT, ConfigType.LONG
 _NATURAL: Final = Between(0, LONG_MAX)
@@ -21,7 +21,7 @@ def parse_address_limits(text: str) -> dict[str, int]:
     return {str(ipaddress.ip_address(address.strip(" []"))): int(count) for address, _, count in pairs}
 
 
-class AddressLimits(msgspec.Struct, frozen=True):
+class AddressesWithLimits(msgspec.Struct, frozen=True):
     """A list of IP addresses, each with a number of connections."""
 
     def problem(self, value: ConfigValue) -> str | None:
@@ -65,7 +65,7 @@ NETWORK: Final = (
         INT_MAX,
         "Maximum number of client connections. Further connections wait.",
         _NATURAL,
-        update=Update.CLUSTER_WIDE,
+        update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(
         "max.connections.per.ip",
@@ -73,15 +73,15 @@ NETWORK: Final = (
         INT_MAX,
         "Maximum number of connections from one IP address. Further connections are closed.",
         _NATURAL,
-        update=Update.CLUSTER_WIDE,
+        update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(
         "max.connections.per.ip.overrides",
         ConfigType.STRING,
         "",
         "Limits for single IP addresses, instead of `max.connections.per.ip`.",
-        AddressLimits(),
-        update=Update.CLUSTER_WIDE,
+        AddressesWithLimits(),
+        update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(
         "max.connection.creation.rate",
@@ -89,7 +89,7 @@ NETWORK: Final = (
         INT_MAX,
         "Maximum new client connections a second. Further connections wait.",
         _NATURAL,
-        update=Update.CLUSTER_WIDE,
+        update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(
         "max.incremental.fetch.session.cache.slots", _INT, 1000, "Maximum number of fetch sessions.", _NATURAL

@@ -17,11 +17,11 @@ from metadata.configs.types import (
     ConfigType,
     ConfigValue,
     IpNetworks,
+    KeyScope,
     NotEmpty,
     OneOf,
-    Scope,
     SomeOf,
-    Update,
+    UpdateMode,
     Validator,
 )
 
@@ -39,8 +39,8 @@ def broker_setting(
     doc: str,
     limits: Validator = _ANY,
     *,
-    update: Update = Update.READ_ONLY,
-    scope: Scope = Scope.BROKER,
+    update: UpdateMode = UpdateMode.READ_ONLY,
+    scope: KeyScope = KeyScope.BROKER,
 ) -> ConfigKey:
     """Declare a config key, for brokers unless `scope` says otherwise."""
     return ConfigKey(name, kind, default, doc, limits, scope, update)
@@ -54,7 +54,7 @@ def node_setting(
     limits: Validator = _ANY,
 ) -> ConfigKey:
     """A key of every node."""
-    return broker_setting(name, kind, default, doc, limits, scope=Scope.NODE)
+    return broker_setting(name, kind, default, doc, limits, scope=KeyScope.NODE)
 
 
 def controller_setting(
@@ -65,7 +65,7 @@ def controller_setting(
     limits: Validator = _ANY,
 ) -> ConfigKey:
     """A key of controllers."""
-    return broker_setting(name, kind, default, doc, limits, scope=Scope.CONTROLLER)
+    return broker_setting(name, kind, default, doc, limits, scope=KeyScope.CONTROLLER)
 
 
 IDENTITY: Final = (
@@ -116,7 +116,7 @@ IDENTITY: Final = (
         ("PLAINTEXT://:9092",),
         "Addresses for Kafka clients, each as `NAME://host:port`.",
         NotEmpty(),
-        update=Update.PER_BROKER,
+        update=UpdateMode.PER_BROKER,
     ),
     broker_setting(
         "advertised.listeners",
@@ -132,7 +132,7 @@ IDENTITY: Final = (
         "Listener name to security protocol: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. A listener that is "
         "named after a protocol needs no entry. `node.listener` has the name NODE, or its name in "
         "`controller.listener.names`.",
-        update=Update.PER_BROKER,
+        update=UpdateMode.PER_BROKER,
     ),
     broker_setting(
         "inter.broker.listener.name",

@@ -16,11 +16,11 @@ from metadata.configs.types import (
     ConfigKey,
     ConfigType,
     ConfigValue,
+    KeyScope,
     OneOf,
-    Scope,
     SomeOf,
     Synonym,
-    Update,
+    UpdateMode,
     Validator,
 )
 
@@ -120,7 +120,7 @@ SHARE_GROUPS: Final = (
             default,
             doc,
             limits,
-            update=Update.CLUSTER_WIDE if name == "assignment.interval.ms" else Update.READ_ONLY,
+            update=UpdateMode.CLUSTER_WIDE if name == "assignment.interval.ms" else UpdateMode.READ_ONLY,
         )
         for name, doc, _, (default, limits), _, _ in _TUNABLE
     ),
@@ -131,7 +131,7 @@ SHARE_GROUPS: Final = (
             default,
             f"The {word} `share.{name}` that a group may be given.",
             limits,
-            scope=Scope.NODE,
+            scope=KeyScope.NODE,
         )
         for name, _, _, _, low, high in _TUNABLE
         for end, word, (default, limits) in (("min", "smallest", low), ("max", "largest", high))
@@ -210,14 +210,14 @@ SHARE_GROUPS: Final = (
         _BOOLEAN,
         False,
         "Create a share group's dead letter topic if it is missing.",
-        update=Update.CLUSTER_WIDE,
+        update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(
         "errors.deadletterqueue.topic.name.prefix",
         _STRING,
         "dlq.",
         "The prefix that the name of a dead letter topic must have. Empty allows any name.",
-        update=Update.CLUSTER_WIDE,
+        update=UpdateMode.CLUSTER_WIDE,
     ),
 )
 """Node keys that apply to share groups."""
@@ -226,7 +226,7 @@ SHARE_GROUPS: Final = (
 def _of_group(
     name: str, kind: ConfigType, default: ConfigValue, doc: str, limits: Validator = _ANY, *node_keys: Synonym
 ) -> ConfigKey:
-    return ConfigKey(name, kind, default, doc, limits, Scope.GROUP, Update.PER_GROUP, node_keys)
+    return ConfigKey(name, kind, default, doc, limits, KeyScope.GROUP, UpdateMode.PER_GROUP, node_keys)
 
 
 SHARE: Final = (
@@ -282,8 +282,8 @@ SHARE: Final = (
         _BOOLEAN,
         True,
         f"Tunes internals of Kafka's group coordinator. {NO_EFFECT}",
-        scope=Scope.GROUP,
-        update=Update.PER_GROUP,
+        scope=KeyScope.GROUP,
+        update=UpdateMode.PER_GROUP,
         hides_default=True,
     ),
 )

@@ -12,8 +12,8 @@ from metadata.configs.types import (
     ConfigKey,
     ConfigType,
     ConfigValue,
-    Scope,
-    Update,
+    KeyScope,
+    UpdateMode,
     Validator,
 )
 
@@ -40,7 +40,7 @@ _STORE_TYPES: Final = AnyCaseOf(("JKS", "PKCS12", "PEM"))
 def _dynamic(
     name: str, kind: ConfigType, default: ConfigValue, doc: str, limits: Validator = _ANY
 ) -> ConfigKey:
-    return broker_setting(name, kind, default, doc, limits, update=Update.PER_BROKER, scope=Scope.NODE)
+    return broker_setting(name, kind, default, doc, limits, update=UpdateMode.PER_BROKER, scope=KeyScope.NODE)
 
 
 TLS: Final = (

@@ -50,7 +50,7 @@ class ConfigSource(IntEnum):
     DYNAMIC_GROUP_CONFIG = 8
 
 
-class Scope(Flag):
+class KeyScope(Flag):
     """The target of a key: topics, groups, or nodes of a role."""
 
     TOPIC = auto()
@@ -61,7 +61,7 @@ class Scope(Flag):
     NODE = BROKER | CONTROLLER
 
 
-class Update(Enum):
+class UpdateMode(Enum):
     """A key's dynamic update mode (KIP-226)."""
 
     READ_ONLY = "read-only"
@@ -259,8 +259,8 @@ class ConfigKey(msgspec.Struct, frozen=True):
     default: ConfigValue
     doc: str
     limits: Validator = Anything()
-    scope: Scope = Scope.TOPIC
-    update: Update = Update.PER_TOPIC
+    scope: KeyScope = KeyScope.TOPIC
+    update: UpdateMode = UpdateMode.PER_TOPIC
     synonyms: tuple[Synonym, ...] = ()
     hides_default: bool = False
     """Clients see the key only while it is set."""
@@ -277,7 +277,7 @@ class ConfigKey(msgspec.Struct, frozen=True):
 
     @property
     def read_only(self) -> bool:
-        return self.update is Update.READ_ONLY
+        return self.update is UpdateMode.READ_ONLY
 
 
 def parse_value(key: ConfigKey, text: str) -> ConfigValue:

@@ -39,7 +39,7 @@ from metadata.records import (
 
 _MAX_EPOCH_FLOOR: Final = 1 << 30
 """Leader epochs have 32 bits, and must have room to grow."""
-RIVAL_WAIT: Final = 30.0
+DUPLICATE_WAIT: Final = 30.0
 """Seconds in which a restarting broker keeps its id from a process that may be its clone."""
 
 
@@ -303,15 +303,15 @@ def _check_not_cloned(sessions: Sessions, command: RegisterBroker, existing: Bro
     has_same_disk = not set(existing.log_dirs).isdisjoint(command.log_dirs)
     if existing.incarnation == command.incarnation_id or not (is_elsewhere and has_same_disk):
         return
-    rival = sessions.rival(command.broker_id, command.incarnation_id, now)
+    duplicate = sessions.duplicate(command.broker_id, command.incarnation_id, now)
     host, port = existing.node_endpoint.host, existing.node_endpoint.port
-    if rival is not None and rival.is_clone:
+    if duplicate is not None and duplicate.is_clone:
         raise KafkaError(ErrorCode.DUPLICATE_BROKER_REGISTRATION, copied_from(command.broker_id, host, port))
-    if rival is not None and now - rival.since < RIVAL_WAIT:
+    if duplicate is not None and now - duplicate.since < DUPLICATE_WAIT:
         raise KafkaError(
             ErrorCode.DUPLICATE_BROKER_REGISTRATION,
             f"Broker {command.broker_id} has just run at {host}:{port} with the same directories. "
-            f"This process takes its place if it stays silent for {RIVAL_WAIT:.0f} s.",
+            f"This process takes its place if it stays silent for {DUPLICATE_WAIT:.0f} s.",
         )
 
 

@@ -87,7 +87,7 @@ from metadata.controller.settings.cluster_version import ControllerSupport, sett
 from metadata.controller.settings.configs import alter_configs, min_isr_records
 from metadata.controller.settings.features import update_features
 from metadata.controller.settings.scram import alter_credentials
-from metadata.controller.settings.tokens import TokenCommand, Tokens
+from metadata.controller.settings.tokens import DelegationTokens, TokenCommand
 from metadata.controller.stalled_brokers import others_can_take_over
 from metadata.controller.steering import decide_autopilot, enabling_records
 from metadata.controller.topics.topics import Topics
@@ -151,7 +151,7 @@ class Controller:
         self.term = term
         self._sessions = Sessions(config, image, now)
         self._topics = Topics(random, config.quota_windows)
-        self._tokens = Tokens(config, image, now)
+        self._tokens = DelegationTokens(config, image, now)
         self._random = random
         self._next_balance = self._after_balance(now)
         self._balance_soon(now)

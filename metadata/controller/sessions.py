@@ -18,7 +18,7 @@ from metadata.controller.decision import ControllerConfig
 from metadata.disk_use import DiskUse
 from metadata.image import BrokerState, MetadataImage
 
-MAX_RIVALS = 16
+MAX_DUPLICATES = 16
 """Clones of one broker that the controller remembers."""
 
 
@@ -57,7 +57,7 @@ class BrokerSession(msgspec.Struct, frozen=True):
     disks: tuple[DiskUse, ...] = ()
 
 
-class Rival(msgspec.Struct, frozen=True):
+class DuplicateBroker(msgspec.Struct, frozen=True):
     """A process that was refused `since` that time, because a broker with the same directories ran elsewhere.
 
     The process is a clone if that broker made contact much later. Otherwise the broker's disk may have moved.
@@ -74,7 +74,7 @@ class Sessions:
     def __init__(self, config: ControllerConfig, image: MetadataImage, now: float) -> None:
         self._config = config
         self._sessions: dict[int, BrokerSession] = {}
-        self._rivals: dict[int, dict[UUID, Rival]] = {}
+        self._duplicates: dict[int, dict[UUID, DuplicateBroker]] = {}
         for broker in image.brokers.values():
             if broker.state is not BrokerState.FENCED:
                 leaving = broker.state is BrokerState.SHUTTING_DOWN
@@ -90,10 +90,10 @@ class Sessions:
 
     def record_heartbeat(self, broker_id: int, epoch: int, metadata_offset: int, now: float) -> None:
         """Record a heartbeat."""
-        rivals = self._rivals.get(broker_id, {})
-        for rival in rivals.values():
-            if now - rival.since >= self._config.session_timeout:
-                rivals[rival.incarnation] = replace(rival, is_clone=True)
+        duplicates = self._duplicates.get(broker_id, {})
+        for duplicate in duplicates.values():
+            if now - duplicate.since >= self._config.session_timeout:
+                duplicates[duplicate.incarnation] = replace(duplicate, is_clone=True)
         session = self._sessions.get(broker_id)
         if session is None or session.epoch != epoch:
             session = BrokerSession(epoch, self._alive(now))
@@ -160,17 +160,17 @@ class Sessions:
         session = self._sessions.get(broker_id)
         return session is not None and isinstance(session.contact, Alive) and now < session.contact.until
 
-    def rival(self, broker_id: int, incarnation: UUID, now: float) -> Rival | None:
+    def duplicate(self, broker_id: int, incarnation: UUID, now: float) -> DuplicateBroker | None:
         """What is known of a process that claims the directories of a broker at another address.
 
         None if the process has not met that broker alive.
         """
-        rivals = self._rivals.setdefault(broker_id, {})
-        if incarnation not in rivals and self.occupied(broker_id, now):
-            if len(rivals) >= MAX_RIVALS:
-                del rivals[next(iter(rivals))]
-            rivals[incarnation] = Rival(incarnation, now)
-        return rivals.get(incarnation)
+        duplicates = self._duplicates.setdefault(broker_id, {})
+        if incarnation not in duplicates and self.occupied(broker_id, now):
+            if len(duplicates) >= MAX_DUPLICATES:
+                del duplicates[next(iter(duplicates))]
+            duplicates[incarnation] = DuplicateBroker(incarnation, now)
+        return duplicates.get(incarnation)
 
     def expired(self, now: float) -> Iterator[int]:
         """Brokers whose session has expired."""

@@ -25,13 +25,13 @@ class Promote(msgspec.Struct, frozen=True):
     learner: RosterEntry
 
 
-class Vacate(msgspec.Struct, frozen=True):
-    """Take the seat of a lost directory out of the voters."""
+class RemoveLostVoter(msgspec.Struct, frozen=True):
+    """Remove the voter of a lost directory."""
 
     voter: RosterEntry
 
 
-SeatRepair: TypeAlias = Promote | Vacate | ControllerMarkRecord
+VoterRepair: TypeAlias = Promote | RemoveLostVoter | ControllerMarkRecord
 
 
 def was_removed(marks: Marks, node_id: int, directory_id: UUID) -> bool:
@@ -41,7 +41,7 @@ def was_removed(marks: Marks, node_id: int, directory_id: UUID) -> bool:
 
 
 def is_returning(marks: Marks, node_id: int) -> bool:
-    """Whether this controller is owed the seat that it lost with its disk."""
+    """Whether this controller must get back the vote that it lost with its disk."""
     return node_id in marks and marks[node_id].mark is ControllerMark.RETURNING
 
 
@@ -89,13 +89,13 @@ def unregistration(roster: Roster, marks: Marks, node_id: int) -> ControllerMark
     return None
 
 
-def due_repairs(roster: Roster, marks: Marks, applicants: Collection[int] = ()) -> Iterator[SeatRepair]:
-    """The steps that are due, the most urgent first. `applicants` are the learners that ask for a seat.
+def due_repairs(roster: Roster, marks: Marks, applicants: Collection[int] = ()) -> Iterator[VoterRepair]:
+    """The steps that are due, the most urgent first. `applicants` are the learners that ask to become voters.
 
-    A voter that returns with another directory gets its seat back in four steps:
+    A voter that returns with another directory gets its vote back in four steps:
 
     1. It is marked as returning, so that the next active controller can continue.
-    2. The seat of its lost directory is vacated.
+    2. The voter of its lost directory is removed.
     3. It is promoted when it has caught up.
     4. The mark is cleared, like any mark of a voter.
     """
@@ -105,7 +105,7 @@ def due_repairs(roster: Roster, marks: Marks, applicants: Collection[int] = ()) 
         successor = roster.learner(voter.node_id)
         is_replaced = not voter.is_alive and successor is not None and successor.is_caught_up
         if is_replaced and is_returning(marks, voter.node_id):
-            yield Vacate(voter)
+            yield RemoveLostVoter(voter)
         elif is_replaced:
             yield ControllerMarkRecord(voter.node_id, voter.directory_id, ControllerMark.RETURNING)
         elif voter.node_id in marks:

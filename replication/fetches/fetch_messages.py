@@ -56,7 +56,7 @@ class FetchMode:
     MASK: Final = 3
 
 
-class Health:
+class ReplicaHealth:
     """The states of a replica's log; see `damaged_replicas`. The values leave room for a `FetchMode`."""
 
     INTACT: Final = 0
@@ -69,8 +69,8 @@ class FetchFrom(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fie
     """A partition that is new or changed since the session's last request.
 
     `last_epoch` is the epoch of the follower's last batch, -1 for an empty log. `log_start` is the follower's
-    log start offset, -1 if not reported. `mode` is a `FetchMode` plus a `Health`: a further field would be
-    sent always, and releases before 0.6.0 would refuse the fetch.
+    log start offset, -1 if not reported. `mode` is a `FetchMode` plus a `ReplicaHealth`: a further field
+    would be sent always, and releases before 0.6.0 would refuse the fetch.
     """
 
     topic_id: bytes

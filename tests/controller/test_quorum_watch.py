@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from kraft.process.events import HumanFormatter
-from kraft.server.controller.quorum_watch import QuorumSight, QuorumWatch
+from kraft.server.controller.quorum_watch import QuorumView, QuorumWatch
 from kraft.server.quorum.config import QuorumConfig
 
 
-def logged(caplog: pytest.LogCaptureFixture, *sights: QuorumSight) -> list[str]:
-    """The lines of a watch that has each sight for 15 seconds."""
+def logged(caplog: pytest.LogCaptureFixture, *sights: QuorumView) -> list[str]:
+    """The lines of a watch that has each view for 15 seconds."""
     caplog.set_level("INFO")
     watch = QuorumWatch(QuorumConfig(1, (1, 2, 3)), 0.0)
     for step in range(30 * len(sights)):
@@ -19,33 +19,33 @@ def logged(caplog: pytest.LogCaptureFixture, *sights: QuorumSight) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    ("sight", "reason"),
+    ("view", "reason"),
     [
-        (QuorumSight(None, (), ()), "2,3: not reachable"),
-        (QuorumSight(None, (2, 3), ()), "2,3: connected but silent"),
-        (QuorumSight(2, (2, 3), (3,)), "2: connected but silent"),
-        (QuorumSight(None, (2,), (2,), refused=(2,)), "2: in another quorum; 3: not reachable"),
-        (QuorumSight(None, (2, 3), (2, 3), disk_stalled=True), "a write to this controller's disk"),
-        (QuorumSight(None, (2, 3), (2, 3)), "2,3: in contact but no leader"),
+        (QuorumView(None, (), ()), "2,3: not reachable"),
+        (QuorumView(None, (2, 3), ()), "2,3: connected but silent"),
+        (QuorumView(2, (2, 3), (3,)), "2: connected but silent"),
+        (QuorumView(None, (2,), (2,), refused=(2,)), "2: in another quorum; 3: not reachable"),
+        (QuorumView(None, (2, 3), (2, 3), disk_stalled=True), "a write to this controller's disk"),
+        (QuorumView(None, (2, 3), (2, 3)), "2,3: in contact but no leader"),
     ],
 )
-def test_the_reason_is_logged_once(caplog: pytest.LogCaptureFixture, sight: QuorumSight, reason: str) -> None:
-    missing, found = logged(caplog, sight, QuorumSight(2, (2, 3), (2,)))
+def test_the_reason_is_logged_once(caplog: pytest.LogCaptureFixture, view: QuorumView, reason: str) -> None:
+    missing, found = logged(caplog, view, QuorumView(2, (2, 3), (2,)))
     assert f'needed=2 voters=3 reason="{reason}' in missing
     assert found.endswith("quorum.found leader=2")
 
 
 def test_a_new_reason_is_logged(caplog: pytest.LogCaptureFixture) -> None:
-    first, second = logged(caplog, QuorumSight(None, (), ()), QuorumSight(None, (2, 3), (2, 3), (2, 3)))
+    first, second = logged(caplog, QuorumView(None, (), ()), QuorumView(None, (2, 3), (2, 3), (2, 3)))
     assert ("not reachable" in first, "another quorum" in second) == (True, True)
 
 
 def test_a_pause_of_this_process_is_no_loss(caplog: pytest.LogCaptureFixture) -> None:
-    QuorumWatch(QuorumConfig(1, (1, 2, 3)), 0.0).check(QuorumSight(2, (2, 3), ()), 60.0)
+    QuorumWatch(QuorumConfig(1, (1, 2, 3)), 0.0).check(QuorumView(2, (2, 3), ()), 60.0)
     assert caplog.records == []
 
 
 @pytest.mark.parametrize(("is_dynamic", "key"), [(True, "bootstrap.servers"), (False, "voters")])
 def test_new_addresses_have_a_remedy(caplog: pytest.LogCaptureFixture, is_dynamic: bool, key: str) -> None:
-    (missing,) = logged(caplog, QuorumSight(None, (), (), is_dynamic=is_dynamic))
+    (missing,) = logged(caplog, QuorumView(None, (), (), is_dynamic=is_dynamic))
     assert f"set controller.quorum.{key} to the new addresses" in missing

@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from cli.plain_arguments import read_arguments
 from cli.run import read_start
 from kraft.credentials.certificate_folder import CertificateFolder
-from kraft.credentials.certificates import Identity, Validity, issue_client, make_authority
+from kraft.credentials.certificates import CertifiedKey, Validity, issue_client, make_authority
 from kraft.credentials.shared_authority import SharedAuthority, Version
 from kraft.server.config import Address
 from kraft.server.joining.certificate_keeper import CHECK_INTERVAL, CertificateKeeper
@@ -49,7 +49,7 @@ def shakes_hands(store: Path, _content: str, trusted: str, host: str) -> bool:
 
 
 class Member:
-    """A node's keeper, with its `Clock` and its `Members`."""
+    """A node's keeper, with its `Clock` and its `KnownNodes`."""
 
     voters = 3
 
@@ -360,7 +360,9 @@ async def test_start_refuses_a_folder_of_no_node_and_a_wait_beyond_the_authority
 _SERIALS = itertools.count(1)
 
 
-def company_authority(name: str, above: Identity | None = None, *more: x509.ExtensionType) -> Identity:
+def company_authority(
+    name: str, above: CertifiedKey | None = None, *more: x509.ExtensionType
+) -> CertifiedKey:
     """An authority as other tools make it: RSA, and with a key identifier that is not the key's SHA-1."""
     key, subject = rsa.generate_private_key(65537, 2048), x509.Name.from_rfc4514_string(f"CN={name},O=Shop")
     start, end = Validity.days(900)
@@ -376,7 +378,7 @@ def company_authority(name: str, above: Identity | None = None, *more: x509.Exte
     signer = issuer.get_attributes_for_oid(x509.NameOID.COMMON_NAME)[0].value.encode()
     builder = builder.add_extension(x509.AuthorityKeyIdentifier(signer, None, None), False)
     certificate = builder.sign(above.key if above else key, hashes.SHA256())
-    return Identity(certificate, key, above.chain if above else ())
+    return CertifiedKey(certificate, key, above.chain if above else ())
 
 
 async def test_a_cluster_moves_between_intermediates_of_the_operators_root(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from cli.embedded import run
 from cli.terminal.streams import Terminal
 from kraft.server.config import Address
-from kraft.server.joining.applicant import Found, Silent, verdict
+from kraft.server.joining.applicant import NoClusterYet, Silent, verdict
 from kraft.server.joining.errors import JoinError
 from kraft.server.joining.exchange import (
     Answering,
@@ -150,10 +150,10 @@ UNREACHABLE = Refused("cannot reach", is_unreachable=True)
 @pytest.mark.parametrize(
     ("answers", "is_replica", "expected"),
     [
-        ((ME, OTHER, THIRD), True, Found),
+        ((ME, OTHER, THIRD), True, NoClusterYet),
         ((ME, OTHER, OTHER), True, Deferred),
         ((ME, ME, ME), True, Deferred),
-        ((ME,), True, Found),
+        ((ME,), True, NoClusterYet),
         ((ME, OTHER, DEAD), True, Deferred),
         ((ME, OTHER, Deferred("is starting")), True, Deferred),
         ((OTHER, ME, THIRD), True, Deferred),

@@ -22,8 +22,8 @@ from metadata.configs.keys import (
     ConfigSource,
     ConfigType,
     ConfigValue,
-    Scope,
-    Update,
+    KeyScope,
+    UpdateMode,
     broker_key,
     format_value,
     group_key,
@@ -57,8 +57,12 @@ def test_no_key_stands_twice():
 
 
 def test_scopes_and_updates_fit():
-    assert all(key.scope is Scope.TOPIC and key.update is Update.PER_TOPIC for key in TOPIC_KEYS.values())
-    assert not any(Scope.TOPIC in key.scope or key.update is Update.PER_TOPIC for key in BROKER_KEYS.values())
+    assert all(
+        key.scope is KeyScope.TOPIC and key.update is UpdateMode.PER_TOPIC for key in TOPIC_KEYS.values()
+    )
+    assert not any(
+        KeyScope.TOPIC in key.scope or key.update is UpdateMode.PER_TOPIC for key in BROKER_KEYS.values()
+    )
     assert sorted(key.name for key in ALL_KEYS if key.sensitive) == [
         "cluster.secret",
         "cluster.secret.previous",

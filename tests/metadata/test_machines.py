@@ -19,7 +19,7 @@ from kraft.admin.operations.reassignment.placement import (
 )
 from kraft.server.broker.cluster.isolation import Isolation
 from kraft.server.broker.coordination.internal_topic_growth import next_command
-from kraft.server.broker.coordination.internal_topics import Wanted
+from kraft.server.broker.coordination.internal_topics import TopicShape
 from kraft.server.broker.metadata.cache import MetadataCache
 from metadata.controller.commands.all_commands import (
     CreatePartitions,
@@ -158,9 +158,9 @@ def test_an_unclean_leader_replaces_the_old_replica_of_its_machine() -> None:
 def test_internal_topics_grow_with_the_machines() -> None:
     world = Machines(1, 1001, 2001, autopilot_enable="false")
     world.topic("t", 3, 1)
-    assert next_command(world.image, world.image.topics.by_name["t"], Wanted(3, None)) is None
+    assert next_command(world.image, world.image.topics.by_name["t"], TopicShape(3, None)) is None
     world.start(2)
-    command = next_command(world.image, world.image.topics.by_name["t"], Wanted(3, None))
+    command = next_command(world.image, world.image.topics.by_name["t"], TopicShape(3, None))
     assert isinstance(command, AlterPartitionReassignments)
     assert {(each.replicas or ())[1:] for each in command.partitions} == {(2,)}
 

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kraft.server.quorum.raft import guard
-from kraft.server.quorum.raft.guard import Admitted, Refused
+from kraft.server.quorum.raft.guard import Admitted, ForeignMessage
 from kraft.server.quorum.storage.journal import Journal, Vote
 
 
@@ -126,7 +126,7 @@ def test_a_mismatch_never_asks_for_what_is_committed():
     ids=["previous", "first", "second"],
 )
 def test_a_leader_that_contradicts_what_is_committed_is_refused(message):
-    assert isinstance(guard.admit_append(journal_of([1, 1, 1, 1]), 3, message), Refused)
+    assert isinstance(guard.admit_append(journal_of([1, 1, 1, 1]), 3, message), ForeignMessage)
 
 
 def test_entries_below_a_compacted_log_are_known():

@@ -20,7 +20,7 @@ from kraft.server.broker.configuration import BrokerConfiguration
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log, LogAppendInfo
-from logstore.steps import Aside, LogSteps
+from logstore.steps import BlockingCall, LogSteps
 from metadata.configs.keys import TOPIC_KEYS, ConfigLayers, resolve
 from metadata.controller.commands.all_commands import (
     AlterConfigOp,
@@ -71,7 +71,7 @@ def _through_cbor(value: Any) -> Any:
 
 
 class Waiter:
-    """Records its notifications (see `Acknowledgement`)."""
+    """Records its notifications (see `DelayedProduce`)."""
 
     def __init__(self) -> None:
         self.told: list[ErrorCode] = []
@@ -96,7 +96,9 @@ class Host:
         self.journal.append(f"open {topic}-{index}")
         self.storage.make_directory(name)
         point = self.recovery_points.get(name, 0)
-        opening = Aside(partial(Log.open, self.storage, name, config, now_ms=WALL_MS, recovery_point=point))
+        opening = BlockingCall(
+            partial(Log.open, self.storage, name, config, now_ms=WALL_MS, recovery_point=point)
+        )
         yield opening
         return opening.result, self.high_watermarks.get(name, 0)
 

@@ -14,7 +14,7 @@ from metadata.levels import CLUSTER_VERSION, Level
 from metadata.records import FeatureLevelRecord
 from metadata.replay import replay
 from replication.damaged_replicas import followers_without
-from replication.fetches.fetch_messages import Health
+from replication.fetches.fetch_messages import ReplicaHealth
 
 MakeBench = Callable[..., Any]
 WHOLE = [(offset, 0) for offset in range(4)]
@@ -43,7 +43,7 @@ def settle(bench: Any, health: dict[int, int] | None = None, *, verifies: bool =
                 run(integrity.scrub(4096))
             if integrity.damaged:
                 broker.replicas.report_health(
-                    partition, (health or {}).get(number, Health.DAMAGED), bench.now
+                    partition, (health or {}).get(number, ReplicaHealth.DAMAGED), bench.now
                 )
         for follower in bench.brokers.keys() - {leader}:
             bench.fetch(follower, leader)
@@ -131,9 +131,9 @@ def test_an_uncommitted_batch_that_the_followers_refuse_ends_with_the_leadership
 def test_a_follower_beyond_repair_is_copied_anew(make_bench: MakeBench, replicas: int, min_isr: int) -> None:
     bench = filled(make_bench, replicas, min_isr)
     rot(bench, 2, 1)
-    settle(bench, {2: Health.BEYOND_REPAIR}, verifies=False)
+    settle(bench, {2: ReplicaHealth.BEYOND_REPAIR}, verifies=False)
     assert (len(bench.state().isr), is_emptied(bench, 2)) == (replicas, False)
-    settle(bench, {2: Health.BEYOND_REPAIR})
+    settle(bench, {2: ReplicaHealth.BEYOND_REPAIR})
     assert (len(bench.state().isr), bench.log_of(2)) == (replicas, WHOLE)
     assert not bench.partition(2).log.integrity.damaged
 
@@ -145,7 +145,7 @@ def test_no_replica_is_emptied_for_a_damaged_leader(make_bench: MakeBench, is_no
     rot(bench, 2, 1)
     settle(bench)
     rot(bench, 1, 2, is_noticed=is_noticed)
-    settle(bench, dict.fromkeys((1, 2), Health.BEYOND_REPAIR))
+    settle(bench, dict.fromkeys((1, 2), ReplicaHealth.BEYOND_REPAIR))
     assert (bench.state().leader_epoch, bench.state().isr) == (0, (1, 2))
     assert not is_emptied(bench, 1)
     assert not is_emptied(bench, 2)
@@ -154,7 +154,7 @@ def test_no_replica_is_emptied_for_a_damaged_leader(make_bench: MakeBench, is_no
 def test_a_follower_that_the_writes_need_is_not_emptied(make_bench: MakeBench) -> None:
     bench = filled(make_bench, 2, 2)
     rot(bench, 2, 1)
-    settle(bench, {2: Health.BEYOND_REPAIR})
+    settle(bench, {2: ReplicaHealth.BEYOND_REPAIR})
     assert (bench.state().isr, is_emptied(bench, 2)) == ((1, 2), False)
 
 
@@ -163,14 +163,14 @@ def test_an_emptied_follower_does_not_join_by_its_old_log_end(make_bench: MakeBe
     rot(bench, 2, 1)
     bench.fence(2)
     bench.hear()
-    bench.brokers[2].replicas.report_health(bench.partition(2), Health.BEYOND_REPAIR, bench.now)
+    bench.brokers[2].replicas.report_health(bench.partition(2), ReplicaHealth.BEYOND_REPAIR, bench.now)
     bench.fetch(2, 1)
     run(bench.partition(1).log.integrity.scrub(4096))
-    bench.brokers[2].replicas.report_health(bench.partition(2), Health.BEYOND_REPAIR, bench.now)
+    bench.brokers[2].replicas.report_health(bench.partition(2), ReplicaHealth.BEYOND_REPAIR, bench.now)
     bench.fetch(2, 1)
     assert is_emptied(bench, 2)
     bench.now += 1
-    bench.partition(1).note_health(2, Health.INTACT, bench.now)  # as by a fetch below the log start
+    bench.partition(1).note_health(2, ReplicaHealth.INTACT, bench.now)  # as by a fetch below the log start
     bench.unfence(2)
     bench.hear()
     assert bench.proposals(1) == []
@@ -182,8 +182,8 @@ def test_earlier_releases_hear_nothing_of_health(make_bench: MakeBench) -> None:
         bench.image, [FeatureLevelRecord(CLUSTER_VERSION, Level.BEST_COPY - 1)], bench.image.next_offset
     )
     bench.brokers[2].replicas.apply(older, bench.now)
-    bench.brokers[2].replicas.report_health(bench.partition(2), Health.DAMAGED, bench.now)
-    assert bench.partition(2).health == Health.INTACT
+    bench.brokers[2].replicas.report_health(bench.partition(2), ReplicaHealth.DAMAGED, bench.now)
+    assert bench.partition(2).health == ReplicaHealth.INTACT
 
 
 def test_no_consumer_is_sent_to_a_damaged_follower(make_bench: MakeBench) -> None:
@@ -207,7 +207,7 @@ def test_followers_beyond_repair_take_turns_if_the_writes_need_one(make_bench: M
     rot(bench, 2, 1)
     rot(bench, 3, 2)
     for _ in range(2):
-        settle(bench, dict.fromkeys((2, 3), Health.BEYOND_REPAIR))
+        settle(bench, dict.fromkeys((2, 3), ReplicaHealth.BEYOND_REPAIR))
     assert (len(bench.state().isr), bench.log_of(2), bench.log_of(3)) == (3, WHOLE, WHOLE)
     assert not any(bench.partition(each).log.integrity.damaged for each in (2, 3))
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from kafkawire.errors import ErrorCode
 from replication.isr import CommittedIsr, IsrState, PendingExpand, PendingShrink
 from replication.leader import LeaderRole
-from replication.waiting import Acknowledgements
+from replication.waiting import ProducePurgatory
 
 LAG = 10.0
 REPLICAS = (1, 2, 3, 4)
@@ -120,7 +120,7 @@ steps = st.lists(
 
 @given(steps)
 def test_each_waiter_is_told_once_and_for_the_right_reason(taken: list[Any]) -> None:
-    waits = Acknowledgements()
+    waits = ProducePurgatory()
     waiters: list[Told] = []
     end = 0
     partition: Any = None

@@ -6,7 +6,7 @@ import pytest
 
 from metadata.controller.commands.all_commands import ElectionType, ElectLeaders
 from metadata.controller.commands.partition_commands import AlterPartitionReassignments, Reassignment
-from replication.fetches.fetch_messages import Health
+from replication.fetches.fetch_messages import ReplicaHealth
 from replication.missed_purges import COPY_ANEW
 from tests.replication.conftest import Bench
 
@@ -62,7 +62,9 @@ def test_an_uncommitted_end_is_not_kept(bench: Bench) -> None:
     assert (bench.brokers[1].kept, bench.partition(1).log.end_offset) == ([], 0)
 
 
-@pytest.mark.parametrize(("health", "kept"), [(Health.INTACT, [range(1)]), (Health.BEYOND_REPAIR, [])])
+@pytest.mark.parametrize(
+    ("health", "kept"), [(ReplicaHealth.INTACT, [range(1)]), (ReplicaHealth.BEYOND_REPAIR, [])]
+)
 def test_records_below_the_high_watermark_are_kept_unless_the_log_is_copied_anew(
     health: int, kept: list[range]
 ) -> None:

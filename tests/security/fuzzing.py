@@ -20,7 +20,7 @@ with atheris.instrument_imports(include=["kraft.client.security", "kraft.sdk.set
     from kraft.server.config.jaas import parse_modules, parse_sections
     from kraft.server.security.sasl.oauthbearer import OAuthBearer
     from kraft.server.security.sasl.plain import Plain
-    from kraft.server.security.sasl.steps import Refused
+    from kraft.server.security.sasl.steps import LoginRefused
     from kraft.server.security.tls.mapping_rules import MappingRules
 
 from tests.security.sasl.test_mechanisms import BEARER, FINAL, FIRST, scram
@@ -37,11 +37,11 @@ def text(data):
 def scram_final(data):
     server = scram()
     server.respond(FIRST)
-    assert isinstance(server.respond(data), Refused) or data[:-2] == FINAL[:-2]
+    assert isinstance(server.respond(data), LoginRefused) or data[:-2] == FINAL[:-2]
 
 
 def plain(data):
-    assert isinstance(Plain({}).respond(data), Refused)
+    assert isinstance(Plain({}).respond(data), LoginRefused)
 
 
 PARSERS = [  # the parser, its refusals, and a valid input

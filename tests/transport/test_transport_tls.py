@@ -15,7 +15,7 @@ import msgspec
 import pytest
 from aiohttp import web
 
-from kraft.credentials.certificates import Identity, Validity, issue_node, make_authority
+from kraft.credentials.certificates import CertifiedKey, Validity, issue_node, make_authority
 from kraft.process.http_port import MAX_HEADER_BYTES
 from kraft.server.config import Setting, build_config
 from kraft.server.security.tls.node_tls import NodeTls
@@ -54,7 +54,7 @@ def node_tls(keys: dict[str, str]) -> tuple[LinkSecurity, NodeTls]:
     return link_security(config, tls), tls
 
 
-def security(identity: Identity = OWN, keys: dict[str, str] | None = None) -> LinkSecurity:
+def security(identity: CertifiedKey = OWN, keys: dict[str, str] | None = None) -> LinkSecurity:
     stores = {
         "ssl.keystore.key": identity.key_pem,
         "ssl.keystore.certificate.chain": identity.certificate_pem,
@@ -194,7 +194,7 @@ async def test_names_count_unless_the_algorithm_is_empty_or_a_node_dials_itself(
 
 
 def test_a_node_knows_at_its_start_that_its_peers_would_refuse_it() -> None:
-    def problem(identity: Identity) -> str | None:
+    def problem(identity: CertifiedKey) -> str | None:
         tls = security(identity, MUTUAL).tls
         assert tls is not None
         return problem_with_peers(tls, "127.0.0.1")

@@ -71,7 +71,7 @@ class Site:
     on_start: Callable[[NodeProcess], None]
     """Called for each process after it is built and before it runs."""
     spares: tuple[int, ...] = ()
-    """The controllers that start as learners. The last one asks for a seat."""
+    """The controllers that start as learners. The last one asks to become a voter."""
     has_several_disks: bool = False
     """Whether the brokers keep their logs in `DISKS`. `LOG_DIR` is then their metadata directory."""
     process_of: Mapping[int, int] = field(default_factory=dict)

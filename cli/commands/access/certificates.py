@@ -28,10 +28,10 @@ from kraft.credentials.certificate_folder import (
     Kind,
     StoredCertificate,
 )
-from kraft.credentials.certificates import Identity, Validity
+from kraft.credentials.certificates import CertifiedKey, Validity
 from kraft.credentials.client_forms import java_properties
 from kraft.credentials.own_authority import read_own_authority
-from kraft.credentials.shared_authority import Progress, SharedAuthority
+from kraft.credentials.shared_authority import RolloverProgress, SharedAuthority
 
 noun = Noun()
 
@@ -310,7 +310,7 @@ def _pause(folder: CertificateFolder, wait: str | None) -> timedelta:
     return wait_ms * _MS
 
 
-def _take(step: RolloverStep, folder: CertificateFolder, own: Identity | None) -> list[StoredCertificate]:
+def _take(step: RolloverStep, folder: CertificateFolder, own: CertifiedKey | None) -> list[StoredCertificate]:
     if step is RolloverStep.TRUST:
         return [folder.trust_next_authority(own=own)]
     return (
@@ -327,7 +327,9 @@ def _advice(step: RolloverStep, folder: CertificateFolder) -> list[str]:
     return [f"{everywhere}. They then refuse the certificates of the old authority."]
 
 
-def _advice_in_cluster(step: RolloverStep, folder: CertificateFolder, progress: Progress) -> list[str]:
+def _advice_in_cluster(
+    step: RolloverStep, folder: CertificateFolder, progress: RolloverProgress
+) -> list[str]:
     copy = f"Copy {folder.trust_store} to every client"
     if step is RolloverStep.TRUST:
         rest = _plan(progress) or ["Then take the step `issue`."]
@@ -337,7 +339,7 @@ def _advice_in_cluster(step: RolloverStep, folder: CertificateFolder, progress: 
     return [_SPREADS, f"{copy}, so that the clients refuse the old authority."]
 
 
-def _plan(progress: Progress) -> list[str]:
+def _plan(progress: RolloverProgress) -> list[str]:
     """The steps that the nodes will take by themselves."""
     first, second = (
         f"{datetime.fromtimestamp(each, UTC):%Y-%m-%d %H:%M} UTC"

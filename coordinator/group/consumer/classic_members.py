@@ -31,9 +31,9 @@ from coordinator.group.consumer.heartbeats import advance
 from coordinator.group.consumer.members import (
     ClassicMember,
     ConsumerMember,
+    CurrentAssignment,
     MemberState,
     PartitionSet,
-    Progress,
     by_topic,
 )
 from coordinator.group.consumer.timeouts import Wait
@@ -162,7 +162,7 @@ class ClassicMembers:
             return ErrorCode.REBALANCE_IN_PROGRESS
         return ErrorCode.NONE
 
-    def _is_behind(self, group: ConsumerGroup, progress: Progress, now: float) -> bool:
+    def _is_behind(self, group: ConsumerGroup, progress: CurrentAssignment, now: float) -> bool:
         """Whether joining again would give the member a newer epoch."""
         if progress.epoch < group.target_epoch:
             return True
@@ -212,7 +212,7 @@ def _leaving(group: ConsumerGroup, identity: MemberIdentity) -> str:
     return group.check_member(member_id, identity.instance_id).member_id
 
 
-def _is_released(group: ConsumerGroup, member: ConsumerMember, progress: Progress) -> bool:
+def _is_released(group: ConsumerGroup, member: ConsumerMember, progress: CurrentAssignment) -> bool:
     """Whether other members have released all partitions that the member waits for."""
     missing = group.target_of(member.member_id).assignment - progress.assigned
     return all(map(group.is_free, missing))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from coordinator.group.consumer.members import ConsumerMember, PartitionSet, Progress
+from coordinator.group.consumer.members import ConsumerMember, CurrentAssignment, PartitionSet
 from coordinator.group.topics import TopicFilter
 from kafkawire.errors import ErrorCode
 
@@ -51,7 +51,7 @@ class DescribedConsumer(msgspec.Struct, frozen=True):
     """A member as an administrator sees it."""
 
     member: ConsumerMember
-    progress: Progress
+    progress: CurrentAssignment
     target: PartitionSet
 
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from coordinator.group.consumer.assignors import changed_targets
 from coordinator.group.consumer.formats import encode
 from coordinator.group.consumer.group import ConsumerGroup
-from coordinator.group.consumer.members import NOTHING, ConsumerMember, PartitionSet, Progress
+from coordinator.group.consumer.members import NOTHING, ConsumerMember, CurrentAssignment, PartitionSet
 from coordinator.group.consumer.reconciliation import MemberTarget, reconcile
 from coordinator.group.consumer.records import (
     EpochChange,
@@ -93,7 +93,7 @@ class Draft:
             return f"the assignor changed to {elected}"
         return None
 
-    def put_progress(self, member_id: str, progress: Progress) -> None:
+    def put_progress(self, member_id: str, progress: CurrentAssignment) -> None:
         """Write a member's current assignment, if changed."""
         before = self.group.progress_of(member_id)
         if before == progress:

@@ -31,9 +31,9 @@ from coordinator.group.commands import Protocol
 from coordinator.group.consumer.members import (
     ClassicMember,
     ConsumerMember,
+    CurrentAssignment,
     MemberState,
     PartitionSet,
-    Progress,
     by_topic,
 )
 from coordinator.group.consumer.records import (
@@ -73,7 +73,7 @@ _PROGRESS_FRONT = Struct(">hiib")
 _FRONT = _INT16.pack(0)
 _NO_TAGS = b"\x00"
 _STATES = frozenset(map(int, MemberState))
-_NO_PROGRESS = Progress()
+_NO_PROGRESS = CurrentAssignment()
 
 T = TypeVar("T")
 _TopicEntry = tuple[tuple[int, ...], tuple[int, ...]]
@@ -149,7 +149,7 @@ def _classic(classic: ClassicMember) -> bytes:
     return b"\x01\x00" + unsigned(len(body)) + body
 
 
-def _progress(progress: Progress) -> bytes:
+def _progress(progress: CurrentAssignment) -> bytes:
     front = _PROGRESS_FRONT.pack(0, progress.epoch, progress.previous_epoch, progress.state)
     assigned = encode_partitions(progress.assigned, progress)
     return front + assigned + encode_partitions(progress.revoking, progress) + _NO_TAGS
@@ -160,7 +160,7 @@ def _resolved(resolved: Resolved) -> bytes:
     return _FRONT + topics + _INT64_PAIR.pack(resolved.version, resolved.timestamp_ms) + _NO_TAGS
 
 
-def encode_partitions(assignment: PartitionSet, progress: Progress = _NO_PROGRESS) -> bytes:
+def encode_partitions(assignment: PartitionSet, progress: CurrentAssignment = _NO_PROGRESS) -> bytes:
     """Encode partitions with their assignment epochs. Topics that differ only by id are encoded once."""
     topics = by_topic(assignment)
     since, usual = progress.since, max(progress.epoch, 0)
@@ -288,7 +288,7 @@ def _read_classic(reader: FieldReader) -> ClassicMember | None:
     return ClassicMember(session_timeout_ms, tuple(protocols))
 
 
-def _read_progress(reader: FieldReader) -> Progress:
+def _read_progress(reader: FieldReader) -> CurrentAssignment:
     epoch, previous_epoch, state = reader.int32(), reader.int32(), reader.int8()
     known = MemberState(state) if state in _STATES else MemberState.UNKNOWN
     since: dict[TopicIdPartition, int] = {}
@@ -296,7 +296,7 @@ def _read_progress(reader: FieldReader) -> Progress:
     usual = max(epoch, 0)
     if usual in since.values():
         since = {each: assigned_in for each, assigned_in in since.items() if assigned_in != usual}
-    return Progress(epoch, previous_epoch, known, assigned, revoking, since)
+    return CurrentAssignment(epoch, previous_epoch, known, assigned, revoking, since)
 
 
 def _read_resolved(reader: FieldReader) -> Resolved:

@@ -9,7 +9,7 @@ from typing import NamedTuple, assert_never
 
 from msgspec.structs import replace
 
-from coordinator.group.consumer.members import NOTHING, ConsumerMember, PartitionSet, Progress
+from coordinator.group.consumer.members import NOTHING, ConsumerMember, CurrentAssignment, PartitionSet
 from coordinator.group.consumer.reconciliation import MemberTarget
 from coordinator.group.consumer.records import (
     EpochChange,
@@ -28,7 +28,7 @@ from coordinator.work import Work
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 
-_FRESH = Progress()
+_FRESH = CurrentAssignment()
 _DECISION_COST = 5
 """Microseconds of one decision of the authorizer."""
 
@@ -60,7 +60,7 @@ class ConsumerGroup:
 
         Members with equal lists share one object, so long lists compare by identity.
         """
-        self.progress: MutableMapping[str, Progress] = {}
+        self.progress: MutableMapping[str, CurrentAssignment] = {}
         self.targets: MutableMapping[str, PartitionSet] = {}
         self.owners: MutableMapping[TopicIdPartition, str] = {}
         self.regexes: MutableMapping[str, Resolved] = {}
@@ -144,7 +144,7 @@ class ConsumerGroup:
             for name in {each.name for each in member.classic.protocols}:
                 _add(self.offered, name, by)
 
-    def _put_progress(self, member_id: str, progress: Progress | None) -> None:
+    def _put_progress(self, member_id: str, progress: CurrentAssignment | None) -> None:
         owned = NOTHING if progress is None else progress.owned
         for partition in self.progress.pop(member_id, _FRESH).owned - owned:
             if self.owners.get(partition) == member_id:
@@ -166,7 +166,7 @@ class ConsumerGroup:
             return "Stable"
         return "Reconciling"
 
-    def progress_of(self, member_id: str) -> Progress:
+    def progress_of(self, member_id: str) -> CurrentAssignment:
         return self.progress.get(member_id, _FRESH)
 
     def target_of(self, member_id: str) -> MemberTarget:

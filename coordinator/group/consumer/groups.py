@@ -29,7 +29,13 @@ from coordinator.group.consumer.draft import Draft
 from coordinator.group.consumer.formats import decode
 from coordinator.group.consumer.group import ConsumerGroup
 from coordinator.group.consumer.heartbeats import advance, find_member, updated
-from coordinator.group.consumer.members import JOINING, LEAVING_TEMPORARILY, NOTHING, ConsumerMember, Progress
+from coordinator.group.consumer.members import (
+    JOINING,
+    LEAVING_TEMPORARILY,
+    NOTHING,
+    ConsumerMember,
+    CurrentAssignment,
+)
 from coordinator.group.consumer.records import EpochChange
 from coordinator.group.consumer.timeouts import Due, Timeouts, Wait
 from coordinator.group.happenings import Departure, Expiry, MemberHappening
@@ -134,7 +140,7 @@ class ConsumerGroups:
         self.timeouts.expect(group_id, member.member_id, Wait.HEARTBEAT, now + timeout_ms / 1000)
 
     def expect_revocation(
-        self, group_id: str, member: ConsumerMember, progress: Progress, now: float
+        self, group_id: str, member: ConsumerMember, progress: CurrentAssignment, now: float
     ) -> None:
         """Start the rebalance timeout if the member must revoke partitions."""
         deadline = now + member.rebalance_timeout_ms / 1000
@@ -251,7 +257,11 @@ class ConsumerGroups:
         return self._reply(command, known.member_id, before, before)
 
     def _reply(
-        self, command: ConsumerHeartbeat, member_id: str, before: Progress, progress: Progress
+        self,
+        command: ConsumerHeartbeat,
+        member_id: str,
+        before: CurrentAssignment,
+        progress: CurrentAssignment,
     ) -> ConsumerHeartbeatReply:
         assignment = progress.assigned if command.is_full or progress.assigned != before.assigned else None
         interval_ms = self._timing(command.group_id).heartbeat_interval_ms
@@ -260,7 +270,12 @@ class ConsumerGroups:
         return ConsumerHeartbeatReply(member_id, progress.epoch, interval_ms, assignment)
 
     def _update_deadlines(
-        self, group_id: str, member: ConsumerMember, before: Progress, progress: Progress, now: float
+        self,
+        group_id: str,
+        member: ConsumerMember,
+        before: CurrentAssignment,
+        progress: CurrentAssignment,
+        now: float,
     ) -> None:
         self.renew_session(group_id, member, now)
         self.timeouts.cancel(group_id, member.member_id, Wait.JOIN)
@@ -320,7 +335,7 @@ class ConsumerGroups:
             return
         _check_member_epoch(group, member, command.generation, knows_epochs=command.tells_missing_group)
 
-    def _owned_in_epoch(self, progress: Progress, command: CommitOffsets) -> bool:
+    def _owned_in_epoch(self, progress: CurrentAssignment, command: CommitOffsets) -> bool:
         """Whether the member owns all committed partitions, and already did in the given epoch.
 
         The member may have fetched the records before it learned its next epoch.

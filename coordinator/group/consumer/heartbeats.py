@@ -10,7 +10,13 @@ from msgspec.structs import replace
 from coordinator.group.consumer.commands import ConsumerHeartbeat
 from coordinator.group.consumer.config import ConsumerGroupConfig
 from coordinator.group.consumer.draft import Draft
-from coordinator.group.consumer.members import JOINING, LEAVING, LEAVING_TEMPORARILY, ConsumerMember, Progress
+from coordinator.group.consumer.members import (
+    JOINING,
+    LEAVING,
+    LEAVING_TEMPORARILY,
+    ConsumerMember,
+    CurrentAssignment,
+)
 from coordinator.group.formats import storable
 from coordinator.group.topics import KnownTopics
 from coordinator.patterns import compiled
@@ -94,7 +100,7 @@ def _rejoin_static(draft: Draft, old: ConsumerMember, member_id: str) -> Consume
     return new
 
 
-def check_epoch(progress: Progress, command: ConsumerHeartbeat) -> None:
+def check_epoch(progress: CurrentAssignment, command: ConsumerHeartbeat) -> None:
     """Raise KafkaError(FENCED_MEMBER_EPOCH) for a wrong epoch.
 
     A reply may have been lost, so the previous epoch is accepted if the member owns only currently assigned

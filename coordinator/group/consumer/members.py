@@ -59,7 +59,7 @@ class ConsumerMember(msgspec.Struct, frozen=True):
     classic: ClassicMember | None = None
 
 
-class Progress(msgspec.Struct, frozen=True):
+class CurrentAssignment(msgspec.Struct, frozen=True):
     """A member's current assignment.
 
     The member owns `assigned`, and `revoking` until it confirms the revocation. `previous_epoch` is also
@@ -81,14 +81,14 @@ class Progress(msgspec.Struct, frozen=True):
         assigned: PartitionSet,
         revoking: PartitionSet = NOTHING,
         taken: PartitionSet = NOTHING,
-    ) -> Progress:
+    ) -> CurrentAssignment:
         """The member's next state, with the partitions in `taken` newly assigned."""
         usual, before = max(epoch, 0), max(self.epoch, 0)
         kept = (assigned | revoking) - taken
         since = {each: known for each in kept if (known := self.since.get(each, before)) != usual}
-        return Progress(epoch, self.epoch, state, assigned, revoking, since)
+        return CurrentAssignment(epoch, self.epoch, state, assigned, revoking, since)
 
-    def without(self, partitions: PartitionSet) -> Progress:
+    def without(self, partitions: PartitionSet) -> CurrentAssignment:
         """The member's state when it must also revoke these assigned partitions."""
         state = MemberState.UNREVOKED_PARTITIONS
         return self.moved(self.epoch, state, self.assigned - partitions, self.revoking | partitions)

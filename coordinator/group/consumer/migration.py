@@ -26,7 +26,13 @@ from coordinator.group.consumer.draft import FIRST_EPOCH, Draft
 from coordinator.group.consumer.group import ConsumerGroup
 from coordinator.group.consumer.groups import ConsumerGroups, ConsumerGroupWorld
 from coordinator.group.consumer.heartbeats import check_heartbeat, leaves
-from coordinator.group.consumer.members import JOINING, ClassicMember, ConsumerMember, PartitionSet, Progress
+from coordinator.group.consumer.members import (
+    JOINING,
+    ClassicMember,
+    ConsumerMember,
+    CurrentAssignment,
+    PartitionSet,
+)
 from coordinator.group.consumer.records import (
     MemberChange,
     ProgressChange,
@@ -161,7 +167,7 @@ class Migration:
         for member_id, assignment in assignments.items():
             draft.write(TargetChange(group_id, member_id, assignment))
         for member_id, assignment in assignments.items():
-            progress = Progress(generation, generation, assigned=assignment)
+            progress = CurrentAssignment(generation, generation, assigned=assignment)
             draft.write(ProgressChange(group_id, member_id, progress))
         return draft
 

@@ -18,7 +18,7 @@ from typing import assert_never
 
 import msgspec
 
-from coordinator.group.consumer.members import MemberState, PartitionSet, Progress
+from coordinator.group.consumer.members import CurrentAssignment, MemberState, PartitionSet
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 
@@ -31,11 +31,11 @@ class MemberTarget(msgspec.Struct, frozen=True):
 
 
 def reconcile(
-    progress: Progress,
+    progress: CurrentAssignment,
     target: MemberTarget,
     owned: PartitionSet | None,
     is_free: Callable[[TopicIdPartition], bool],
-) -> Progress:
+) -> CurrentAssignment:
     """The member's next state, or `progress` itself if nothing changes.
 
     `owned` has the partitions that the member reports, or None. Raises KafkaError(FENCED_MEMBER_EPOCH) for a
@@ -61,12 +61,12 @@ def reconcile(
 
 
 def _advance(
-    progress: Progress,
+    progress: CurrentAssignment,
     epoch: int,
     target: MemberTarget,
     owned: PartitionSet | None,
     is_free: Callable[[TopicIdPartition], bool],
-) -> Progress:
+) -> CurrentAssignment:
     """Advance a member that has no pending revocation."""
     kept = progress.assigned & target.assignment
     revoking = progress.assigned - kept

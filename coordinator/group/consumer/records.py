@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from coordinator.group.consumer.members import ConsumerMember, PartitionSet, Progress
+from coordinator.group.consumer.members import ConsumerMember, CurrentAssignment, PartitionSet
 
 
 class GroupEpoch(NamedTuple):
@@ -69,7 +69,7 @@ class ProgressChange(msgspec.Struct, frozen=True):
 
     group_id: str
     member_id: str
-    value: Progress | None
+    value: CurrentAssignment | None
 
 
 class RegexChange(msgspec.Struct, frozen=True):

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from enum import StrEnum
 from typing import NamedTuple
 
-from coordinator.group.consumer.members import MemberState, Progress
+from coordinator.group.consumer.members import CurrentAssignment, MemberState
 from coordinator.group.timers import Timers
 
 
@@ -42,7 +42,9 @@ class Timeouts:
         if Due(group_id, member_id, wait) not in self.timers:
             self.expect(group_id, member_id, wait, deadline)
 
-    def expect_revocation(self, group_id: str, member_id: str, progress: Progress, deadline: float) -> None:
+    def expect_revocation(
+        self, group_id: str, member_id: str, progress: CurrentAssignment, deadline: float
+    ) -> None:
         """Update the revocation deadline after a member was reconciled."""
         if progress.state is MemberState.UNREVOKED_PARTITIONS:
             self.expect(group_id, member_id, Wait.REVOKE, deadline)

@@ -18,7 +18,7 @@ from kafkawire.messages import decode_request, encode_response
 from kafkawire.protocol.cluster.api_versions import ApiVersionsResponse
 from kafkawire.protocol.cluster.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 from kraft.server.broker.access import refusals
-from kraft.server.broker.access.declarations import Permission, Whole, on_cluster
+from kraft.server.broker.access.declarations import Permission, WholeRequest, on_cluster
 from kraft.server.broker.access.gate import PermissionGate
 from kraft.server.broker.access.items.cluster import describe_cluster
 from kraft.server.broker.access.permissions import PERMISSIONS
@@ -43,7 +43,9 @@ from metadata.levels import finalized
 _PERMISSIONS: Final[Mapping[ApiKey, Permission]] = {
     **PERMISSIONS,
     # As in Kafka, only those who may change the cluster learn the controllers.
-    ApiKey.DESCRIBE_CLUSTER: Whole((on_cluster(AclOperation.ALTER),), refusals.plain, then=describe_cluster),
+    ApiKey.DESCRIBE_CLUSTER: WholeRequest(
+        (on_cluster(AclOperation.ALTER),), refusals.plain, then=describe_cluster
+    ),
 }
 
 

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple, TypeVar
 from kafkawire.aliases import Buffer
 from kraft.server.stepping.turns import Turns
 from logstore.preparation import MAX_DECOMPRESSED_BYTES, LongPreparation
-from logstore.steps import Aside, LogSteps
+from logstore.steps import BlockingCall, LogSteps
 
 T = TypeVar("T")
 
@@ -70,19 +70,19 @@ class RecordWork:
     async def search(self, steps: LogSteps[T]) -> T:
         """Run a search of a log. Searches that decompress large batches run one at a time."""
         step = await self._turns.finish(_until_aside(steps))
-        if not isinstance(step, Aside):
+        if not isinstance(step, BlockingCall):
             return step
         async with self._large.permits:
             return await self._finish(steps, step)
 
-    async def _finish(self, steps: LogSteps[T], step: Aside[object] | T) -> T:
-        while isinstance(step, Aside):
+    async def _finish(self, steps: LogSteps[T], step: BlockingCall[object] | T) -> T:
+        while isinstance(step, BlockingCall):
             await asyncio.get_running_loop().run_in_executor(_THREADS, step)
             step = await self._turns.finish(_until_aside(steps))
         return step
 
 
-def _until_aside(steps: LogSteps[T]) -> Generator[None, None, Aside[object] | T]:
+def _until_aside(steps: LogSteps[T]) -> Generator[None, None, BlockingCall[object] | T]:
     """Take steps until a step needs a thread, or to the end."""
     while True:
         try:

@@ -30,7 +30,7 @@ from kraft.server.controller.voter_manager import VoterManager
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
-from metadata.autopilot.memory import Memory
+from metadata.autopilot.memory import AutopilotMemory
 from metadata.autopilot.settings import is_engaged
 from metadata.calls import REPLICA_SIZES, SizeReport
 from metadata.controller.commands.autopilot_commands import ReleaseTopic, SetDrain, SetPaused
@@ -53,7 +53,7 @@ class Autopilot:
         self._voters = voters
         self._config = config
         self._clock = clock
-        self._memory: Memory | None = None
+        self._memory: AutopilotMemory | None = None
         self._leadership: Leadership | None = None
         self._brokers: object = None
         self._engaged = asyncio.Event()
@@ -92,7 +92,7 @@ class Autopilot:
             self.rounds = self._new_rounds(self._memory)
             self._engaged.set()
 
-    def _remember(self, memory: Memory, *, is_new_term: bool) -> None:
+    def _remember(self, memory: AutopilotMemory, *, is_new_term: bool) -> None:
         service, now = self._service, self._clock.monotonic()
         if is_new_term:
             has_leader = service.leadership.leader_id is not None
@@ -103,13 +103,13 @@ class Autopilot:
             if self.rounds is not None:
                 self.rounds.observe()
 
-    def _new_memory(self) -> Memory:
+    def _new_memory(self) -> AutopilotMemory:
 
-        memory, self._brokers = Memory(), None
+        memory, self._brokers = AutopilotMemory(), None
         self._remember(memory, is_new_term=True)
         return memory
 
-    def _new_rounds(self, memory: Memory) -> Rounds:
+    def _new_rounds(self, memory: AutopilotMemory) -> Rounds:
 
         return Rounds(self._service, self._voters, self._config, self._clock, self.begun, memory)
 

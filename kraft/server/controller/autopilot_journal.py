@@ -14,7 +14,7 @@ from kafkawire.private.autopilot import PastAction
 from kraft.process.events import Events
 from metadata.autopilot.decide import Plan
 from metadata.autopilot.report import running_move, some_of, why
-from metadata.autopilot.survey import Survey
+from metadata.autopilot.survey import ReplicaCounts
 from metadata.autopilot.votes import VoteChange
 from metadata.controller.commands.autopilot_commands import Move, SteerReply
 from metadata.records import MoveReason
@@ -34,7 +34,7 @@ class Journal:
         self._refusal = ""
         self._events = Events("autopilot")
 
-    def note_decision(self, plan: Plan, survey: Survey) -> list[Move]:
+    def note_decision(self, plan: Plan, survey: ReplicaCounts) -> list[Move]:
         """Log what is new in a decision. Returns the moves that have reached their targets since the last."""
         last, self._last = self._last, plan
         if plan.outage and plan.outage != last.outage:
@@ -100,7 +100,7 @@ class Journal:
         self.history.append(PastAction(self._wall_ms(), text))
 
 
-def _has_arrived(survey: Survey, move: Move) -> bool:
+def _has_arrived(survey: ReplicaCounts, move: Move) -> bool:
     partition = survey.image.topics.partition(move.topic_id.bytes, move.partition)
     return partition is not None and partition.replicas == move.target
 

@@ -20,7 +20,7 @@ from kraft.server.stepping.spread import spread
 from kraft.server.stepping.steps import Steps
 from kraft.server.transport.bug_log import BugLog
 from metadata.autopilot.decide import Plan, decide
-from metadata.autopilot.memory import Memory
+from metadata.autopilot.memory import AutopilotMemory
 from metadata.autopilot.report import describe
 from metadata.autopilot.settings import AutopilotSettings
 from metadata.autopilot.situation import ReplicaSizes, Situation
@@ -50,7 +50,7 @@ class Rounds:
         config: ControllerConfig,
         clock: Clock,
         begun: Counter[str],
-        memory: Memory,
+        memory: AutopilotMemory,
     ) -> None:
         self.sizes: dict[int, ReplicaSizes] = {}
         self.plan = Plan()

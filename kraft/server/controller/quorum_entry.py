@@ -1,4 +1,4 @@
-"""Leads a controller to its dynamic quorum, and says why if the controller gets no seat.
+"""Leads a controller to its dynamic quorum, and says why if the controller does not become a voter.
 
 A controller that knows no leader asks its configured addresses for the voters, and suggests the replies to
 the quorum driver. The addresses are used for nothing else, so they may be outdated while the voters live.
@@ -23,7 +23,7 @@ from kraft.server.quorum.driver import QuorumDriver
 from kraft.server.transport.client.client import MakePeer, Peer
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.handshake import ANY_NODE
-from metadata.calls import WHEREABOUTS
+from metadata.calls import KNOWN_QUORUM
 from metadata.controller.voter_rules import was_removed
 from metadata.levels import KRAFT_VERSION
 from metadata.serde import from_wire
@@ -35,7 +35,7 @@ REPORT_AFTER: Final = 5.0
 """Seconds of searching before the reason is logged."""
 
 
-class Whereabouts(msgspec.Struct, frozen=True):
+class KnownQuorum(msgspec.Struct, frozen=True):
     """A controller's knowledge of its quorum. `voters` is empty until it has found a quorum."""
 
     node_id: int
@@ -56,10 +56,10 @@ class EntrySettings(msgspec.Struct, frozen=True):
     """Whether each node has both roles, as after `--init` and `--join`."""
 
 
-async def whereabouts_of(peer: Peer) -> Whereabouts | None:
+async def known_quorum(peer: Peer) -> KnownQuorum | None:
     """Ask a controller; None if it does not reply, or is of an earlier release."""
     try:
-        return from_wire(Whereabouts, (await peer.call(WHEREABOUTS, None, timeout=CALL_TIMEOUT)).value)
+        return from_wire(KnownQuorum, (await peer.call(KNOWN_QUORUM, None, timeout=CALL_TIMEOUT)).value)
     except (PeerError, KafkaError):
         return None
 
@@ -102,7 +102,7 @@ class QuorumEntry:
                 await self._search()
             elif leader_id is not None:
                 self._driver.suggest(self._strays() if leader_id == self._driver.node_id else {})
-                self._seek_seat(leader_id)
+                self._ask_to_vote(leader_id)
             lacked_leader = leader_id is None
             await asyncio.sleep(CHECK_INTERVAL)
 
@@ -121,7 +121,7 @@ class QuorumEntry:
         is_linked = leader_id == self._driver.node_id or leader_id in self._links.connected()
         return leader_id if is_linked else None
 
-    def _seek_seat(self, leader_id: int) -> None:
+    def _ask_to_vote(self, leader_id: int) -> None:
         own, marks = self._driver.own, self._service.image.controller_marks
         is_removed = not self._driver.is_voter and was_removed(marks, own.node_id, own.directory_id)
         if is_removed and not self._knows_removal:
@@ -147,7 +147,7 @@ class QuorumEntry:
                     async with asyncio.timeout(ASK_INTERVAL):
                         await connected.wait()
                 connected.clear()
-                replies = await asyncio.gather(*map(whereabouts_of, peers))
+                replies = await asyncio.gather(*map(known_quorum, peers))
                 found = [(peer, each) for peer, each in zip(peers, replies, strict=True) if each is not None]
                 if found and self._leader_id() is None:
                     self._driver.suggest(_hints(found))
@@ -155,7 +155,7 @@ class QuorumEntry:
                     self._report(peers, [each for _, each in found])
         self._logged = ""
 
-    def _report(self, peers: Sequence[Peer], found: Sequence[Whereabouts]) -> None:
+    def _report(self, peers: Sequence[Peer], found: Sequence[KnownQuorum]) -> None:
         known = [each for each in found if each.voters and each.node_id != self._driver.node_id]
         if not known:
             states = (str(peer.last_error or "{}:{} knows no quorum".format(*peer.address)) for peer in peers)
@@ -181,7 +181,7 @@ class QuorumEntry:
             self._events.warning("quorum.not_joined", reason=reason, advice=advice)
 
 
-def _hints(found: Sequence[tuple[Peer, Whereabouts]]) -> dict[int, tuple[str, int]]:
+def _hints(found: Sequence[tuple[Peer, KnownQuorum]]) -> dict[int, tuple[str, int]]:
     """The addresses to try. Those from a controller with a leader win, and those that have just worked."""
     hints: dict[int, tuple[str, int]] = {}
     for _, each in sorted(found, key=lambda pair: pair[1].leader_id is not None):

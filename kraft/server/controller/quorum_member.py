@@ -16,9 +16,9 @@ from kraft.server.controller.autopilot import Autopilot
 from kraft.server.controller.controller_levels import ControllerLevels
 from kraft.server.controller.endpoints import ControllerEndpoints
 from kraft.server.controller.quorum_description import QuorumDescriber
-from kraft.server.controller.quorum_entry import EntrySettings, QuorumEntry, Whereabouts
+from kraft.server.controller.quorum_entry import EntrySettings, QuorumEntry, KnownQuorum
 from kraft.server.controller.quorum_links import TransportLinks
-from kraft.server.controller.quorum_watch import QuorumSight, QuorumWatch
+from kraft.server.controller.quorum_watch import QuorumView, QuorumWatch
 from kraft.server.controller.service import ControllerService
 from kraft.server.controller.stranded_brokers import STRANDED, StrandedBrokers
 from kraft.server.controller.voter_manager import VoterManager
@@ -35,7 +35,7 @@ from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
 from logstore.disk.storage import Storage
-from metadata.calls import QUORUM_VOTERS, WHEREABOUTS, QuorumDescription
+from metadata.calls import KNOWN_QUORUM, QUORUM_VOTERS, QuorumDescription
 from metadata.controller.decision import ControllerConfig
 from metadata.controller.settings.cluster_version import ControllerSupport
 from metadata.levels import Level, allows
@@ -156,15 +156,15 @@ class QuorumMember:
         self.voters.register(handlers)
         self.autopilot.register(handlers)
         handlers.handle(QUORUM_VOTERS, self._list_controllers)
-        handlers.handle(WHEREABOUTS, lambda _link, _value: CallResult(to_wire(self.whereabouts())))
+        handlers.handle(KNOWN_QUORUM, lambda _link, _value: CallResult(to_wire(self.known_quorum())))
 
     def _list_controllers(self, _link: Link, _value: object) -> CallResult:
         return CallResult(_as_rows({self.driver.node_id: self.driver.own.address} | self.voter_addresses))
 
-    def whereabouts(self) -> Whereabouts:
+    def known_quorum(self) -> KnownQuorum:
         """This controller's knowledge of its quorum."""
         driver, leader_id = self.driver, self.driver.status().leader_id
-        return Whereabouts(
+        return KnownQuorum(
             driver.node_id, self.voter_addresses, driver.voters.is_dynamic, leader_id, self.service.origin
         )
 
@@ -230,7 +230,7 @@ class QuorumMember:
         self._cancel_timer()
         now = self._clock.monotonic()
         driver, links = self.driver, self.links
-        sight = QuorumSight(
+        view = QuorumView(
             leader_id=driver.leadership.leader_id,
             connected=links.connected(),
             heard=links.heard,
@@ -239,7 +239,7 @@ class QuorumMember:
             voters=driver.voters.ids,
             is_dynamic=driver.voters.is_dynamic,
         )
-        self._watch.check(sight, now)
+        self._watch.check(view, now)
         links.heard.clear()
         if self.driver.next_deadline <= now:
             self.driver.tick()

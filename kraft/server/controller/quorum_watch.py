@@ -16,7 +16,7 @@ REPEAT_AFTER = 10.0
 """Seconds before another reason for the same loss is logged."""
 
 
-class QuorumSight(NamedTuple):
+class QuorumView(NamedTuple):
     """A controller's view of its quorum. `heard` has the peers that sent a message since the last check."""
 
     leader_id: int | None
@@ -39,33 +39,33 @@ class QuorumWatch:
         self._logged: tuple[str, float] | None = None
         self._events = Events("quorum")
 
-    def check(self, sight: QuorumSight, now: float) -> None:
+    def check(self, view: QuorumView, now: float) -> None:
         """Log a change of the quorum's state."""
         was_paused, self._checked_at = now - self._checked_at >= REPORT_AFTER, now
-        voters = self._config.voters if sight.voters is None else sight.voters
+        voters = self._config.voters if view.voters is None else view.voters
         self._heard_at = {
-            peer: now if peer in sight.heard else self._heard_at.get(peer, -math.inf)
+            peer: now if peer in view.heard else self._heard_at.get(peer, -math.inf)
             for peer in voters
             if peer != self._config.node_id
         }
-        leader = sight.leader_id
-        follows = leader in sight.connected and leader not in sight.refused
-        if leader == self._config.node_id or (follows and leader in sight.heard):
+        leader = view.leader_id
+        follows = leader in view.connected and leader not in view.refused
+        if leader == self._config.node_id or (follows and leader in view.heard):
             if self._logged is not None:
                 self._events.info("quorum.found", leader=leader)
             self._logged, self._leader_seen_at = None, now
         elif follows and was_paused:  # the leader's messages may be unread
             self._leader_seen_at = now
         elif voters and now - self._leader_seen_at >= REPORT_AFTER:
-            self._report(sight, voters, now)
+            self._report(view, voters, now)
 
-    def _report(self, sight: QuorumSight, voters: Sequence[int], now: float) -> None:
-        reason = self._reason(sight, now)
+    def _report(self, view: QuorumView, voters: Sequence[int], now: float) -> None:
+        reason = self._reason(view, now)
         if self._logged is None or (reason != self._logged[0] and now - self._logged[1] >= REPEAT_AFTER):
             self._logged = reason, now
-            reachable = sum(each == self._config.node_id or each in sight.connected for each in voters)
+            reachable = sum(each == self._config.node_id or each in view.connected for each in voters)
             needed = len(voters) // 2 + 1
-            key = "controller.quorum.bootstrap.servers" if sight.is_dynamic else "controller.quorum.voters"
+            key = "controller.quorum.bootstrap.servers" if view.is_dynamic else "controller.quorum.voters"
             moved = f"Start the voters. If their addresses have changed, set {key} to the new addresses."
             self._events.warning(
                 "quorum.missing",
@@ -76,14 +76,14 @@ class QuorumWatch:
                 advice=moved if reachable < needed else "Read the logs of the other voters.",
             )
 
-    def _reason(self, sight: QuorumSight, now: float) -> str:
-        if sight.disk_stalled:
+    def _reason(self, view: QuorumView, now: float) -> str:
+        if view.disk_stalled:
             return "a write to this controller's disk does not finish"
         states: dict[str, list[int]] = {}
         for peer in self._heard_at:
-            if peer in sight.refused:
+            if peer in view.refused:
                 state = "in another quorum"
-            elif peer not in sight.connected:
+            elif peer not in view.connected:
                 state = "not reachable"
             elif now - self._heard_at[peer] >= REPORT_AFTER:
                 state = "connected but silent (hangs, cannot connect to this controller, or refuses it)"

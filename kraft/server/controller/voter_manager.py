@@ -30,14 +30,14 @@ from metadata.calls import ADD_VOTER, REMOVE_VOTER, UNREGISTER_CONTROLLER, Voter
 from metadata.controller import voter_rules
 from metadata.controller.commands.feature_commands import FeatureUpdate, UpdateFeatures
 from metadata.controller.commands.voter_commands import MarkController
-from metadata.controller.voter_rules import Promote, SeatRepair, Vacate
+from metadata.controller.voter_rules import Promote, RemoveLostVoter, VoterRepair
 from metadata.levels import CLUSTER_VERSION, KRAFT_VERSION, Level, allows, require
 from metadata.records import ControllerMark, ControllerMarkRecord
 from metadata.roster import Roster, RosterEntry
 from metadata.serde import from_wire
 
 APPLY: Final = "quorum.apply"
-"""The notification by which a learner with `controller.quorum.auto.join.enable` asks for a seat."""
+"""The notification by which a learner with `controller.quorum.auto.join.enable` asks to become a voter."""
 APPLICATION_LASTS: Final = 3.0
 TIMEOUT: Final = 10.0
 """Seconds that a change may wait and take, unless its caller says otherwise."""
@@ -52,7 +52,7 @@ _Step = Callable[[], Awaitable[None]]
 
 
 class VoterManager:
-    """The voters' seats. With `is_standalone`, a fixed quorum of one becomes dynamic."""
+    """Adds and removes voters. With `is_standalone`, a fixed quorum of one becomes dynamic."""
 
     def __init__(
         self,
@@ -265,11 +265,11 @@ class VoterManager:
         if not self._driver.voters.is_dynamic:
             await self._commit(self._driver.make_dynamic)
 
-    async def _repair(self, repair: SeatRepair) -> None:
+    async def _repair(self, repair: VoterRepair) -> None:
         match repair:
             case Promote(learner):
                 await self._promote(learner)
-            case Vacate(voter):
+            case RemoveLostVoter(voter):
                 await self._demote(voter)
                 self._events.info("quorum.seat_vacated", controller=voter.node_id)
             case ControllerMarkRecord():
@@ -283,7 +283,7 @@ class VoterManager:
         self._applied_at = recent | {link.peer_id: now}
 
     def _applicants(self) -> list[int]:
-        """The learners that ask for a seat. The autopilot would take their seats away again."""
+        """The learners that ask to become voters. The autopilot would remove those voters again."""
         if autopilot.is_enabled(self._service.image):
             return []
         now = self._monotonic()

@@ -51,13 +51,13 @@ class Silent(msgspec.Struct, frozen=True):
     reason: str
 
 
-class Found(msgspec.Struct, frozen=True):
+class NoClusterYet(msgspec.Struct, frozen=True):
     """The cluster does not exist yet, and this node is the one to found it."""
 
 
 def verdict(
     token: JoinToken, attempt: str, answers: Mapping[Address, Answer | Silent], *, is_replica: bool
-) -> Found | Refused | Deferred:
+) -> NoClusterYet | Refused | Deferred:
     """Judge a round without a grant. `is_replica` stands for `--init --join`, the line of a deployment.
 
     A replica founds only if all addresses of the token answer that they have no cluster. A silent address
@@ -73,7 +73,7 @@ def verdict(
     ):
         if len(set(answers.values())) < len(answers):
             return Deferred("two addresses of the join token lead to the same node")
-        return Found()
+        return NoClusterYet()
     others = {address: each for address, each in answers.items() if each != Waiting(attempt)}
     if not others:
         return Refused(
@@ -94,7 +94,7 @@ def _state(answer: Answer | Silent) -> str:
 
 async def apply(
     token: JoinToken, application: Application, network: NetworkConfig, *, is_replica: bool
-) -> Granted | Found:
+) -> Granted | NoClusterYet:
     """Ask until there is a result. Raises JoinError."""
     await check_ports(network)
     logged_at = -math.inf
@@ -104,7 +104,7 @@ async def apply(
             if isinstance(answers, Granted):
                 return answers
             result = verdict(token, application.attempt, answers, is_replica=is_replica)
-            if isinstance(result, Found):
+            if isinstance(result, NoClusterYet):
                 return result
             if isinstance(result, Refused):
                 raise JoinError(f"cannot join: {result.reason}")

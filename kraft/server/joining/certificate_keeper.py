@@ -14,7 +14,7 @@ from typing import Final, Protocol, TypeVar
 
 from kraft.credentials.certificate_folder import CertificateFolder, CertificateFolderError
 from kraft.credentials.certificates import Validity
-from kraft.credentials.shared_authority import Authority, Progress, SharedAuthority, Version
+from kraft.credentials.shared_authority import Authority, RolloverProgress, SharedAuthority, Version
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.config import Address, NodeConfig
@@ -34,7 +34,7 @@ PATIENCE: Final = 10.0
 _FAILURES: Final = (JoinError, CertificateFolderError, OSError)
 
 
-class Members(Protocol):
+class KnownNodes(Protocol):
     """The cluster, as far as this node knows it."""
 
     @property
@@ -55,12 +55,12 @@ class Members(Protocol):
 class CertificateKeeper:
     """Checks the files until cancelled. A failure is logged once, and never stops the node."""
 
-    def __init__(self, config: NodeConfig, members: Members, clock: Clock) -> None:
+    def __init__(self, config: NodeConfig, members: KnownNodes, clock: Clock) -> None:
         self._config = config
         self._members = members
         self._clock = clock
         self._files = SecureFiles(config.metadata_dir)
-        self._progress = Progress()
+        self._progress = RolloverProgress()
         self._obstacle = "is starting."
         self._changed_at = self._served_at = self._free_at = clock.monotonic()
         self._level: set[Address] = set()
@@ -154,7 +154,7 @@ class CertificateKeeper:
         if progress.version != self._progress.version:
             self._note_progress(progress)
 
-    def _note_progress(self, progress: Progress) -> None:
+    def _note_progress(self, progress: RolloverProgress) -> None:
         self._progress, self._level = progress, set()
         self._changed_at = self._free_at = self._clock.monotonic()
         due = datetime.fromtimestamp(progress.due, UTC).isoformat() if progress.next_step else "-"
@@ -181,7 +181,7 @@ class CertificateKeeper:
         return problem is not None and problem != before
 
 
-def _read_progress(folder: CertificateFolder) -> tuple[Progress, str]:
+def _read_progress(folder: CertificateFolder) -> tuple[RolloverProgress, str]:
     progress = SharedAuthority(folder).progress()
     if (chain := folder.next_chain()) and not Validity.of(chain).covers(folder.now):
         return progress, "finds the new authority out of date. Check the clocks, or start the rollover again."

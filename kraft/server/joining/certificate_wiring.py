@@ -47,7 +47,7 @@ def keep_certificates(
 
 
 class _Members:
-    """The `Members` of a running node."""
+    """The `KnownNodes` of a running node."""
 
     def __init__(
         self,

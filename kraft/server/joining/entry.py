@@ -19,7 +19,7 @@ from kraft.server.config import Address, ConfigError, NodeConfig
 from kraft.server.config.start import JOIN_VARIABLE, Start, StartFlags
 from kraft.server.config.values import parse_address
 from kraft.server.data_directories import check_stays_secure, derived_cluster_id, locked_directories
-from kraft.server.joining.applicant import Found, apply, check_ports
+from kraft.server.joining.applicant import NoClusterYet, apply, check_ports
 from kraft.server.joining.errors import JoinError
 from kraft.server.joining.exchange import Application, Granted, fingerprints
 from kraft.server.joining.former_cluster import check_nobody_calls
@@ -215,7 +215,7 @@ def _first_start(start: Start) -> MembershipFile:
         config.network.advertised_node_listener, secrets.token_hex(16), wanted, has_data=owner is not None
     )
     result = asyncio.run(apply(token, application, config.network, is_replica=start.flags.init))
-    if isinstance(result, Found):
+    if isinstance(result, NoClusterYet):
         return _found(start, config, draft, owner)
     return _join(start, draft, token, result)
 

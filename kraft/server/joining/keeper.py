@@ -45,7 +45,7 @@ CHECK_INTERVAL: Final = 10.0
 _CONTROLLER_TIMEOUT: Final = 5.0
 
 
-class Keeper:
+class MembershipKeeper:
     """The part of a node that has founded or joined its cluster. The constructor raises JoinError."""
 
     def __init__(

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 NameFamily = Literal["strimzi", "confluent"]
 
 
-class Spelling(msgspec.Struct, frozen=True):
+class MetricNames(msgspec.Struct, frozen=True):
     """A metric's name and label names in one family."""
 
     name: str
@@ -26,18 +26,18 @@ class Spelling(msgspec.Struct, frozen=True):
 class MetricSpec(msgspec.Struct, frozen=True):
     """A metric of the catalogue."""
 
-    strimzi: Spelling
-    confluent: Spelling
+    strimzi: MetricNames
+    confluent: MetricNames
     doc: str
 
-    def spelling(self, family: NameFamily) -> Spelling:
+    def spelling(self, family: NameFamily) -> MetricNames:
         """The metric's names in a family."""
         return self.strimzi if family == "strimzi" else self.confluent
 
 
 def plain(name: str, doc: str, *labels: str) -> MetricSpec:
     """A metric with one name in both families. The name of a counter ends in `_total`."""
-    spelling = Spelling(name, "counter" if name.endswith("_total") else "gauge", labels)
+    spelling = MetricNames(name, "counter" if name.endswith("_total") else "gauge", labels)
     return MetricSpec(spelling, spelling, doc)
 
 
@@ -47,7 +47,7 @@ def mbean(path: str, doc: str, *labels: str, confluent_suffix: str = "") -> Metr
     metric = plain(re.sub("percent$", "_percent", re.sub("persec$", "_total", name)), doc, *labels)
     is_meter = metric.strimzi.type == "counter"
     return replace(
-        metric, confluent=Spelling(name + confluent_suffix, "untyped" if is_meter else "gauge", labels)
+        metric, confluent=MetricNames(name + confluent_suffix, "untyped" if is_meter else "gauge", labels)
     )
 
 
@@ -57,8 +57,10 @@ def socket_server(strimzi: str, confluent: str, doc: str, *labels: str) -> Metri
     is_total = strimzi.endswith("_total")
     snake_case = tuple(re.sub("(?=[A-Z])", "_", label).lower() for label in labels)
     return MetricSpec(
-        Spelling(f"kafka_server_socket_server_metrics_{strimzi}", "counter" if is_total else "gauge", labels),
-        Spelling(
+        MetricNames(
+            f"kafka_server_socket_server_metrics_{strimzi}", "counter" if is_total else "gauge", labels
+        ),
+        MetricNames(
             f"kafka_server_socketservermetrics_{confluent}", "untyped" if is_total else "gauge", snake_case
         ),
         doc,

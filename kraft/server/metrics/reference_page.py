@@ -6,7 +6,7 @@ import inspect
 import sys
 
 from kraft.server.metrics.catalogue import SECTIONS, metrics_of
-from kraft.server.metrics.naming import MetricSpec, Spelling
+from kraft.server.metrics.naming import MetricNames, MetricSpec
 
 _INTRODUCTION = """\
 # Metrics
@@ -34,7 +34,7 @@ def _row(metric: MetricSpec) -> str:
     return f"| {_series(metric.strimzi)} | {metric.strimzi.type} | {metric.doc} | {other} |\n"
 
 
-def _series(spelling: Spelling) -> str:
+def _series(spelling: MetricNames) -> str:
     return f"`{spelling.name}{{{', '.join(spelling.labels)}}}`" if spelling.labels else f"`{spelling.name}`"
 
 

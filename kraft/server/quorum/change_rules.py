@@ -19,7 +19,7 @@ from kraft.server.quorum.voter_set import Voter, VoterSet
 MAX_VOTERS = 9
 
 
-class Situation(msgspec.Struct, frozen=True):
+class LeaderView(msgspec.Struct, frozen=True):
     """The leader's view of its quorum."""
 
     voters: VoterSet
@@ -29,7 +29,7 @@ class Situation(msgspec.Struct, frozen=True):
     """Whether a live voter may not have replied to this leader yet."""
 
 
-def adding(situation: Situation, node_id: int, directory_id: UUID) -> VoterSet:
+def adding(situation: LeaderView, node_id: int, directory_id: UUID) -> VoterSet:
     """The set with a learner that has caught up."""
     voters = _dynamic(situation)
     if (known := voters.get(node_id)) is not None:
@@ -49,7 +49,7 @@ def adding(situation: Situation, node_id: int, directory_id: UUID) -> VoterSet:
     return _with_live_majority(situation, voters.with_voter(learner), f"Adding controller {node_id}")
 
 
-def removing(situation: Situation, node_id: int, directory_id: UUID) -> VoterSet:
+def removing(situation: LeaderView, node_id: int, directory_id: UUID) -> VoterSet:
     """The set without one voter."""
     voters = _dynamic(situation)
     known = voters.get(node_id)
@@ -66,7 +66,7 @@ def removing(situation: Situation, node_id: int, directory_id: UUID) -> VoterSet
     return _with_live_majority(situation, voters.without(node_id), f"Removing controller {node_id}")
 
 
-def made_dynamic(situation: Situation) -> VoterSet:
+def made_dynamic(situation: LeaderView) -> VoterSet:
     """The fixed voters, with their directory ids and addresses."""
     if situation.voters.is_dynamic:
         return situation.voters
@@ -79,7 +79,7 @@ def made_dynamic(situation: Situation) -> VoterSet:
     return VoterSet.dynamic(situation.live[node_id] for node_id in ids)
 
 
-def _dynamic(situation: Situation) -> VoterSet:
+def _dynamic(situation: LeaderView) -> VoterSet:
     if not situation.voters.is_dynamic:
         raise KafkaError(
             ErrorCode.UNSUPPORTED_VERSION, "The voters of this quorum are fixed. Raise kraft.version to 1."
@@ -87,7 +87,7 @@ def _dynamic(situation: Situation) -> VoterSet:
     return situation.voters
 
 
-def _with_live_majority(situation: Situation, voters: VoterSet, change: str) -> VoterSet:
+def _with_live_majority(situation: LeaderView, voters: VoterSet, change: str) -> VoterSet:
     live = {node_id for node_id, member in situation.live.items() if guard.is_voter(voters, member)}
     if len(live) < voters.majority:
         raise KafkaError(

@@ -39,7 +39,7 @@ from kraft.server.quorum.raft.guarded import GuardedTransport
 from kraft.server.quorum.raft.heartbeats import QuorumHeartbeats
 from kraft.server.quorum.raft.histories import Histories, own_commitment
 from kraft.server.quorum.raft.messages import MalformedMessageError, parse, parse_commitment
-from kraft.server.quorum.raft.peers import PLAIN, Envelope, RaftPeers
+from kraft.server.quorum.raft.peers import PLAIN, RaftPeers, SenderClaims
 from kraft.server.quorum.raft.raft import Raft
 from kraft.server.quorum.raft.reception import Incoming, Reception
 from kraft.server.quorum.status import Counters, QuorumStatus, VoterStatus, reachable_leader
@@ -342,7 +342,7 @@ class QuorumDriver:
                 self.counters.refused_messages += 1
                 return
             if introduction is not None:
-                envelope = Envelope(introduction, stamp[0] is not None, stamp[2])
+                envelope = SenderClaims(introduction, stamp[0] is not None, stamp[2])
         now = self._clock()
         is_busy = self._inside or self._stopped or self._proposals.has_queued or self._compaction.installs
         members = self._members
@@ -436,7 +436,7 @@ class QuorumDriver:
         while self._notices:
             self._notices.popleft()()
 
-    def _received(self, peer: int, message: RaftMessage, envelope: Envelope) -> None:
+    def _received(self, peer: int, message: RaftMessage, envelope: SenderClaims) -> None:
         members, now = self._members, self._now
         is_blank = self._journal.last_index == 1 and not self._compaction.installs
         try:

@@ -7,7 +7,7 @@ A voter therefore stores the ids of the fixed voters, and the origin of its log,
 Every message carries both as its stamp: `[voters, origin, whether the origin is committed]`.
 
 In a dynamic quorum the log has the voters, and the stamp has None in their place. Each message then also
-introduces its sender: `[generation, directory id, host, port]`, and has a `Commitment`. A fixed voter
+introduces its sender: `[generation, directory id, host, port]`, and has a `CommittedEntry`. A fixed voter
 introduces itself only to peers that have done so, which keeps the messages of a fixed quorum as earlier
 releases know them.
 """
@@ -24,7 +24,7 @@ from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.links import QuorumLinks, RaftMessage
 from kraft.server.quorum.members import Members
 from kraft.server.quorum.raft import guard
-from kraft.server.quorum.raft.messages import Commitment, introduction_of
+from kraft.server.quorum.raft.messages import CommittedEntry, introduction_of
 from kraft.server.quorum.storage.journal import Journal, QuorumIdentity, Seat
 from kraft.server.quorum.storage.stored import QuorumStore
 from kraft.server.quorum.voter_set import VoterSet
@@ -241,7 +241,7 @@ class IdentityKeeper:
 
 
 def stamped_sender(
-    links: QuorumLinks, keeper: IdentityKeeper, members: Members, commitment: Callable[[], Commitment]
+    links: QuorumLinks, keeper: IdentityKeeper, members: Members, commitment: Callable[[], CommittedEntry]
 ) -> Callable[[int, RaftMessage], bool]:
     """`links.send`, with the keeper's stamp on each message, and with an introduction where one is due."""
 

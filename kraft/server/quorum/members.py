@@ -61,12 +61,12 @@ class Members:
         self.is_voter = guard.is_voter(voters, own)
         self.other_voters = tuple(peer for peer in voters.ids if peer != own.node_id)
         self.is_alone = self.is_voter and not self.other_voters
-        seated = {peer: member for peer, member in heard.items() if guard.is_voter(voters, member)}
-        self.counted = tuple(peer for peer in self.other_voters if peer in seated or peer not in heard)
+        voting = {peer: member for peer, member in heard.items() if guard.is_voter(voters, member)}
+        self.counted = tuple(peer for peer in self.other_voters if peer in voting or peer not in heard)
         self.learners = tuple(peer for peer in heard if peer not in self.counted and voters.is_dynamic)
         self.moved = tuple(
             member
-            for member in (*([own] if self.is_voter else ()), *seated.values())
+            for member in (*([own] if self.is_voter else ()), *voting.values())
             if voters.is_dynamic and member.port and voters.get(member.node_id) not in (member, None)
         )
         stored = {each.node_id: each.address for each in (*voters.former, *voters.voters) if each.port}

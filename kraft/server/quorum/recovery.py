@@ -15,9 +15,9 @@ from kraft.server.quorum.change_rules import MAX_VOTERS
 from kraft.server.quorum.commands import NO_OP, decode_batch, encode_voters_entry
 from kraft.server.quorum.members import Address
 from kraft.server.quorum.raft import guard
-from kraft.server.quorum.storage.inspection import Findings, inspect
+from kraft.server.quorum.storage.inspection import IntactContents, inspect
 from kraft.server.quorum.storage.journal import Journal, QuorumIdentity, Seat, Vote
-from kraft.server.quorum.storage.repair import Contents, replace_files
+from kraft.server.quorum.storage.repair import QuorumContents, replace_files
 from kraft.server.quorum.voter_set import NO_DIRECTORY, Voter, VoterSet
 from logstore.disk.storage import Storage
 
@@ -29,7 +29,7 @@ class RecoveryError(Exception):
 class RecoveryPlan(msgspec.Struct, frozen=True):
     """A survivor's log, and the voters that a recovery drops."""
 
-    findings: Findings
+    findings: IntactContents
     survivor: Voter
     voters: VoterSet
     """The newest voters that the survivor knows. Fixed voters have their configured addresses."""
@@ -84,7 +84,7 @@ def plan_recovery(
     return plan
 
 
-def _next_offset(findings: Findings) -> int:
+def _next_offset(findings: IntactContents) -> int:
     snapshot = findings.snapshot
     covered, offset = (0, 0) if snapshot is None else (snapshot.id.last_index, snapshot.next_offset)
     for command, index, term in findings.entries:
@@ -106,7 +106,7 @@ def recover(storage: Storage, directory: str, plan: RecoveryPlan, now_ms: int) -
     term = max(plan.last_term, 0 if findings.vote is None else findings.vote.term) + 1
     voters = VoterSet.dynamic([survivor], (*plan.voters.former[-MAX_VOTERS:], *plan.dropped))
     added = [(NO_OP, plan.last_index + 1, term), (encode_voters_entry(voters), plan.last_index + 2, term)]
-    contents = Contents(
+    contents = QuorumContents(
         Vote(term, survivor.node_id),
         QuorumIdentity((), identity.origin, Seat(survivor.directory_id, generation, is_only_voter=True)),
         findings.snapshot,

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from kafkawire.access.authorizer import Authorizer, parse_super_users
 from kafkawire.access.index import NO_ACLS
-from kraft.server.security.audit import Action, AuditLog, Caller
+from kraft.server.security.audit import AuditedAction, AuditedCaller, AuditLog
 from metadata.configs.types import ConfigValue
 from metadata.image import EMPTY_IMAGE, MetadataImage
 
@@ -46,7 +46,7 @@ class AccessControl:
             current = self._current = Authorizer(image.acls, current.super_users, current.allow_everyone)
         return current
 
-    def allows(self, caller: Caller, action: Action, change: str | None = None) -> bool:
+    def allows(self, caller: AuditedCaller, action: AuditedAction, change: str | None = None) -> bool:
         """Decide, and record the decision. `change` describes a change for the audit log."""
         if not self.enabled:
             return True
@@ -54,6 +54,6 @@ class AccessControl:
         self.audit.decided(caller, action, verdict, change)
         return verdict.allowed
 
-    def would_allow(self, principal: str, host: str, action: Action) -> bool:
+    def would_allow(self, principal: str, host: str, action: AuditedAction) -> bool:
         """Decide without a record, for lists that leave out what a principal may not see."""
         return not self.enabled or self.authorizer().decide(principal, host, *action).allowed

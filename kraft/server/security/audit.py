@@ -38,7 +38,7 @@ class Category(Enum):
     WRITES = "writes"
 
 
-class Caller(NamedTuple):
+class AuditedCaller(NamedTuple):
     """Who asks, from where, and for what. `request` is the name of an API, or an HTTP method and path."""
 
     principal: str
@@ -48,7 +48,7 @@ class Caller(NamedTuple):
     client_id: str = ""
 
 
-class Action(NamedTuple):
+class AuditedAction(NamedTuple):
     """An operation on a resource."""
 
     operation: AclOperation
@@ -97,7 +97,9 @@ class AuditLog:
             )
             _EVENTS.warning("audit.login_failed", **texts)
 
-    def decided(self, caller: Caller, action: Action, verdict: Verdict, change: str | None = None) -> None:
+    def decided(
+        self, caller: AuditedCaller, action: AuditedAction, verdict: Verdict, change: str | None = None
+    ) -> None:
         """Record a decision. `change` describes the change that the caller asks for; None for other requests.
 
         Every allowed change gets a line. Other decisions get one line in each period.
@@ -128,7 +130,7 @@ class AuditLog:
         else:
             _EVENTS.info("audit.allowed", **texts)
 
-    def changed(self, caller: Caller, change: str) -> None:
+    def changed(self, caller: AuditedCaller, change: str) -> None:
         """Record a change that needs no ACL, such as one of the caller's own delegation tokens."""
         if self._admits(Category.CHANGES, caller.principal, caller.request):
             texts = _safe(
@@ -188,7 +190,7 @@ def rule_text(acl: Acl) -> str:
     )
 
 
-def _category(action: Action, verdict: Verdict, change: str | None) -> Category:
+def _category(action: AuditedAction, verdict: Verdict, change: str | None) -> Category:
     if not verdict.allowed:
         return Category.DENIALS
     if change is not None:

@@ -20,10 +20,10 @@ from kafkawire.access.acls import CLUSTER_NAME, AclOperation, ResourceType
 from kraft.process.clock import Clock
 from kraft.server.config import SecurityProtocol
 from kraft.server.security.access_control import AccessControl
-from kraft.server.security.audit import Action, Caller
+from kraft.server.security.audit import AuditedAction, AuditedCaller
 from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.security.sasl.derivations import TooManyLoginsError
-from kraft.server.security.sasl.steps import Identity, Refused
+from kraft.server.security.sasl.steps import LoginIdentity, LoginRefused
 from kraft.server.security.tls.clients import RefusedClientError, certificate_user
 from kraft.server.security.tls.node_tls import NodeTls
 from metadata.image import MetadataImage
@@ -36,7 +36,7 @@ MAX_PER_ADDRESS: Final = 8
 MAX_CHECKS: Final = 32
 """Logins of all addresses that are being checked. HTTP callers must leave room for Kafka's clients."""
 
-_DESCRIBE_CLUSTER: Final = Action(AclOperation.DESCRIBE, ResourceType.CLUSTER, CLUSTER_NAME)
+_DESCRIBE_CLUSTER: Final = AuditedAction(AclOperation.DESCRIBE, ResourceType.CLUSTER, CLUSTER_NAME)
 _CHALLENGE: Final = {"WWW-Authenticate": 'Basic realm="kraft-node", charset="UTF-8"'}
 _LOG_IN: Final = "Log in: send a user and password (Basic), a token (Bearer) or a client certificate.\n"
 _CERTIFICATE: Final = "certificate"
@@ -45,7 +45,7 @@ _CERTIFICATE: Final = "certificate"
 class _Remembered(NamedTuple):
     """A login, the SCRAM credentials that it was checked against, and its end in monotonic seconds."""
 
-    identity: Identity
+    identity: LoginIdentity
     credentials: object
     until: float
 
@@ -78,13 +78,15 @@ class HttpLogins:
         """Raise status 401, 403 or 429 unless the caller logs in and has the permission."""
         host, port, *_ = request.get_extra_info("peername") or ("", 0)
         identity = await self._log_in(request, (host, port))
-        caller = Caller(identity.principal, (host, port), self._listener, f"{request.method} {request.path}")
+        caller = AuditedCaller(
+            identity.principal, (host, port), self._listener, f"{request.method} {request.path}"
+        )
         if not self._control.allows(caller, _DESCRIBE_CLUSTER):
             raise web.HTTPForbidden(
                 text=f"{identity.principal} needs the permission DESCRIBE on the cluster.\n"
             )
 
-    async def _log_in(self, request: web.Request, address: tuple[str, int]) -> Identity:
+    async def _log_in(self, request: web.Request, address: tuple[str, int]) -> LoginIdentity:
         # Before the look at remembered logins, which would otherwise confirm a guess without a delay.
         if self._by_address[address[0]] >= MAX_PER_ADDRESS:
             raise _busy()
@@ -101,11 +103,11 @@ class HttpLogins:
         self._by_address[address[0]] += 1
         try:
             verdict = await self._check_if_room(scheme, proof, closed)
-            if isinstance(verdict, Identity):
+            if isinstance(verdict, LoginIdentity):
                 self._remember(digest, verdict)
                 self._control.audit.logged_in(verdict.principal, address, self._listener, scheme)
                 return verdict
-            refusal = verdict or Refused("too many logins wait for their check")
+            refusal = verdict or LoginRefused("too many logins wait for their check")
             self._control.audit.login_failed(address, self._listener, scheme, refusal.reason, refusal.user)
             await asyncio.sleep(refuse_at - self._now())
         finally:
@@ -132,21 +134,23 @@ class HttpLogins:
         user = is_login and connection and certificate_user(connection, self._tls.serving(self._listener))
         return (_CERTIFICATE, user.encode()) if user else ("none", b"")
 
-    def _recall(self, digest: bytes) -> Identity | None:
+    def _recall(self, digest: bytes) -> LoginIdentity | None:
         known = self._remembered.get(digest)
         if known is None or known.until <= self._now():
             return None
         is_current = known.identity.credential is None or known.credentials is self._image().scram_credentials
         return known.identity if is_current and self._authenticator.is_valid(known.identity) else None
 
-    def _remember(self, digest: bytes, identity: Identity) -> None:
+    def _remember(self, digest: bytes, identity: LoginIdentity) -> None:
         self._remembered.pop(digest, None)
         until = self._now() + REMEMBER_SECONDS
         self._remembered[digest] = _Remembered(identity, self._image().scram_credentials, until)
         if len(self._remembered) > MAX_REMEMBERED:
             del self._remembered[next(iter(self._remembered))]
 
-    async def _check_if_room(self, scheme: str, proof: bytes, closed: list[str]) -> Identity | Refused | None:
+    async def _check_if_room(
+        self, scheme: str, proof: bytes, closed: list[str]
+    ) -> LoginIdentity | LoginRefused | None:
         if self._checks >= MAX_CHECKS:
             return None
         self._checks += 1
@@ -157,17 +161,17 @@ class HttpLogins:
         finally:
             self._checks -= 1
 
-    async def _check(self, scheme: str, proof: bytes, closed: list[str]) -> Identity | Refused:
+    async def _check(self, scheme: str, proof: bytes, closed: list[str]) -> LoginIdentity | LoginRefused:
         if scheme == "Bearer":
             return await self._authenticator.check_bearer(proof.decode(), closed)
         if scheme == _CERTIFICATE:
-            return Identity(f"User:{proof.decode()}")
+            return LoginIdentity(f"User:{proof.decode()}")
         if scheme != "Basic":
-            return Refused("no password, token or certificate")
+            return LoginRefused("no password, token or certificate")
         try:
             user, password = base64.b64decode(proof, validate=True).decode().split(":", 1)
         except ValueError:
-            return Refused("the header is not user:password in UTF-8 and base64")
+            return LoginRefused("the header is not user:password in UTF-8 and base64")
         return await self._authenticator.check_password(user, password, closed)
 
 

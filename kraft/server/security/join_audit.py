@@ -7,7 +7,7 @@ from typing import Final
 from aiohttp import web
 
 from kraft.server.config import Address
-from kraft.server.security.audit import AuditLog, Caller
+from kraft.server.security.audit import AuditedCaller, AuditLog
 
 _PROOF: Final = "join-token"
 
@@ -21,7 +21,7 @@ class JoinAudit:
 
     def admitted(self, request: web.Request, node_id: int, address: Address) -> None:
         """Record that the caller gets the cluster's secrets."""
-        caller = Caller(_PROOF, _peer(request), self._listener, f"{request.method} {request.path}")
+        caller = AuditedCaller(_PROOF, _peer(request), self._listener, f"{request.method} {request.path}")
         self._audit.changed(caller, f"admit node {node_id} at {address}")
 
     def refused(self, request: web.Request, reason: str) -> None:

@@ -14,7 +14,7 @@ from typing import TypeVar
 from kraft.process.clock import Clock
 from kraft.server.stepping.budgets import BACKGROUND_PAUSE, BACKGROUND_TURN
 from kraft.server.stepping.disk_threads import in_disk_thread
-from logstore.steps import Aside, LogStep
+from logstore.steps import BlockingCall, LogStep
 
 T = TypeVar("T")
 
@@ -35,7 +35,7 @@ async def spread(
     paid_at = resumed = clock.monotonic()
     for step in steps:
         if step is not None:
-            await aside(step)
+            await run_blocking(step)
             if step.size:
                 paid_at = await _pay(step.size, paid_at, clock, bytes_per_second, check)
         elif clock.monotonic() - resumed < BACKGROUND_TURN:
@@ -63,7 +63,7 @@ async def _pay(
     return max(now + owed, now - RECHECK)  # little unused time is saved, so a lowered rate applies at once
 
 
-async def aside(step: Aside[object]) -> None:
+async def run_blocking(step: BlockingCall[object]) -> None:
     """Run work in a thread. Waits for its end even when cancelled, so that its file stays open."""
     work = in_disk_thread(step)
     try:

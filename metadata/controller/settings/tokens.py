@@ -34,7 +34,7 @@ FIRST_SWEEP: Final = 600.0
 TokenCommand = CreateDelegationToken | RenewDelegationToken | ExpireDelegationToken
 
 
-class Tokens:
+class DelegationTokens:
     """Decides on tokens for one term. `next_sweep` is monotonic seconds; infinity while there is no token."""
 
     def __init__(self, config: ControllerConfig, image: MetadataImage, now: float) -> None:

@@ -52,7 +52,7 @@ def photograph(lines: Sequence[Strip]) -> Image.Image:
 
 
 async def chart_grows(seat: Seat, bars: int) -> None:
-    watcher = seat.app.cockpit.watcher
+    watcher = seat.app.navigator.watcher
     goal = len(watcher.traffic.rates) + bars
     while len(watcher.traffic.rates) < goal:
         await watcher.changed()

@@ -13,7 +13,7 @@ from textual.pilot import Pilot
 from cli.frame.connection import ConnectionOptions
 from cli.frame.invocation import Invocation
 from cli.top.app import TopApp
-from cli.top.cockpit import Cockpit
+from cli.top.navigation import TopNavigator
 from tests.admin.frame.screen import seated
 from tests.waiting import PATIENCE, until
 
@@ -34,7 +34,7 @@ class Seat:
             self.app.post_message(events.Key(key, key if len(key) == 1 else None))
         handled = asyncio.get_running_loop().create_future()
         self.app.call_later(handled.set_result, None)
-        await asyncio.wait([handled, self.app.cockpit.end], return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait([handled, self.app.navigator.end], return_when=asyncio.FIRST_COMPLETED)
 
     async def enter(self, text: str) -> None:
         await self.press(*text, "enter")
@@ -43,7 +43,7 @@ class Seat:
         """Wait until the screen matches all regular expressions."""
 
         def screen() -> str:
-            end = self.app.cockpit.end
+            end = self.app.navigator.end
             assert not end.done(), end.result()
             return self.screen
 
@@ -57,9 +57,9 @@ async def top(
     """`cluster` is an address or a context."""
     address, context = (cluster, None) if ":" in cluster else (None, cluster)
     session = Invocation(seated(), ConnectionOptions(address, context, timeout=timeout))
-    async with session.resources, contextlib.aclosing(Cockpit(session)) as cockpit:
+    async with session.resources, contextlib.aclosing(TopNavigator(session)) as navigator:
         await session.connect()
-        cockpit.start(view or ["cluster"])
-        async with TopApp(cockpit).run_test(size=size) as pilot:
+        navigator.start(view or ["cluster"])
+        async with TopApp(navigator).run_test(size=size) as pilot:
             yield Seat(pilot, session)
-    cockpit.end.result()
+    navigator.end.result()

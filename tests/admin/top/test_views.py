@@ -232,7 +232,7 @@ async def test_a_paste_presses_no_key_and_a_password_is_hidden(cli, bootstrap) -
         await seat.sees("Password:")
         await seat.press(*"secret")
         await seat.sees(r"> \*{6} ")
-    assert seat.app.cockpit.running is None, "quitting ends a command that waits for an answer"
+    assert seat.app.navigator.running is None, "quitting ends a command that waits for an answer"
 
 
 @only_kraft

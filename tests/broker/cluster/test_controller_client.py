@@ -11,7 +11,7 @@ import pytest
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.transport import DEFAULT_LIMITS, CallResult, NodeServer, Peer
-from metadata.calls import COMMAND_PREFIX, WHEREABOUTS
+from metadata.calls import COMMAND_PREFIX, KNOWN_QUORUM
 from metadata.controller.commands.all_commands import (
     BrokerHeartbeat,
     BrokerHeartbeatReply,
@@ -83,7 +83,7 @@ async def test_only_the_elected_controller_ends_a_registration(elected: int) -> 
     refuser, other = NodeServer(2, "cluster", b"secret"), NodeServer(3, "cluster", b"secret")
     refuser.handlers.handle(COMMAND_PREFIX + "BrokerHeartbeat", refuse)
     other.handlers.handle(COMMAND_PREFIX + "BrokerHeartbeat", lambda *_: CallResult(to_wire(alive)))
-    other.handlers.handle(WHEREABOUTS, lambda *_: CallResult({"leader_id": elected}))
+    other.handlers.handle(KNOWN_QUORUM, lambda *_: CallResult({"leader_id": elected}))
     async with channel_to(refuser) as channel, channel_to(other, 3) as second:
         channel.peers = {**channel.peers, **second.peers}
         if elected == 3:

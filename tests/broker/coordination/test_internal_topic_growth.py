@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kraft.server.broker.coordination.internal_topic_growth import next_command
-from kraft.server.broker.coordination.internal_topics import Wanted
+from kraft.server.broker.coordination.internal_topics import TopicShape
 from metadata.controller.commands.config_commands import IncrementalAlterConfigs
 from metadata.controller.commands.partition_commands import AlterPartitionReassignments, Reassignment
 from metadata.image import TRANSACTION_STATE, MetadataImage, TopicImage
@@ -27,7 +27,7 @@ from metadata.records import (
 from metadata.replay import replay
 
 TOPIC_ID = UUID(int=3)
-WANTED = Wanted(replicas=3, min_isr=2)
+WANTED = TopicShape(replicas=3, min_isr=2)
 
 
 def cluster(
@@ -128,14 +128,14 @@ def test_min_insync_replicas_follow_when_all_replicas_are_in_sync() -> None:
     assert step.resources[0].ops == (("min.insync.replicas", 0, "2"),)
     behind = replay(image, [PartitionChangeRecord(1, TOPIC_ID, isr=(2, 3))], image.next_offset)
     assert next_command(behind, behind.topics.by_name[TRANSACTION_STATE], WANTED) is None
-    assert next_command(image, topic, Wanted(3, None)) is None
+    assert next_command(image, topic, TopicShape(3, None)) is None
     for image, topic in (cluster(three, [(1, 2, 3)], min_isr=2), cluster(three, [(1, 2, 3)])):
         assert next_command(image, topic, WANTED) is None
 
 
 def test_min_insync_replicas_are_as_many_as_if_the_topic_were_created_now() -> None:
     image, topic = cluster({1: None, 2: None}, [(1, 2), (2, 1)], min_isr=1)
-    step = next_command(image, topic, Wanted(replicas=3, min_isr=3))
+    step = next_command(image, topic, TopicShape(replicas=3, min_isr=3))
     assert isinstance(step, IncrementalAlterConfigs)
     assert step.resources[0].ops == (("min.insync.replicas", 0, "2"),)
     image, topic = cluster({1: None}, [(1,), (1,)], min_isr=1)

@@ -20,7 +20,7 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
 from logstore.recovery.repair import repairing
-from logstore.steps import Aside, LogSteps, run
+from logstore.steps import BlockingCall, LogSteps, run
 from metadata.delta import MetadataDelta
 from metadata.image import ConfigsImage, MetadataImage
 from replication.outbox import PendingWork
@@ -322,7 +322,7 @@ async def test_a_raised_throttle_reaches_the_running_cleaning() -> None:
 async def test_a_raised_throttle_shortens_the_running_wait() -> None:
     rates = iter([1.0, 1e12])
     async with asyncio.timeout(TIMEOUT):
-        await spread([Aside(lambda: None, 1_000_000)], SystemClock(), lambda: next(rates))
+        await spread([BlockingCall(lambda: None, 1_000_000)], SystemClock(), lambda: next(rates))
     assert list(rates) == []
 
 

@@ -22,7 +22,7 @@ from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
 from logstore.recovery.repair import RepairAborted
 from metadata.image import PartitionImage, TopicImage
-from replication.fetches.fetch_messages import Health
+from replication.fetches.fetch_messages import ReplicaHealth
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
@@ -129,7 +129,7 @@ async def test_refused_repairs_back_off(monkeypatch: pytest.MonkeyPatch) -> None
     assert waits[0] >= RETRY_AFTER
     assert MAX_RETRY_AFTER <= waits[-1] < 2 * MAX_RETRY_AFTER
     assert not failures
-    assert here.partition.health == Health.BEYOND_REPAIR
+    assert here.partition.health == ReplicaHealth.BEYOND_REPAIR
 
 
 async def test_the_search_among_thousands_of_logs_takes_several_turns() -> None:
@@ -228,7 +228,7 @@ async def test_a_log_without_sources_recovers_from_failed_reads(monkeypatch: pyt
         def report_health(self, partition: LocalReplica, health: int, now: float) -> None:
             super().report_health(partition, health, now)
             storage.fail_reads(0)
-            if health == Health.INTACT:
+            if health == ReplicaHealth.INTACT:
                 has_recovered.set()
 
     here: Any = Recovering()

@@ -56,7 +56,7 @@ async def test_failing_a_partition_costs_the_same_in_a_request_of_any_size() -> 
     async def calls(count: int) -> int:
         partitions = [led_partition(f"t{number}") for number in range(count)]
         response = OwnHandler(*partitions).send(*[(each.topic, batch(1)) for each in partitions])
-        while not all(each.acknowledgements for each in partitions):  # noqa: ASYNC110 - polls each pass
+        while not all(each.purgatory for each in partitions):  # noqa: ASYNC110 - polls each pass
             await asyncio.sleep(0)
         counts = [calls_of(partial(give_to, each, 2, epoch=2)) for each in partitions]
         assert {each.error_code for each in await response.results()} == {ErrorCode.NOT_LEADER_OR_FOLLOWER}
@@ -72,7 +72,7 @@ async def test_a_duplicate_at_the_end_does_not_acknowledge_the_batches_before_it
         ("t", repeated), *[("t", batch(1))] * PRODUCED_PARTITIONS_PER_STEP, ("t", repeated)
     )
     async with asyncio.timeout(20):
-        while not partition.acknowledgements:  # noqa: ASYNC110 - polls each pass
+        while not partition.purgatory:  # noqa: ASYNC110 - polls each pass
             await asyncio.sleep(0)
         partition.fetched_by(2, 1, 1, 1, -1, CLOCK.monotonic())
         give_to(partition, 2, epoch=2)

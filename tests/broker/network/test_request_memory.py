@@ -16,7 +16,12 @@ from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.listener import Listeners
 from kraft.server.broker.network.outgoing import ResponsePart
-from kraft.server.broker.network.request_memory import MIN_PROGRESS, Arrival, RebalanceMemory, RequestMemory
+from kraft.server.broker.network.request_memory import (
+    MIN_PROGRESS,
+    ArrivingRequest,
+    RebalanceMemory,
+    RequestMemory,
+)
 from tests.waiting import until
 
 LARGE = 1_000_000
@@ -133,8 +138,8 @@ class Slow:
         self.arrived = 0
         self.aborted = False
 
-    def progress(self) -> Arrival:
-        return Arrival(self.size, self.arrived)
+    def progress(self) -> ArrivingRequest:
+        return ArrivingRequest(self.size, self.arrived)
 
     def give_back(self) -> None:
         """The connection is in the middle of a request."""

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from coordinator.group.commands import Protocol
 from coordinator.group.consumer.formats import decode, encode
-from coordinator.group.consumer.members import ClassicMember, ConsumerMember, MemberState, Progress
+from coordinator.group.consumer.members import ClassicMember, ConsumerMember, CurrentAssignment, MemberState
 from coordinator.group.consumer.records import (
     EpochChange,
     GroupEpoch,
@@ -58,13 +58,17 @@ BYTES = [
         ProgressChange(
             "g",
             "m",
-            Progress(7, 6, MemberState.UNREVOKED_PARTITIONS, frozenset({(A, 0)}), frozenset({(B, 1)})),
+            CurrentAssignment(
+                7, 6, MemberState.UNREVOKED_PARTITIONS, frozenset({(A, 0)}), frozenset({(B, 1)})
+            ),
         ),
         b"\0\x08\0\x01g\0\x01m",
         b"\0\0\0\0\0\x07\0\0\0\x06\x01\x02" + A + b"\x02\0\0\0\0\0\x02" + B + b"\x02\0\0\0\x01\0\0",
     ),
     (
-        ProgressChange("g", "m", Progress(7, 6, assigned=frozenset({(A, 0), (A, 1)}), since={(A, 1): 5})),
+        ProgressChange(
+            "g", "m", CurrentAssignment(7, 6, assigned=frozenset({(A, 0), (A, 1)}), since={(A, 1): 5})
+        ),
         b"\0\x08\0\x01g\0\x01m",
         b"\0\0\0\0\0\x07\0\0\0\x06\0\x02" + A + b"\x03\0\0\0\0\0\0\0\x01"
         b"\x01\0\x09\x03\0\0\0\x07\0\0\0\x05\x01\0",
@@ -112,7 +116,8 @@ CHANGES = st.one_of(
         ProgressChange,
         TEXT,
         TEXT,
-        st.none() | st.builds(Progress, INT32, INT32, st.sampled_from(MemberState), PARTITIONS, PARTITIONS),
+        st.none()
+        | st.builds(CurrentAssignment, INT32, INT32, st.sampled_from(MemberState), PARTITIONS, PARTITIONS),
     ),
     st.builds(
         RegexChange,
@@ -137,7 +142,7 @@ def test_records_survive_a_round_trip(change: Any) -> None:
 )
 def test_topics_with_similar_entries_keep_their_own_partitions_and_epochs(epochs: dict[Any, int]) -> None:
     since = {partition: epoch for partition, epoch in epochs.items() if epoch != 7}
-    change = ProgressChange("g", "m", Progress(7, 6, assigned=frozenset(epochs), since=since))
+    change = ProgressChange("g", "m", CurrentAssignment(7, 6, assigned=frozenset(epochs), since=since))
     assert decode(*encode(change)) == change
 
 
@@ -158,7 +163,7 @@ def test_fields_of_later_versions_are_skipped() -> None:
     assert decode(b"\0\x03\0\x01g", value) == EpochChange("g", GroupEpoch(7, 5))
     partitions = b"\x02" + A + b"\x02\0\0\0\x01\x01\0\x05\x02\0\0\0\x07"
     value = b"\0\0\0\0\0\x07\0\0\0\x06\x4d" + partitions + b"\x01\0"
-    expected = Progress(7, 6, MemberState.UNKNOWN, frozenset({(A, 1)}))
+    expected = CurrentAssignment(7, 6, MemberState.UNKNOWN, frozenset({(A, 1)}))
     assert decode(b"\0\x08\0\x01g\0\x01m", value) == ProgressChange("g", "m", expected)
 
 

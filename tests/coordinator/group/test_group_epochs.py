@@ -8,7 +8,7 @@ import pytest
 
 from coordinator.decision import LogRecord
 from coordinator.group.consumer.formats import decode, encode
-from coordinator.group.consumer.members import ConsumerMember, Progress
+from coordinator.group.consumer.members import ConsumerMember, CurrentAssignment
 from coordinator.group.consumer.records import (
     EpochChange,
     GroupEpoch,
@@ -62,7 +62,7 @@ def test_a_stored_group_with_an_assignment_in_epoch_1_goes_on(world: Any) -> Non
         EpochChange("g", GroupEpoch(1, world.topics.hash_of(["t"]))),
         TargetChange("g", "a", owned),
         TargetEpochChange("g", 1),
-        ProgressChange("g", "a", Progress(1, assigned=owned)),
+        ProgressChange("g", "a", CurrentAssignment(1, assigned=owned)),
     ):
         world.log.append(LogRecord(*encode(change), world.clock.now_ms, len(world.log)))
     world.reload()

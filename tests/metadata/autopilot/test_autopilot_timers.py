@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from uuid import UUID
 
-from metadata.autopilot.memory import Memory
+from metadata.autopilot.memory import AutopilotMemory
 from metadata.roster import ALIVE_WITHIN, Roster, RosterEntry
 from tests.metadata.autopilot.world import World
 
@@ -19,7 +19,7 @@ def roster(term_age: float, *, is_third_up: bool = False) -> Roster:
 
 
 def test_short_terms_add_up_to_a_lost_voter_and_a_steady_learner() -> None:
-    memory, settings = Memory(), World(1).situation().settings
+    memory, settings = AutopilotMemory(), World(1).situation().settings
     for began in range(0, 901, 3):
         memory.note_leadership(began, has_leader=True, is_active=True)
         assert not memory.standing(roster(0), settings, began).lost_controllers
@@ -31,7 +31,7 @@ def test_short_terms_add_up_to_a_lost_voter_and_a_steady_learner() -> None:
 
 
 def test_the_time_without_an_active_controller_does_not_count() -> None:
-    world, memory = World(1, 2), Memory()
+    world, memory = World(1, 2), AutopilotMemory()
     world.fence(2)
     memory.observe(world.image, 0.0)
     memory.note_leadership(100, has_leader=False, is_active=False)
@@ -41,7 +41,7 @@ def test_the_time_without_an_active_controller_does_not_count() -> None:
 
 
 def test_a_standby_begins_again_after_what_may_have_been_an_outage() -> None:
-    world, memory = World(1, 2, 3), Memory()
+    world, memory = World(1, 2, 3), AutopilotMemory()
     memory.note_leadership(0, has_leader=True, is_active=False)
     world.fence(2, 3)
     memory.observe(world.image, 0.0)

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from metadata.autopilot.decide import decide
-from metadata.autopilot.memory import PROGRESS_INTERVAL, Memory
+from metadata.autopilot.memory import PROGRESS_INTERVAL, AutopilotMemory
 from metadata.autopilot.obstacles import ObstacleKind
 from metadata.autopilot.votes import next_vote_change, quorum_size
 from metadata.controller.commands.autopilot_commands import SetDrain
@@ -109,13 +109,13 @@ def test_a_lost_voter_does_not_count_while_it_lingers_as_a_learner() -> None:
     *voters, dead = world.roster.voters
     world.roster = Roster(1, tuple(voters), (dead,))
     situation = world.situation()
-    standing = Memory().standing(world.roster, situation.settings, 0.0)
+    standing = AutopilotMemory().standing(world.roster, situation.settings, 0.0)
     change = finish(decide(replace(situation, standing=standing)))[0].vote
     assert (change.node_id, change.promotes) == (4, False)
 
 
 def test_a_broker_is_lost_after_its_time_outside_an_outage() -> None:
-    world, memory = World(1, 2), Memory()
+    world, memory = World(1, 2), AutopilotMemory()
     world.fence(2)
     memory.observe(world.image, 0.0)
     situation = world.situation()
@@ -133,7 +133,7 @@ def test_a_broker_is_lost_after_its_time_outside_an_outage() -> None:
 
 
 def test_the_rate_doubles_while_a_move_gets_no_nearer() -> None:
-    world, memory = World(1), Memory()
+    world, memory = World(1), AutopilotMemory()
     world.topic("t", 1, size=GIB)
     world.start(2, 3)
     world.steer()

@@ -12,7 +12,7 @@ from kafkawire.private.autopilot import AutopilotStatus
 from metadata.autopilot.decide import Plan, decide
 from metadata.autopilot.report import describe
 from metadata.autopilot.settings import AutopilotSettings
-from metadata.autopilot.situation import Situation, Standing
+from metadata.autopilot.situation import NodeStates, Situation
 from metadata.controller.commands.all_commands import (
     AlterPartition,
     AlterPartitionItem,
@@ -109,7 +109,7 @@ class World(Cluster):
         return Situation(
             View(self.config, image),
             AutopilotSettings.of(image, self.config.static),
-            Standing(active, lost - active, frozenset(), lost, learners, is_calm=True),
+            NodeStates(active, lost - active, frozenset(), lost, learners, is_calm=True),
             dict.fromkeys(active, self.sizes),
             disks,
             self.roster,

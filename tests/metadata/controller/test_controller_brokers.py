@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.calls import COPIED
-from metadata.controller.brokers import RIVAL_WAIT
+from metadata.controller.brokers import DUPLICATE_WAIT
 from metadata.controller.commands.all_commands import (
     AllocateProducerIds,
     AllocateProducerIdsReply,
@@ -23,7 +23,7 @@ from metadata.controller.commands.all_commands import (
     Tick,
     UnregisterBroker,
 )
-from metadata.controller.sessions import MAX_RIVALS
+from metadata.controller.sessions import MAX_DUPLICATES
 from metadata.image import BrokerState
 from metadata.records import NO_LEADER, Endpoint, PeerEndpoint, ProducerIdsRecord
 from metadata.replay import replay
@@ -110,7 +110,7 @@ def test_a_clone_is_told_to_stop_and_never_takes_the_id(cluster):
         cluster.now += 1
         cluster.heartbeat(1)
     assert cluster.refused(clone).message == f"{COPIED}: node 1 runs at host1:9093"
-    cluster.pass_time(2 * RIVAL_WAIT)
+    cluster.pass_time(2 * DUPLICATE_WAIT)
     assert cluster.refused(clone).message.startswith(COPIED)
 
 
@@ -118,7 +118,7 @@ def test_a_broker_that_restarts_keeps_its_id_from_a_waiting_clone(cluster):
     clone = elsewhere(cluster, 1)
     cluster.refused(clone)
     cluster.ask(BrokerDisconnected(1, cluster.epochs[1]))
-    cluster.pass_time(RIVAL_WAIT - 1)
+    cluster.pass_time(DUPLICATE_WAIT - 1)
     assert cluster.refused(clone).code is ErrorCode.DUPLICATE_BROKER_REGISTRATION
     cluster.register(1)
     cluster.heartbeat(1)
@@ -130,13 +130,13 @@ def test_a_disk_that_has_moved_keeps_its_id(cluster, has_met):
     moved = elsewhere(cluster, 1)
     if has_met:
         cluster.refused(moved)
-    cluster.pass_time(RIVAL_WAIT if has_met else 3)
+    cluster.pass_time(DUPLICATE_WAIT if has_met else 3)
     cluster.ask(moved)
     assert cluster.broker(1).node_endpoint.host == "clone"
 
 
 def test_the_controller_remembers_few_clones(cluster):
-    first, *_ = clones = [elsewhere(cluster, 1) for _ in range(MAX_RIVALS + 1)]
+    first, *_ = clones = [elsewhere(cluster, 1) for _ in range(MAX_DUPLICATES + 1)]
     for clone in clones:
         cluster.refused(clone)
     cluster.pass_time(3)

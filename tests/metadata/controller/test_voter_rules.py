@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.controller import voter_rules
-from metadata.controller.voter_rules import Promote, Vacate, due_repairs
+from metadata.controller.voter_rules import Promote, RemoveLostVoter, due_repairs
 from metadata.image import EMPTY_IMAGE
 from metadata.records import ControllerMark, ControllerMarkRecord
 from metadata.replay import replay
@@ -29,7 +29,7 @@ def marked(mark: ControllerMark) -> dict[int, ControllerMarkRecord]:
 def test_a_voter_with_another_directory_gets_its_seat_back_in_four_steps() -> None:
     marks, returning = marked(ControllerMark.RETURNING), replace(EMPTIED, is_returning=True)
     assert list(due_repairs(Roster(1, (ONE, TWO, SILENT), (EMPTIED,)), {})) == [marks[3]]
-    assert list(due_repairs(Roster(1, (ONE, TWO, SILENT), (returning,)), marks)) == [Vacate(SILENT)]
+    assert list(due_repairs(Roster(1, (ONE, TWO, SILENT), (returning,)), marks)) == [RemoveLostVoter(SILENT)]
     assert list(due_repairs(Roster(1, (ONE, TWO), (returning,)), marks)) == [Promote(returning)]
     assert list(due_repairs(Roster(1, (ONE, TWO, EMPTIED)), marks)) == [
         ControllerMarkRecord(3, NEW, ControllerMark.NONE)

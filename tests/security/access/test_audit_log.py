@@ -22,7 +22,14 @@ from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.network.session import ClientSession
 from kraft.server.security.access_control import AccessControl
-from kraft.server.security.audit import MAX_SUMMARIES, PERIOD, Action, AuditLog, Caller, Category
+from kraft.server.security.audit import (
+    MAX_SUMMARIES,
+    PERIOD,
+    AuditedAction,
+    AuditedCaller,
+    AuditLog,
+    Category,
+)
 from metadata.configs.acl_keys import STANDARD_AUTHORIZER
 from metadata.image import EMPTY_IMAGE, TopicsImage
 from tests.security.access.guarded import rule
@@ -37,8 +44,8 @@ def _logged(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, "kraft")
 
 
-def caller(user: str) -> Caller:
-    return Caller(f"User:{user}", ("10.0.0.1", 1234), "CLIENTS", "Produce", "app")
+def caller(user: str) -> AuditedCaller:
+    return AuditedCaller(f"User:{user}", ("10.0.0.1", 1234), "CLIENTS", "Produce", "app")
 
 
 def lines(caplog: pytest.LogCaptureFixture) -> list[dict[str, Any]]:
@@ -49,16 +56,18 @@ async def test_floods_displace_no_change_and_are_counted(caplog: pytest.LogCaptu
     now = [0.0]
     audit = AuditLog(DEFAULT, 10, lambda: now[0])
     for number in range(1000):
-        audit.decided(caller(f"u{number}"), Action(WRITE, TOPIC, "t"), DENIED)
+        audit.decided(caller(f"u{number}"), AuditedAction(WRITE, TOPIC, "t"), DENIED)
         audit.login_failed((f"10.0.{number}.1", 1), "CLIENTS", "PLAIN", "wrong password")
-        audit.decided(caller("busy"), Action(AclOperation.CREATE, TOPIC, "t"), ALLOWED, "create topic t")
-    audit.decided(caller("admin"), Action(AclOperation.DELETE, TOPIC, "t"), ALLOWED, "delete topic t")
+        audit.decided(
+            caller("busy"), AuditedAction(AclOperation.CREATE, TOPIC, "t"), ALLOWED, "create topic t"
+        )
+    audit.decided(caller("admin"), AuditedAction(AclOperation.DELETE, TOPIC, "t"), ALLOWED, "delete topic t")
     audit.logged_in("User:admin", ("10.0.0.1", 1), "CLIENTS", "PLAIN")
     written = Counter(each["event"] for each in lines(caplog))
     assert written == {"audit.denied": 10, "audit.login_failed": 10, "audit.change": 6, "audit.login": 1}
     caplog.clear()
     now[0] += PERIOD
-    audit.decided(caller("u999"), Action(WRITE, TOPIC, "t"), DENIED)
+    audit.decided(caller("u999"), AuditedAction(WRITE, TOPIC, "t"), DENIED)
     *summaries, denial = lines(caplog)
     assert denial["principal"] == "User:u999"
     omitted: Counter[str] = Counter()
@@ -74,7 +83,9 @@ async def test_floods_displace_no_change_and_are_counted(caplog: pytest.LogCaptu
 )
 async def test_a_clients_text_stays_in_its_field(caplog: pytest.LogCaptureFixture, text: str) -> None:
     audit = AuditLog(DEFAULT, 10, float)
-    audit.decided(Caller(text, ("::1", 1), "L", "Fetch", text), Action(READ, TOPIC, text), ALLOWED, text)
+    audit.decided(
+        AuditedCaller(text, ("::1", 1), "L", "Fetch", text), AuditedAction(READ, TOPIC, text), ALLOWED, text
+    )
     audit.login_failed(("::1", 1), "L", text, text, text)
     assert len(caplog.records) == 2
     for record in caplog.records:

@@ -13,7 +13,7 @@ import pytest
 from kafkawire.apis import APIS, Api, ApiKey
 from kafkawire.messages import decode_response, encode_request, request_class
 from kafkawire.private.table import PRIVATE_CALLS
-from kraft.server.broker.access.declarations import EachItem, Open
+from kraft.server.broker.access.declarations import EachItem, OpenToAll
 from kraft.server.broker.access.gate import PermissionGate, UndeclaredPermissionError
 from kraft.server.broker.access.items.cluster import metadata
 from kraft.server.broker.access.permissions import PERMISSIONS
@@ -116,7 +116,9 @@ def hidden(shared_node: GuardedNode) -> Names:
 
 
 def test_only_the_known_requests_are_open() -> None:
-    assert {APIS[key].name for key, each in PERMISSIONS.items() if isinstance(each, Open)} - OF_TOKENS == OPEN
+    assert {
+        APIS[key].name for key, each in PERMISSIONS.items() if isinstance(each, OpenToAll)
+    } - OF_TOKENS == OPEN
 
 
 @pytest.mark.parametrize("api", GUARDED, ids=lambda api: api.name)

@@ -11,7 +11,7 @@ from kraft.process.clock import SystemClock
 from kraft.server.config import Secret
 from kraft.server.config.sasl_model import SaslConfig
 from kraft.server.security.sasl.authenticator import Authenticator
-from kraft.server.security.sasl.steps import Identity
+from kraft.server.security.sasl.steps import LoginIdentity
 from metadata.controller.commands.client_commands import (
     AlterUserScramCredentials,
     ScramDeletion,
@@ -20,7 +20,7 @@ from metadata.controller.commands.client_commands import (
 from metadata.controller.commands.token_commands import CreateDelegationToken
 from metadata.controller.decision import ControllerConfig, View
 from metadata.controller.settings.scram import alter_credentials, credentials_of
-from metadata.controller.settings.tokens import Tokens
+from metadata.controller.settings.tokens import DelegationTokens
 from metadata.image import EMPTY_IMAGE, MetadataImage
 from metadata.levels import CLUSTER_VERSION, Level
 from metadata.records import FeatureLevelRecord, ScramMechanism
@@ -71,7 +71,7 @@ async def test_a_login_ends_if_its_user_was_deleted_between_two_images(
 ) -> None:
     authenticator = Authenticator(SaslConfig(), lambda: image, SystemClock(), Secret("s"))
     login = await authenticator.check_password("joe", "old")
-    assert isinstance(login, Identity)
+    assert isinstance(login, LoginIdentity)
     image = after(image, passwords)
     assert authenticator.is_revoked(login) == is_deleted
 
@@ -83,7 +83,7 @@ def test_a_deleted_user_gets_no_token_through_a_broker_that_lags(
     known = tuple(each.created_offset for each in credentials_of(image, "joe"))
     command = CreateDelegationToken("id", b"", "User:joe", "User:joe", requester_credentials=known)
     image = after(image, passwords)
-    tokens = Tokens(ControllerConfig("c"), image, 0.0)
+    tokens = DelegationTokens(ControllerConfig("c"), image, 0.0)
     if is_deleted:
         with pytest.raises(KafkaError, match="has been deleted"):
             tokens.decide(image, command, 0.0, 0)

@@ -14,12 +14,12 @@ from hypothesis import strategies as st
 
 from kafkawire.access.scram_keys import derive_keys
 from kraft.server.config.values import Secret
-from kraft.server.security.sasl.accounts import Accounts
+from kraft.server.security.sasl.accounts import ScramAccounts
 from kraft.server.security.sasl.oauthbearer import OAuthBearer, parse_initial
 from kraft.server.security.sasl.plain import Plain
 from kraft.server.security.sasl.scram import Scram
 from kraft.server.security.sasl.scram_messages import MAX_MESSAGE, parse_first
-from kraft.server.security.sasl.steps import Accepted, Challenge, Refused, Step, Verify
+from kraft.server.security.sasl.steps import Accepted, Challenge, LoginRefused, Step, Verify
 from metadata.image import EMPTY_IMAGE, MetadataImage, ScramKey
 from metadata.records import ScramMechanism, UserScramCredentialRecord
 from metadata.replay import replay
@@ -47,7 +47,7 @@ IMAGE = image_with(SALT, 4096)
 
 
 def scram(nonce: bytes = SERVER_NONCE) -> Scram:
-    find = partial(Accounts(b"seed", None).of_user, IMAGE, ScramMechanism.SHA_256)
+    find = partial(ScramAccounts(b"seed", None).of_user, IMAGE, ScramMechanism.SHA_256)
     return Scram("sha256", lambda name, _: find(name), nonce)
 
 
@@ -77,7 +77,7 @@ def test_scram_follows_the_example_of_its_rfc() -> None:
 def test_a_recorded_login_cannot_be_replayed() -> None:
     server = scram(b"another")
     server.respond(FIRST)
-    assert server.respond(FINAL) == Refused("the final message has another nonce", "user")
+    assert server.respond(FINAL) == LoginRefused("the final message has another nonce", "user")
 
 
 @pytest.mark.parametrize(
@@ -107,7 +107,8 @@ def test_scram_checks_more_than_the_proof(first: bytes, final: bytes, refusal: s
 def test_an_unknown_user_looks_like_a_known_user_on_every_node() -> None:
     image = image_with(b"1x9kq0z7m2c5v8b3n6j4h1g0fd", 8192)
     here, there, other = (
-        Accounts(b"seed", None).of_user(image, ScramMechanism.SHA_256, name) for name in ("joe", "joe", "jim")
+        ScramAccounts(b"seed", None).of_user(image, ScramMechanism.SHA_256, name)
+        for name in ("joe", "joe", "jim")
     )
     assert here.salt == there.salt != other.salt
     assert (len(here.salt), here.salt.isalnum(), here.iterations) == (26, True, 8192)
@@ -115,7 +116,7 @@ def test_an_unknown_user_looks_like_a_known_user_on_every_node() -> None:
 
 def test_no_user_stands_out_among_unknown_names() -> None:
     shapes = [(bytes(32), 4096)] * 17 + [(bytes(64), 4096), (b"a" * 26, 4096), (bytes(32), 8192)]
-    mechanism, accounts = ScramMechanism.SHA_256, Accounts(b"seed", None)
+    mechanism, accounts = ScramMechanism.SHA_256, ScramAccounts(b"seed", None)
     users = [
         UserScramCredentialRecord(f"user{number}", mechanism, salt, b"", b"", iterations)
         for number, (salt, iterations) in enumerate(shapes)
@@ -141,7 +142,7 @@ def test_oauthbearer_takes_the_flag_y_and_empty_extensions() -> None:
     "message", [b"\0\0a", b"\0nobody\0", b"\0empty\0", b"\0ann\0a\0", b"\0ann\0A", b"ann\0a"]
 )
 def test_plain_refuses(message: bytes) -> None:
-    assert isinstance(Plain({"ann": Secret("a"), "empty": Secret("")}).respond(message), Refused)
+    assert isinstance(Plain({"ann": Secret("a"), "empty": Secret("")}).respond(message), LoginRefused)
 
 
 @SEEDED
@@ -172,8 +173,10 @@ def test_no_changed_message_logs_in_or_raises(
         if isinstance(verdict, Challenge):
             verdict = server.respond(messages[1])
         # The last character of base64 has spare bits.
-        assert isinstance(verdict, Refused) or (messages[0], messages[1][:-2]) == (FIRST, FINAL[:-2])
+        assert isinstance(verdict, LoginRefused) or (messages[0], messages[1][:-2]) == (FIRST, FINAL[:-2])
     verdict = Plain({"ann": Secret("secret")}).respond(plain)
-    assert isinstance(verdict, Refused) or plain in {b"\0ann\0secret", b"ann\0ann\0secret"}
+    assert isinstance(verdict, LoginRefused) or plain in {b"\0ann\0secret", b"ann\0ann\0secret"}
     verdict = OAuthBearer().respond(bearer)
-    assert isinstance(verdict, Refused) or (isinstance(verdict, Verify) and verdict.token.encode() in bearer)
+    assert isinstance(verdict, LoginRefused) or (
+        isinstance(verdict, Verify) and verdict.token.encode() in bearer
+    )

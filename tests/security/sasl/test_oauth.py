@@ -29,7 +29,7 @@ from kraft.server.config.sasl_model import KeySource, ListenerSasl, OAuthConfig,
 from kraft.server.security.sasl import derivations, provider_keys
 from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.security.sasl.signed_tokens import parse_key_set, verify
-from kraft.server.security.sasl.steps import Identity, Refused
+from kraft.server.security.sasl.steps import LoginIdentity, LoginRefused
 from metadata.image import EMPTY_IMAGE
 from tests.security.sasl.logins import TIMEOUT, RefusedError
 from tests.waiting import until
@@ -94,22 +94,22 @@ REFUSED = {
 @pytest.mark.parametrize("reason", REFUSED)
 def test_a_bad_token_is_refused(reason: str) -> None:
     verdict = verify(REFUSED[reason], parse_key_set(key_set("old")), CONFIG, NOW * 1000)
-    assert isinstance(verdict, Refused)
+    assert isinstance(verdict, LoginRefused)
     assert reason in verdict.reason
 
 
 def test_a_good_token_names_its_user_and_its_end() -> None:
-    def verdict(text: str, config: OAuthConfig = CONFIG) -> Identity | Refused:
+    def verdict(text: str, config: OAuthConfig = CONFIG) -> LoginIdentity | LoginRefused:
         return verify(text, parse_key_set(key_set("new", "old")), config, NOW * 1000)
 
-    ann = Identity("User:ann", (NOW + 600) * 1000)
+    ann = LoginIdentity("User:ann", (NOW + 600) * 1000)
     assert (
         verdict(token())
         == verdict(token(kid=None))
         == verdict(token(aud=["x", "events"], nbf=NOW + 30))
         == ann
     )
-    assert verdict(token(exp=NOW - 10)) == Identity("User:ann", (NOW + 20) * 1000)
+    assert verdict(token(exp=NOW - 10)) == LoginIdentity("User:ann", (NOW + 20) * 1000)
     by_mail = OAuthConfig(CONFIG.keys, "me", ("kafka",), "email")
     assert verdict(token(email="a@b", sub=None), by_mail).principal == "User:a@b"
 
@@ -123,7 +123,7 @@ def test_a_token_may_name_its_key_by_a_thumbprint(field: str, *, has_certificate
     own |= {"x5c": [b64encode(b"certificate").decode()]} if has_certificate else {field: thumbprint}
     keys = parse_key_set(json.dumps({"keys": [*(each | {field: "other"} for each in others), own]}).encode())
 
-    def verdict(header: dict[str, str]) -> Identity | Refused:
+    def verdict(header: dict[str, str]) -> LoginIdentity | LoginRefused:
         payload = jwt.api_jws.decode(token(), options={"verify_signature": False})
         return verify(jwt.api_jws.encode(payload, KEYS["old"], "ES256", header), keys, CONFIG, NOW * 1000)
 
@@ -138,7 +138,7 @@ def test_a_thumbprint_of_another_kind_does_not_rule_out_a_key(of_key: str, of_to
     keys = parse_key_set(json.dumps({"keys": [own | {of_key: "one"}]}).encode())
     payload = jwt.api_jws.decode(token(), options={"verify_signature": False})
     signed = jwt.api_jws.encode(payload, KEYS["old"], "ES256", {of_token: "other"})
-    assert verify(signed, keys, CONFIG, NOW * 1000) == Identity("User:ann", (NOW + 600) * 1000)
+    assert verify(signed, keys, CONFIG, NOW * 1000) == LoginIdentity("User:ann", (NOW + 600) * 1000)
 
 
 def test_only_strong_public_keys_for_signatures_are_kept() -> None:
@@ -202,13 +202,13 @@ def _short_gaps(monkeypatch: pytest.MonkeyPatch) -> None:
 async def test_an_unknown_key_costs_one_reading_for_all_tokens() -> None:
     endpoint = Endpoint()
     async with serving(endpoint) as url, checking(KeySource(url)) as authenticator:
-        assert isinstance(await authenticator.check_bearer(fresh()), Identity)
+        assert isinstance(await authenticator.check_bearer(fresh()), LoginIdentity)
         endpoint.body = key_set("new")
         tokens = [fresh("new"), *(fresh(kid=f"made-up-{number}") for number in range(50))]
         verdicts = await asyncio.gather(*map(authenticator.check_bearer, tokens))
-        assert [isinstance(each, Identity) for each in verdicts] == [True] + [False] * 50
+        assert [isinstance(each, LoginIdentity) for each in verdicts] == [True] + [False] * 50
         assert endpoint.requests == 2
-        assert isinstance(await authenticator.check_bearer(fresh()), Refused)
+        assert isinstance(await authenticator.check_bearer(fresh()), LoginRefused)
 
 
 async def test_the_last_keys_outlast_an_outage(logged: Any) -> None:
@@ -217,20 +217,22 @@ async def test_the_last_keys_outlast_an_outage(logged: Any) -> None:
         await authenticator.check_bearer(fresh())
         for endpoint.body in (None, b"<html>", bytes(2 * provider_keys.MAX_BYTES)):
             assert (await authenticator.check_bearer(fresh("new"))).is_temporary
-            assert isinstance(await authenticator.check_bearer(fresh()), Identity)
+            assert isinstance(await authenticator.check_bearer(fresh()), LoginIdentity)
         assert [each["reason"] for each in logged("oauth.keys_failed")] == ["HTTP status 503"]
         endpoint.body = key_set("new")
-        assert isinstance(await authenticator.check_bearer(fresh("new")), Identity)
+        assert isinstance(await authenticator.check_bearer(fresh("new")), LoginIdentity)
 
 
 async def test_a_refresh_drops_a_key_that_left_the_file(tmp_path: Path) -> None:
     path = tmp_path / "the keys.json"
     path.write_text(key_set("old", "new").decode(), "utf-8-sig")
     async with checking(KeySource(path.as_uri(), refresh=0.01)) as authenticator, asyncio.timeout(TIMEOUT):
-        assert isinstance(await authenticator.check_bearer(fresh()), Identity)
+        assert isinstance(await authenticator.check_bearer(fresh()), LoginIdentity)
         (draft := tmp_path / "draft").write_bytes(key_set("new"))
         draft.replace(path)
-        await until(lambda: authenticator.check_bearer(fresh()), lambda seen: not isinstance(seen, Identity))
+        await until(
+            lambda: authenticator.check_bearer(fresh()), lambda seen: not isinstance(seen, LoginIdentity)
+        )
 
 
 async def test_an_endpoint_with_tls_needs_a_trusted_certificate(tmp_path: Path) -> None:
@@ -241,7 +243,7 @@ async def test_an_endpoint_with_tls_needs_a_trusted_certificate(tmp_path: Path) 
     context.load_cert_chain(tmp_path / "server.pem")
     async with serving(Endpoint(), context) as url:
         async with checking(KeySource(url, trust_store=str(tmp_path / "ca.pem"))) as authenticator:
-            assert isinstance(await authenticator.check_bearer(fresh()), Identity)
+            assert isinstance(await authenticator.check_bearer(fresh()), LoginIdentity)
         other = make_authority("other", Validity.days(1)).certificate_pem
         async with checking(KeySource(url, trusted_certificates=other)) as authenticator:
             assert "certificate verify failed" in (await authenticator.check_bearer(fresh())).reason

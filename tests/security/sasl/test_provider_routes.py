@@ -21,7 +21,7 @@ from kraft.client.security.tls import load_identity
 from kraft.credentials.certificates import issue_node
 from kraft.launch.local_cluster import HOST, reserve_port
 from kraft.server.config.sasl_model import KeySource
-from kraft.server.security.sasl.steps import Identity
+from kraft.server.security.sasl.steps import LoginIdentity
 from tests.security.sasl.logins import TIMEOUT
 from tests.security.sasl.test_oauth import checking, fresh, key_set
 from tests.security.tls.support import VALID, authority, signed
@@ -95,7 +95,7 @@ async def proxy_to(url: str) -> AsyncIterator[tuple[int, list[bytes]]]:
 async def keys(url: str, trusted: str) -> str:
     async with checking(KeySource(url, trusted_certificates=trusted)) as authenticator:
         verdict = await authenticator.check_bearer(fresh())
-    return "served" if isinstance(verdict, Identity) else verdict.reason
+    return "served" if isinstance(verdict, LoginIdentity) else verdict.reason
 
 
 async def fetch(url: str, trusted: str, **more: str) -> str:

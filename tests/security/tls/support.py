@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from kraft.client.security.tls import client_context, load_identity
-from kraft.credentials.certificates import Identity, Validity, issue_client, issue_node, make_authority
+from kraft.credentials.certificates import CertifiedKey, Validity, issue_client, issue_node, make_authority
 from kraft.launch.local_cluster import HOST, reserve_port
 from kraft.server.config import NodeConfig, build_config
 from kraft.server.config.setting import Setting
@@ -27,21 +27,21 @@ VALID = Validity.days(30)
 
 
 @functools.cache
-def authority(name: str) -> Identity:
+def authority(name: str) -> CertifiedKey:
     return make_authority(name, VALID)
 
 
 def node_identity(
     name: str = "node", hosts: tuple[str, ...] = (HOST,), validity: Validity = VALID
-) -> Identity:
+) -> CertifiedKey:
     return issue_node(authority("ours"), name, hosts, validity)
 
 
-def client_identity(name: str = "alice", validity: Validity = VALID, issuer: str = "ours") -> Identity:
+def client_identity(name: str = "alice", validity: Validity = VALID, issuer: str = "ours") -> CertifiedKey:
     return issue_client(authority(issuer), name, validity)
 
 
-def signed(issuer: Identity | None, name: str, *extensions: x509.ExtensionType) -> Identity:
+def signed(issuer: CertifiedKey | None, name: str, *extensions: x509.ExtensionType) -> CertifiedKey:
     """A certificate with exactly these extensions. Without an issuer, the certificate signs itself."""
     key, above = ec.generate_private_key(ec.SECP256R1()), (issuer or authority("ours")).certificate
     subject = x509.Name.from_rfc4514_string(f"CN={name}")
@@ -51,10 +51,10 @@ def signed(issuer: Identity | None, name: str, *extensions: x509.ExtensionType) 
     )
     for each in extensions:
         builder = builder.add_extension(each, critical=False)
-    return Identity(builder.sign(issuer.key if issuer else key, hashes.SHA256()), key)
+    return CertifiedKey(builder.sign(issuer.key if issuer else key, hashes.SHA256()), key)
 
 
-def context_of(identity: Identity | None = None, trusted: str = "ours") -> ssl.SSLContext:
+def context_of(identity: CertifiedKey | None = None, trusted: str = "ours") -> ssl.SSLContext:
     context = client_context(authority(trusted).certificate_pem, check_hostname=True)
     if identity is not None:
         load_identity(context, identity.pem, None)

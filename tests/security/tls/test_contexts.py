@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 from kraft.client.security.stores import key_store_as_pem, trust_store_as_pem
-from kraft.credentials.certificates import Identity, Validity, issue_node, make_authority
+from kraft.credentials.certificates import CertifiedKey, Validity, issue_node, make_authority
 from kraft.sdk.settings import cluster_options, parse_settings
 from kraft.server.config.values import SecurityProtocol
 from kraft.server.security.tls import node_tls
@@ -118,7 +118,7 @@ def test_only_the_keys_own_chain_leaves_a_pkcs12_store() -> None:
 def test_a_pkcs12_chain_links_names_without_regard_to_case_and_blanks() -> None:
     root, is_authority = authority("ours"), x509.BasicConstraints(ca=True, path_length=None)
     issuing = signed(root, "Issuing  CA", is_authority)
-    respelled = Identity(signed(root, "issuing ca", is_authority).certificate, issuing.key)
+    respelled = CertifiedKey(signed(root, "issuing ca", is_authority).certificate, issuing.key)
     own = signed(respelled, "node")
     others = [root.certificate, issuing.certificate]
     store = pkcs12.serialize_key_and_certificates(b"a", own.key, own.certificate, others, NoEncryption())
@@ -215,7 +215,7 @@ async def settle(tls: NodeTls) -> None:
         await tls.check_files()
 
 
-def serves(tls: NodeTls, identity: Identity) -> bool:
+def serves(tls: NodeTls, identity: CertifiedKey) -> bool:
     return tls.certificates()[0].der == identity.certificate.public_bytes(Encoding.DER)
 
 

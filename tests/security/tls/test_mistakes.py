@@ -10,7 +10,7 @@ import pytest
 
 from cli.configs import ConfigsOptions, check
 from kraft.client.security.tls import handshake_failure
-from kraft.credentials.certificates import Identity, Validity
+from kraft.credentials.certificates import CertifiedKey, Validity
 from kraft.server.security.tls.hosts import is_for_host
 from kraft.server.security.tls.node_tls import NodeTls
 from tests.security.tls.conftest import Log
@@ -82,7 +82,7 @@ def test_hosts_match_as_in_clients(host: str, names: list[str], *, fits: bool) -
 
 
 @pytest.mark.parametrize(("identity", "advice"), [(EXPIRED, "Renew"), (client_identity(), "for servers")])
-def test_a_client_does_not_blame_its_trust_store(tmp_path: Path, identity: Identity, advice: str) -> None:
+def test_a_client_does_not_blame_its_trust_store(tmp_path: Path, identity: CertifiedKey, advice: str) -> None:
     (tmp_path / "node.pem").write_text(identity.pem)
     client = context_of()
     client.check_hostname = False

@@ -10,16 +10,16 @@ import msgspec
 from kafkawire.access.acls import CLUSTER_NAME, AclOperation, ResourceType
 from kafkawire.codec.declarations import Message
 from kraft.server.broker.access.screening import Denial, Screening
-from kraft.server.security.audit import Action
+from kraft.server.security.audit import AuditedAction
 from kraft.server.stepping.steps import Steps
 
-Need: TypeAlias = Callable[[Screening, Any], Action | None]
+Need: TypeAlias = Callable[[Screening, Any], AuditedAction | None]
 """Gives the action that a decoded request needs as a whole, or None if this request needs nothing."""
 Screen: TypeAlias = Callable[[Screening, Any], Awaitable[Message]]
 """Passes the allowed items of a request to the handler, and takes hidden items out of the response."""
 
 
-class Open(msgspec.Struct, frozen=True):
+class OpenToAll(msgspec.Struct, frozen=True):
     """Every client may send the request."""
 
 
@@ -29,7 +29,7 @@ class InHandler(msgspec.Struct, frozen=True):
     reason: str
 
 
-class Whole(msgspec.Struct, frozen=True):
+class WholeRequest(msgspec.Struct, frozen=True):
     """The request needs all `needs`, in this order. After the first denial, `refuse` builds the response.
 
     `changes` describes the request's changes for the audit log. `then` checks the items of an allowed
@@ -48,23 +48,23 @@ class EachItem(msgspec.Struct, frozen=True):
     screen: Screen
 
 
-Permission: TypeAlias = Open | InHandler | Whole | EachItem
+Permission: TypeAlias = OpenToAll | InHandler | WholeRequest | EachItem
 
 
 def on_cluster(operation: AclOperation) -> Need:
     """Need an operation on the cluster."""
-    action = Action(operation, ResourceType.CLUSTER, CLUSTER_NAME)
+    action = AuditedAction(operation, ResourceType.CLUSTER, CLUSTER_NAME)
     return lambda _call, _message: action
 
 
 def on_group(operation: AclOperation) -> Need:
     """Need an operation on the request's group."""
-    return lambda _call, message: Action(operation, ResourceType.GROUP, message.group_id)
+    return lambda _call, message: AuditedAction(operation, ResourceType.GROUP, message.group_id)
 
 
 def on_transaction(field: str = "transactional_id") -> Need:
     """Need WRITE on the transactional id in this field of the request."""
-    return lambda _call, message: Action(
+    return lambda _call, message: AuditedAction(
         AclOperation.WRITE, ResourceType.TRANSACTIONAL_ID, getattr(message, field)
     )
 
@@ -72,7 +72,7 @@ def on_transaction(field: str = "transactional_id") -> Need:
 def either(first: Need, second: Need) -> Need:
     """Need one of two actions. A denial names the first."""
 
-    def need(call: Screening, message: Message) -> Action | None:
+    def need(call: Screening, message: Message) -> AuditedAction | None:
         other = second(call, message)
         return other if other is None or call.would_allow(*other) else first(call, message)
 

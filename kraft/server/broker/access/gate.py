@@ -8,7 +8,7 @@ from typing import Any
 
 from kafkawire.apis import Api, ApiKey
 from kafkawire.codec.declarations import Message
-from kraft.server.broker.access.declarations import EachItem, InHandler, Open, Permission, Whole
+from kraft.server.broker.access.declarations import EachItem, InHandler, OpenToAll, Permission, WholeRequest
 from kraft.server.broker.access.screening import Denial, Screening
 from kraft.server.broker.context import AdminContext
 from kraft.server.broker.network.dispatch import Eventually, MessageHandler, Request
@@ -29,13 +29,13 @@ class PermissionGate:
     def guard(self, api: Api, handler: MessageHandler) -> MessageHandler:
         """The handler behind its checks. Raises UndeclaredPermissionError."""
         permission = self._permission(api)
-        if isinstance(permission, Open | InHandler) or not self._context.rights.enabled:
+        if isinstance(permission, OpenToAll | InHandler) or not self._context.rights.enabled:
             return handler
         return partial(checked, permission, self._context, handler)
 
     def admit_frames(self, api: Api) -> None:
         """Raise UndeclaredPermissionError if the checks need a decoded request."""
-        if not isinstance(self._permission(api), Open | InHandler):
+        if not isinstance(self._permission(api), OpenToAll | InHandler):
             raise UndeclaredPermissionError(f"the handler of {api.name} takes bytes, so it must check them")
 
     def _permission(self, api: Api) -> Permission:
@@ -45,7 +45,7 @@ class PermissionGate:
 
 
 def checked(
-    permission: Whole | EachItem,
+    permission: WholeRequest | EachItem,
     context: AdminContext,
     handler: MessageHandler,
     request: Request,
@@ -63,7 +63,9 @@ def checked(
     return handler(request, message) if permission.then is None else permission.then(call, message)
 
 
-def _first_denial(call: Screening, permission: Whole, message: Message, change: str | None) -> Denial | None:
+def _first_denial(
+    call: Screening, permission: WholeRequest, message: Message, change: str | None
+) -> Denial | None:
     for need in permission.needs:
         action = need(call, message)
         if action is not None and (denial := call.check(*action, change)):
@@ -71,7 +73,7 @@ def _first_denial(call: Screening, permission: Whole, message: Message, change: 
     return None
 
 
-async def _change(call: Screening, permission: Whole, message: Message) -> Message:
+async def _change(call: Screening, permission: WholeRequest, message: Message) -> Message:
     """Record each change before the handler begins, so that a client cannot hide a change by leaving."""
     refusal = await call.finish(_refusal_of_changes(call, permission, message))
     if refusal is not None:
@@ -80,7 +82,7 @@ async def _change(call: Screening, permission: Whole, message: Message) -> Messa
     return response
 
 
-def _refusal_of_changes(call: Screening, permission: Whole, message: Message) -> Steps[Message | None]:
+def _refusal_of_changes(call: Screening, permission: WholeRequest, message: Message) -> Steps[Message | None]:
     assert permission.changes is not None
     changes = iter(permission.changes(message))
     change: str | None = next(changes, None)  # a request without changes is checked too

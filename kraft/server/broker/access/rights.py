@@ -12,7 +12,7 @@ from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.network.dispatch import Request
 from kraft.server.broker.network.session import ClientSession
 from kraft.server.security.access_control import AccessControl
-from kraft.server.security.audit import Action, Caller
+from kraft.server.security.audit import AuditedAction, AuditedCaller
 from metadata.image import TopicsImage
 
 _WRITE = AclOperation.WRITE
@@ -41,7 +41,7 @@ class ClientRights:
         grants, acls = session.grants, self._metadata.image.acls
         if key in grants and grants.acls is acls and grants.principal is session.principal:
             return True
-        if not self.control.allows(caller_of(request), Action(*key)):
+        if not self.control.allows(caller_of(request), AuditedAction(*key)):
             return False
         grants.remember(key, name, acls, session.principal)
         return True
@@ -50,7 +50,7 @@ class ClientRights:
         self, request: Request, operation: AclOperation, kind: ResourceType, name: str, change: str
     ) -> bool:
         """Decide a change, and record it. `change` describes the change, and must hold no secret."""
-        return self.control.allows(caller_of(request), Action(operation, kind, name), change)
+        return self.control.allows(caller_of(request), AuditedAction(operation, kind, name), change)
 
     def was_allowed(self, request: Request, operation: AclOperation, kind: ResourceType, name: str) -> bool:
         """Whether an earlier `allows` still holds. A fast path leaves other requests to its general path."""
@@ -74,7 +74,9 @@ class ClientRights:
     def would_allow(self, request: Request, operation: AclOperation, kind: ResourceType, name: str) -> bool:
         """Decide without a record: for the entries of a list, or for the first of two sufficient rights."""
         session = request.connection.session
-        return self.control.would_allow(session.principal, session.address[0], Action(operation, kind, name))
+        return self.control.would_allow(
+            session.principal, session.address[0], AuditedAction(operation, kind, name)
+        )
 
     def topic_refusal(self, request: Request, operation: AclOperation, topic: TopicRef) -> ErrorCode | None:
         """Like `allows`, for a topic's name or id. Returns the error code, or None if the client may go on.
@@ -89,7 +91,7 @@ class ClientRights:
         name = self.topic_name(topic)
         if name is None:
             return ErrorCode.UNKNOWN_TOPIC_ID
-        if not self.control.allows(caller_of(request), Action(operation, ResourceType.TOPIC, name)):
+        if not self.control.allows(caller_of(request), AuditedAction(operation, ResourceType.TOPIC, name)):
             return ErrorCode.TOPIC_AUTHORIZATION_FAILED
         served = name
         while operation is _WRITE and served.startswith(_DELAY_PREFIX):
@@ -106,7 +108,7 @@ class ClientRights:
         session = request.connection.session
         principal, host = session.principal, session.address[0]
         return lambda name: self.control.would_allow(
-            principal, host, Action(AclOperation.DESCRIBE, ResourceType.TOPIC, name)
+            principal, host, AuditedAction(AclOperation.DESCRIBE, ResourceType.TOPIC, name)
         )
 
     def topic_name(self, topic: TopicRef) -> str | None:
@@ -117,8 +119,8 @@ class ClientRights:
         return None if found is None else found.name
 
 
-def caller_of(request: Request) -> Caller:
+def caller_of(request: Request) -> AuditedCaller:
     """The client and its request, as the audit log shows them."""
     session, header = request.connection.session, request.header
     name = SERVED_APIS[header.api_key].name
-    return Caller(session.principal, session.address, session.listener, name, header.client_id or "")
+    return AuditedCaller(session.principal, session.address, session.listener, name, header.client_id or "")

@@ -14,9 +14,9 @@ from kraft.server.transport.limits import DEFAULT_LIMITS
 from metadata.calls import (
     COMMAND_PREFIX,
     DESCRIBE_QUORUM,
+    KNOWN_QUORUM,
     LONG_COMMAND_PREFIX,
     PRIVATE_PREFIX,
-    WHEREABOUTS,
     QuorumDescription,
     leader_named_by,
 )
@@ -162,7 +162,7 @@ class ControllerClient:
         A controller from an earlier image of its machine may have elected itself.
         """
         others = [each for each in self.peers.values() if each is not refuser and each.connected]
-        asked = (each.call(WHEREABOUTS, None, timeout=_WITNESS_TIMEOUT) for each in others)
+        asked = (each.call(KNOWN_QUORUM, None, timeout=_WITNESS_TIMEOUT) for each in others)
         replies = await asyncio.gather(*asked, return_exceptions=True)
         leaders = [each.value.get("leader_id") for each in replies if not isinstance(each, BaseException)]
         return bool(leaders) and refuser.peer_id not in leaders

@@ -51,7 +51,7 @@ REPLIES_AT_ONCE: Final = 50
 
 
 class _Replies:
-    """Replies that wait for the same high watermark; an `Acknowledgement`."""
+    """Replies that wait for the same high watermark; a `DelayedProduce`."""
 
     __slots__ = ("open", "waiting")
 
@@ -98,7 +98,7 @@ def room_in(partition: LocalReplica) -> int:
     return min(config.max_message_bytes, config.segment_bytes) - BATCH_OVERHEAD
 
 
-class Host(Generic[S]):
+class ShardHost(Generic[S]):
     """Runs `shard`, which mirrors the log of `partition` in leader epoch `epoch`.
 
     `on_failed` is called once after a failed append. The shard is then ahead of its log, and must be dropped.
@@ -111,7 +111,7 @@ class Host(Generic[S]):
         partition: LocalReplica,
         clock: Clock,
         commit_timeout: float,
-        on_failed: Callable[[Host[S], KafkaError | StorageError], None],
+        on_failed: Callable[[ShardHost[S], KafkaError | StorageError], None],
         on_happenings: Callable[[tuple[Any, ...]], None],
     ) -> None:
         self.shard = shard

@@ -15,7 +15,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.events import Events
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.configuration import BrokerConfiguration
-from kraft.server.broker.coordination.internal_topics import Wanted, wanted_topics
+from kraft.server.broker.coordination.internal_topics import TopicShape, wanted_topics
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.part import Part
 from metadata.autopilot.settings import GROWN_REPLICAS, is_enabled
@@ -106,7 +106,7 @@ class InternalTopicGrowth(Part):
         return None
 
 
-def next_command(image: MetadataImage, topic: TopicImage, wanted: Wanted) -> Command | None:
+def next_command(image: MetadataImage, topic: TopicImage, wanted: TopicShape) -> Command | None:
     """The next command, or None: first more replicas, then, once they are in sync, `min.insync.replicas`."""
     added = tuple(_added(image, topic, wanted.replicas))
     if added:

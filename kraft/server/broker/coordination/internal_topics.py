@@ -29,18 +29,18 @@ _PREFIXES = {
 """The prefix of each internal topic's configuration keys."""
 
 
-class Wanted(msgspec.Struct, frozen=True):
+class TopicShape(msgspec.Struct, frozen=True):
     """The configured shape of a topic. `min_isr` is None without a topic-specific value."""
 
     replicas: int
     min_isr: int | None
 
 
-def wanted_topics(configuration: BrokerConfiguration) -> dict[str, Wanted]:
+def wanted_topics(configuration: BrokerConfiguration) -> dict[str, TopicShape]:
     """Every internal topic by name."""
     number = configuration.number
     return {
-        name: Wanted(
+        name: TopicShape(
             number(f"{prefix}.replication.factor"),
             number(f"{prefix}.min.isr") if name != CONSUMER_OFFSETS else None,
         )

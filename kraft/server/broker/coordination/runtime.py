@@ -38,7 +38,7 @@ from coordinator.decision import (
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.clock import Clock
 from kraft.process.events import Events
-from kraft.server.broker.coordination.host import Host, as_coordinator, resolve, room_in
+from kraft.server.broker.coordination.host import ShardHost, as_coordinator, resolve, room_in
 from kraft.server.broker.coordination.replaying import replay_log
 from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.budgets import PASS_BUDGET
@@ -151,7 +151,7 @@ class CoordinatorRuntime(Generic[S]):
         self._world = world
         self._on_happenings = on_happenings
         self._observer: ShardObserver[S] = observer or NoObserver()
-        self._states: dict[int, _Loading | Host[S]] = {}
+        self._states: dict[int, _Loading | ShardHost[S]] = {}
         self._to_load: list[_Loading] = []
         self._wake = asyncio.Event()
         self._step = asyncio.Lock()
@@ -237,15 +237,15 @@ class CoordinatorRuntime(Generic[S]):
     def shard(self, index: int) -> S | None:
         """A loaded shard, for reading only. Its latest changes may not be committed yet."""
         host = self._host(index)
-        return host.shard if isinstance(host, Host) else None
+        return host.shard if isinstance(host, ShardHost) else None
 
     def room(self, index: int) -> int:
         """Maximum bytes of records in one decision of a shard; see `size_of`."""
         return room_in(self._states[index].partition)
 
-    def _host(self, index: int) -> Host[S] | KafkaError:
+    def _host(self, index: int) -> ShardHost[S] | KafkaError:
         state = self._states.get(index)
-        if isinstance(state, Host):
+        if isinstance(state, ShardHost):
             role = state.partition.role
             if isinstance(role, LeaderRole) and role.epoch == state.epoch:
                 return state
@@ -276,22 +276,22 @@ class CoordinatorRuntime(Generic[S]):
             self._to_load.append(loading)
             self._wake.set()
 
-    def _unload(self, index: int, state: _Loading | Host[S]) -> None:
+    def _unload(self, index: int, state: _Loading | ShardHost[S]) -> None:
         del self._states[index]
-        if isinstance(state, Host):
+        if isinstance(state, ShardHost):
             state.unload()
             self._observer.unloaded(index)
 
     def _activate(self, loading: _Loading, shard: S) -> None:
         index = loading.partition.index
         clock, timeout = self._world.clock, self._world.commit_timeout
-        host = Host(shard, loading.partition, clock, timeout, self._failed, self._on_happenings)
+        host = ShardHost(shard, loading.partition, clock, timeout, self._failed, self._on_happenings)
         self._states[index] = host
         shard.loaded(self._world.clock.monotonic(), self._world.clock.wall_ms())
         self._observer.loaded(index, shard)
         self._schedule_tick(host)
 
-    def _failed(self, host: Host[S], failure: KafkaError | StorageError) -> None:
+    def _failed(self, host: ShardHost[S], failure: KafkaError | StorageError) -> None:
         index = host.partition.index
         self._events.warning("append.failed", partition=index, reason=str(failure))
         if self._states.get(index) is host:
@@ -322,7 +322,7 @@ class CoordinatorRuntime(Generic[S]):
             async with asyncio.timeout(None if delay == FOREVER else delay):
                 await self._wake.wait()
 
-    def _schedule_tick(self, host: Host[S]) -> None:
+    def _schedule_tick(self, host: ShardHost[S]) -> None:
         if host.shard.next_deadline() < self._wakes_at:
             self._wakes_at = -FOREVER  # one wake-up is enough until `run` continues
             self._wake.set()
@@ -332,7 +332,7 @@ class CoordinatorRuntime(Generic[S]):
         monotonic = self._world.clock.monotonic
         earliest, until = FOREVER, monotonic() + PASS_BUDGET
         for index, host in tuple(self._states.items()):
-            if not isinstance(host, Host) or self._states.get(index) is not host:
+            if not isinstance(host, ShardHost) or self._states.get(index) is not host:
                 continue
             now = monotonic()
             if max(host.shard.next_deadline(), host.paused_until) <= now:

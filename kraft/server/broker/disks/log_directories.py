@@ -63,7 +63,7 @@ from logstore.log import Log
 from logstore.recovery.recovery import Recovered
 from logstore.recovery.summary import LogSummary
 from logstore.segments.segment_files import FileSync
-from logstore.steps import Aside, LogSteps, run
+from logstore.steps import BlockingCall, LogSteps, run
 from replication.partition import LocalReplica
 from replication.replicas import NoRoomForLogError, OfflineLogError
 
@@ -286,7 +286,7 @@ class LogDirectories:
             known[LOG_STARTS],
             high_watermark=known[HIGH_WATERMARKS],
         )
-        return (yield from _opened(directory, Aside(work, is_short=summary.is_quick)))
+        return (yield from _opened(directory, BlockingCall(work, is_short=summary.is_quick)))
 
     def _open_files(
         self, directory: str, topic_id: UUID, config: LogConfig, known: dict[str, int], clean: bool, new: bool
@@ -303,7 +303,7 @@ class LogDirectories:
             start_is_exact=clean and not new and self._has_checkpointed_start(directory),
         )
         begin = self._create if new else partial(self._resume, synced=known[RECOVERY_POINTS])
-        return _opened(directory, Aside(partial(begin, directory, topic_id, open_log), is_short=new))
+        return _opened(directory, BlockingCall(partial(begin, directory, topic_id, open_log), is_short=new))
 
     def _has_checkpointed_start(self, directory: str) -> bool:
         parent, _, name = directory.rpartition("/")
@@ -687,7 +687,7 @@ class LogDirectories:
         return self._storage.space(path)
 
 
-def _opened(directory: str, opening: Aside[_Opened]) -> LogSteps[_Opened]:
+def _opened(directory: str, opening: BlockingCall[_Opened]) -> LogSteps[_Opened]:
     """Open a log in a thread. Raises StorageError."""
     try:
         yield opening

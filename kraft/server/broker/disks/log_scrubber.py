@@ -32,7 +32,7 @@ from logstore.disk.storage import StorageError, StorageFullError
 from logstore.recovery.repair import Repair, RepairAborted, RepairTooLarge, repairing
 from logstore.segments.segment import Segment
 from logstore.steps import LogStep
-from replication.fetches.fetch_messages import Health
+from replication.fetches.fetch_messages import ReplicaHealth
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
@@ -195,9 +195,9 @@ class LogScrubber(Part):
 
     def _health(self, partition: LocalReplica) -> int:
         if not partition.log.integrity.damaged:
-            return Health.INTACT
+            return ReplicaHealth.INTACT
         has_failed = self._refusals.get(partition.key, 0) >= ATTEMPTS_BEFORE_NEW_COPY
-        return Health.BEYOND_REPAIR if has_failed else Health.DAMAGED
+        return ReplicaHealth.BEYOND_REPAIR if has_failed else ReplicaHealth.DAMAGED
 
     async def _verify(self) -> None:
         while True:

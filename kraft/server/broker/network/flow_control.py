@@ -39,7 +39,7 @@ from enum import Enum, auto
 from typing import Final
 
 
-class Life(Enum):
+class ConnectionState(Enum):
     """Who has ended the connection."""
 
     OPEN = auto()
@@ -65,13 +65,19 @@ class Pause(Enum):
     """The client has exceeded a quota. The socket is still read, until the buffer is full."""
 
 
-WITHOUT_SOCKET: Final = (Life.LEFT, Life.CLOSED)
-ENDED_BY_BROKER: Final = (Life.CLOSING, Life.CLOSED)
+WITHOUT_SOCKET: Final = (ConnectionState.LEFT, ConnectionState.CLOSED)
+ENDED_BY_BROKER: Final = (ConnectionState.CLOSING, ConnectionState.CLOSED)
 
 _IDLE, _RUNNING = Turn.IDLE, Turn.RUNNING  # looking up an enum member would cost every request
 _STILL_READING: Final = frozenset({Pause.THROTTLED})
-_AFTER_CLOSE: Final = {Life.OPEN: Life.CLOSING, Life.LEFT: Life.CLOSED}
-_AFTER_LOSS: Final = {Life.OPEN: Life.LEFT, Life.CLOSING: Life.CLOSED}
+_AFTER_CLOSE: Final = {
+    ConnectionState.OPEN: ConnectionState.CLOSING,
+    ConnectionState.LEFT: ConnectionState.CLOSED,
+}
+_AFTER_LOSS: Final = {
+    ConnectionState.OPEN: ConnectionState.LEFT,
+    ConnectionState.CLOSING: ConnectionState.CLOSED,
+}
 
 
 class FlowControl:
@@ -80,7 +86,7 @@ class FlowControl:
     __slots__ = ("_holds", "is_reading", "life", "may_start", "pauses", "turn")
 
     def __init__(self) -> None:
-        self.life = Life.OPEN
+        self.life = ConnectionState.OPEN
         self.turn = Turn.IDLE
         self.pauses: set[Pause] = set()
         self._holds = 0
@@ -129,4 +135,4 @@ class FlowControl:
         return self.is_reading != was_reading
 
     def _update(self) -> None:
-        self.may_start = not self._holds and not self.pauses and self.life is Life.OPEN
+        self.may_start = not self._holds and not self.pauses and self.life is ConnectionState.OPEN

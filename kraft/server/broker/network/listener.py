@@ -21,7 +21,7 @@ from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.connection_quota import UNLIMITED, ConnectionCounts, ConnectionQuota
 from kraft.server.broker.network.logins import Logins
 from kraft.server.broker.network.request_memory import RequestMemory
-from kraft.server.broker.network.tls_handshakes import Arrival, Handshake, Handshakes
+from kraft.server.broker.network.tls_handshakes import Handshake, Handshakes, NewConnection
 from kraft.server.broker.network.unread_responses import UnreadResponses
 from kraft.server.config.values import SecurityProtocol
 from kraft.server.security.audit import AuditLog
@@ -226,7 +226,7 @@ class Listeners:
 
         begin: Callable[[], asyncio.BufferedProtocol] = connect
         if self._uses_tls(listener):
-            begin = partial(Handshake, self._tls_handshakes(), Arrival(listener, connect, lost))
+            begin = partial(Handshake, self._tls_handshakes(), NewConnection(listener, connect, lost))
         try:
             await asyncio.get_running_loop().connect_accepted_socket(begin, accepted)
         except OSError:

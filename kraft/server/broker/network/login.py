@@ -43,9 +43,9 @@ from kraft.server.security.sasl.steps import (
     Accepted,
     Challenge,
     Derive,
-    Identity,
+    LoginIdentity,
+    LoginRefused,
     Mechanism,
-    Refused,
     Step,
     Verify,
 )
@@ -70,7 +70,7 @@ class SharedByLogins(msgspec.Struct, frozen=True):
     queue: LoginQueue
     memory: RequestMemory
     report: LoginReport
-    admitted: dict[Login, Identity] = {}
+    admitted: dict[Login, LoginIdentity] = {}
     strangers: dict[Login, None] = {}
     """The open connections that have never logged in, oldest first."""
 
@@ -132,7 +132,7 @@ class Login:
     def bad_frame(self, reason: str) -> bool:
         if self._phase is _Phase.SERVING:
             return False
-        self._end(Refused(reason))
+        self._end(LoginRefused(reason))
         return True
 
     def __call__(self, connection: ClientConnection, frame: memoryview) -> None:
@@ -143,7 +143,7 @@ class Login:
             self._shared.report.expired(connection.session)
             self._close()
         elif len(frame) > self.max_frame:
-            self._end(Refused(f"a frame of {len(frame)} bytes; at most {self.max_frame} are allowed"))
+            self._end(LoginRefused(f"a frame of {len(frame)} bytes; at most {self.max_frame} are allowed"))
         else:
             self._arrived = self._shared.clock.monotonic()
             self._steps += 1
@@ -162,7 +162,7 @@ class Login:
 
     def displace(self) -> None:
         """Close the connection of a stranger at once, to make room for another."""
-        self._report(Refused("the login is too slow while other clients wait"))
+        self._report(LoginRefused("the login is too slow while other clients wait"))
         self.lost()
         self._connection.abort()
 
@@ -195,7 +195,7 @@ class Login:
         try:
             work()
         except KafkaError:  # the error's text may quote the frame, which may hold a password
-            self._fail(Refused("a malformed request. Check the client's security.protocol"))
+            self._fail(LoginRefused("a malformed request. Check the client's security.protocol"))
         except Exception as error:  # noqa: BLE001 - the root of a login's request
             self._phase = _Phase.ENDED
             close_after(self._connection, error)
@@ -208,7 +208,9 @@ class Login:
         header = parse_request_header(frame)
         key, version, body = header.api_key, header.api_version, frame[header.body :]
         if len(body) > LONG_REQUEST and key in _ANSWERED:  # a session keeps the names in ApiVersions
-            self._fail(Refused(f"{len(frame)} bytes before the login; only SaslAuthenticate may be long"))
+            self._fail(
+                LoginRefused(f"{len(frame)} bytes before the login; only SaslAuthenticate may be long")
+            )
         elif key == ApiKey.API_VERSIONS and exchange is None:
             if APIS[key].accepts(version):
                 self._send(self._shared.api_versions(Request(self._connection, header, body)) or ())
@@ -227,12 +229,14 @@ class Login:
         if name not in enabled:
             what = "Kerberos (GSSAPI) is not supported" if name == "GSSAPI" else f"{name:.20} is not enabled"
             response = SaslHandshakeResponse(ErrorCode.UNSUPPORTED_SASL_MECHANISM, enabled)
-            self._fail(Refused(f"{what}. The listener has {', '.join(enabled)}"), _encode(header, response))
+            self._fail(
+                LoginRefused(f"{what}. The listener has {', '.join(enabled)}"), _encode(header, response)
+            )
             return
         response = SaslHandshakeResponse(ErrorCode.NONE, enabled)
         if self._exchange is not None:
             if name != self._exchange.name:
-                self._fail(Refused(f"the mechanism has changed to {name}"), _encode(header, response))
+                self._fail(LoginRefused(f"the mechanism has changed to {name}"), _encode(header, response))
                 return
             self._may_repeat_at = self._arrived + MIN_REAUTHENTICATION_GAP
             self._start_deadline()
@@ -251,9 +255,9 @@ class Login:
                 self._send([_reply(header, reply)])
             case Accepted(identity, reply):
                 self._admit(exchange, header, identity, reply)
-            case Refused(is_temporary=True):
+            case LoginRefused(is_temporary=True):
                 self._fail(step)
-            case Refused():
+            case LoginRefused():
                 self._refuse(exchange, header, step)
             case _:
                 self._task = asyncio.create_task(self._finish(exchange, header, step))
@@ -262,7 +266,7 @@ class Login:
         try:
             decide = await self._shared.authenticator.finish(self._settings, step)
         except TooManyLoginsError as error:
-            self._end(Refused(str(error)))  # without an error code, clients try again
+            self._end(LoginRefused(str(error)))  # without an error code, clients try again
         except Exception as error:  # noqa: BLE001 - the root of a login's task
             close_after(self._connection, error)
         else:
@@ -271,7 +275,7 @@ class Login:
     # -- verdicts ---------------------------------------------------------------------------------
 
     def _admit(
-        self, exchange: _Exchange, header: RequestHeader | None, identity: Identity, reply: bytes
+        self, exchange: _Exchange, header: RequestHeader | None, identity: LoginIdentity, reply: bytes
     ) -> None:
         shared, session = self._shared, self._connection.session
         earlier = shared.admitted.get(self)
@@ -279,7 +283,9 @@ class Login:
             change = f"from {earlier.principal}: {identity.principal}"
             told = f"Cannot change principals during re-authentication {change}"
             self._refuse(
-                exchange, header, Refused(f"the principal has changed to {identity.principal}", told=told)
+                exchange,
+                header,
+                LoginRefused(f"the principal has changed to {identity.principal}", told=told),
             )
             return
         lifetime_ms = self._settings.mechanisms[exchange.name]
@@ -302,7 +308,7 @@ class Login:
             shared.report.repeated(session, exchange.name, shared.clock.monotonic() - exchange.began)
         self._send([_reply(header, reply, lifetime_ms)])
 
-    def _refuse(self, exchange: _Exchange, header: RequestHeader | None, refusal: Refused) -> None:
+    def _refuse(self, exchange: _Exchange, header: RequestHeader | None, refusal: LoginRefused) -> None:
         during = "re-authentication" if self in self._shared.admitted else "authentication"
         told = refusal.told or (
             f"Authentication failed during {during} due to invalid credentials "
@@ -311,7 +317,7 @@ class Login:
         response = SaslAuthenticateResponse(ErrorCode.SASL_AUTHENTICATION_FAILED, told)
         self._fail(refusal, b"" if header is None else _encode(header, response))
 
-    def _fail(self, refusal: Refused, response: bytes = b"") -> None:
+    def _fail(self, refusal: LoginRefused, response: bytes = b"") -> None:
         """Respond and close after the delay, which counts from the request and so hides the work's time."""
         self._report(refusal)
         self._phase = _Phase.ENDED
@@ -321,12 +327,12 @@ class Login:
         )
         self._set_timer(max(0.0, left), partial(self._close, response))
 
-    def _end(self, refusal: Refused) -> None:
+    def _end(self, refusal: LoginRefused) -> None:
         """Fail at once, and without a response."""
         self._report(refusal)
         self._close()
 
-    def _report(self, refusal: Refused) -> None:
+    def _report(self, refusal: LoginRefused) -> None:
         exchange = self._exchange
         if self._phase is not _Phase.ENDED and not (exchange and exchange.is_reported):
             self._shared.report.failed(
@@ -355,7 +361,7 @@ class Login:
 
     def _start_deadline(self) -> None:
         timeout = self._settings.timeout
-        self._set_timer(timeout, partial(self._end, Refused(f"no login within {timeout:g} s")))
+        self._set_timer(timeout, partial(self._end, LoginRefused(f"no login within {timeout:g} s")))
 
     def _set_timer(self, seconds: float, then: Callable[[], None]) -> None:
         self._cancel_waits()
@@ -378,10 +384,10 @@ def _reply(header: RequestHeader | None, reply: bytes, lifetime_ms: int = 0) -> 
     return _encode(header, SaslAuthenticateResponse(ErrorCode.NONE, "", reply, lifetime_ms))
 
 
-def _out_of_turn(header: RequestHeader) -> Refused:
+def _out_of_turn(header: RequestHeader) -> LoginRefused:
     api = APIS.get(header.api_key)
     name = "an unknown request" if api is None else api.name
-    return Refused(f"{name} before the login. Check the client's security.protocol")
+    return LoginRefused(f"{name} before the login. Check the client's security.protocol")
 
 
 def _illegal_state(header: RequestHeader, body: memoryview) -> bytes:

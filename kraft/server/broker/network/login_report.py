@@ -8,7 +8,7 @@ import msgspec
 
 from kraft.server.broker.network.session import ClientSession
 from kraft.server.security.audit import AuditLog
-from kraft.server.security.sasl.steps import Refused
+from kraft.server.security.sasl.steps import LoginRefused
 
 
 class LoginCounts(msgspec.Struct):
@@ -46,7 +46,9 @@ class LoginReport:
         counts.reauthentication_seconds += seconds
         self._audit.logged_in(session.principal, session.address, session.listener, mechanism)
 
-    def failed(self, session: ClientSession, mechanism: str, refusal: Refused, *, is_repeat: bool) -> None:
+    def failed(
+        self, session: ClientSession, mechanism: str, refusal: LoginRefused, *, is_repeat: bool
+    ) -> None:
         """Report a failed login or re-authentication."""
         counts = self.counts[session.listener]
         counts.failed += not is_repeat

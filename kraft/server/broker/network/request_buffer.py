@@ -7,10 +7,10 @@ from typing import Protocol
 
 from kafkawire.frames import FrameError, FrameReader
 from kafkawire.produce import expects_no_response
-from kraft.server.broker.network.request_memory import Arrival, RequestMemory
+from kraft.server.broker.network.request_memory import ArrivingRequest, RequestMemory
 
 
-class Owner(Protocol):
+class BufferOwner(Protocol):
     """The connection that reads into a buffer."""
 
     def process_soon(self) -> None:
@@ -22,10 +22,10 @@ class Owner(Protocol):
 class RequestBuffer(FrameReader):
     """Cuts requests out of a stream, within the memory limit of all connections. See `Receiver`."""
 
-    def __init__(self, max_frame: int, memory: RequestMemory, owner: Owner) -> None:
+    def __init__(self, max_frame: int, memory: RequestMemory, owner: BufferOwner) -> None:
         super().__init__(max_frame)
         self._memory = memory
-        self._owner: Owner | None = owner
+        self._owner: BufferOwner | None = owner
         self._first_capacity = self.taken = self.capacity
         """The buffer's initial size and its currently accounted size, in bytes."""
         self._kept = 0
@@ -121,9 +121,13 @@ class RequestBuffer(FrameReader):
             dispatch(frame)
         return frame is not None
 
-    def progress(self) -> Arrival:
+    def progress(self) -> ArrivingRequest:
         """See `Receiver`."""
-        return Arrival(0, 0) if self.lacks_memory or self._kept else Arrival(self.arriving, self._received)
+        return (
+            ArrivingRequest(0, 0)
+            if self.lacks_memory or self._kept
+            else ArrivingRequest(self.arriving, self._received)
+        )
 
     def give_back(self) -> None:
         """See `Receiver`."""

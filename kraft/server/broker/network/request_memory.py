@@ -32,7 +32,7 @@ REBALANCE_LIMIT: Final = 256 * 1024 * 1024
 """Bytes of all long requests that wait for a rebalance."""
 
 
-class Arrival(NamedTuple):
+class ArrivingRequest(NamedTuple):
     """The `size` of the arriving request, and all bytes that have `arrived` on its connection.
 
     `size` is 0 between requests, and while reading is paused.
@@ -45,7 +45,7 @@ class Arrival(NamedTuple):
 class Receiver(Protocol):
     """The methods that `RequestMemory` needs of a connection."""
 
-    def progress(self) -> Arrival: ...
+    def progress(self) -> ArrivingRequest: ...
 
     def give_back(self) -> None:
         """Release a spare buffer."""
@@ -63,7 +63,7 @@ class RequestMemory:
         self._limit = limit
         self._taken: dict[Receiver, int] = {}
         self._waiting: dict[Receiver, None] = {}
-        self._progress: dict[Receiver, Arrival] = {}
+        self._progress: dict[Receiver, ArrivingRequest] = {}
         self._next_check: asyncio.TimerHandle | None = None
         self.total = 0
         self.is_short = False

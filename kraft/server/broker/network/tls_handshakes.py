@@ -35,7 +35,7 @@ _HANDSHAKE_RECORD: Final = 0x16
 _MECHANISM: Final = "TLS"
 
 
-class Arrival(NamedTuple):
+class NewConnection(NamedTuple):
     """A new connection. `connect` makes its protocol; `failed` is called if it never needs one."""
 
     listener: str
@@ -75,7 +75,7 @@ class Handshakes:
 class Handshake(asyncio.BufferedProtocol):
     """The protocol of a socket until its handshake is over. The socket is not read while the thread works."""
 
-    def __init__(self, shared: Handshakes, arrival: Arrival) -> None:
+    def __init__(self, shared: Handshakes, arrival: NewConnection) -> None:
         self.arrival = arrival
         self._shared = shared
         self._loop = asyncio.get_running_loop()

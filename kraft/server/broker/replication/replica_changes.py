@@ -21,7 +21,7 @@ from kraft.process.events import Events
 from kraft.server.broker.metadata.visible_metadata import without_unopened
 from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.budgets import DEADLINES_PER_STEP, PASS_BUDGET
-from kraft.server.stepping.spread import aside
+from kraft.server.stepping.spread import run_blocking
 from kraft.server.system.long_lived import building_long_lived
 from logstore.steps import LogSteps
 from metadata.image import EMPTY_IMAGE, MetadataImage
@@ -163,7 +163,7 @@ class ReplicaChanges(Part):
                     trusted_until = float("-inf")
                 await asyncio.sleep(0)
             else:
-                await aside(step)
+                await run_blocking(step)
                 trusted_until = now() + TRUST_DISK
 
     def _publish_and_reschedule(self) -> None:

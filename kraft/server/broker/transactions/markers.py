@@ -49,7 +49,7 @@ _NOT_READY: Final = frozenset(
 
 
 class AwaitedCommit:
-    """A batch that waits for the in-sync replicas; an `Acknowledgement`."""
+    """A batch that waits for the in-sync replicas; a `DelayedProduce`."""
 
     __slots__ = ("code",)
 

@@ -7,7 +7,7 @@ from functools import partial
 from typing import NamedTuple
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.server.quorum.change_rules import Situation
+from kraft.server.quorum.change_rules import LeaderView
 from kraft.server.quorum.commands import encode_voters_entry
 from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.members import Members
@@ -18,7 +18,7 @@ from kraft.server.quorum.storage.journal import Journal
 from kraft.server.quorum.voter_set import VoterSet
 
 ChangeDone = Callable[[KafkaError | None], None]
-Rule = Callable[[Situation], VoterSet]
+Rule = Callable[[LeaderView], VoterSet]
 
 
 class _Pending(NamedTuple):
@@ -79,7 +79,7 @@ class VoterChanges:
                 "An election or another change of the voters is under way. Try again.",
             )
         is_new = now - self.leads_since < self._config.live_within
-        voters = rule(Situation(self._members.voters, self._peers.live(now), is_new))
+        voters = rule(LeaderView(self._members.voters, self._peers.live(now), is_new))
         if voters.get(own) is not None:
             return voters
         # pysyncobj's leader always counts itself, so its successor must remove it.

@@ -13,7 +13,7 @@ from typing import Protocol
 import msgspec
 
 from kraft.server.quorum.links import RaftMessage
-from kraft.server.quorum.raft.messages import PREVIOUS_DIGEST, Commitment, Entry
+from kraft.server.quorum.raft.messages import PREVIOUS_DIGEST, CommittedEntry, Entry
 from kraft.server.quorum.voter_set import Voter, VoterSet
 
 
@@ -40,7 +40,7 @@ class Admitted(msgspec.Struct, frozen=True):
     reply_next: int | None = None
 
 
-class Refused(msgspec.Struct, frozen=True):
+class ForeignMessage(msgspec.Struct, frozen=True):
     """The message contradicts the committed log, so no leader of this cluster sent it."""
 
     reason: str
@@ -50,7 +50,7 @@ class Refused(msgspec.Struct, frozen=True):
 # prevLogIdx, so a stale or repeated message would remove acknowledged entries.
 
 
-def admit_append(log: LogView, committed: int, message: RaftMessage) -> Admitted | Refused:
+def admit_append(log: LogView, committed: int, message: RaftMessage) -> Admitted | ForeignMessage:
     """Trim an append_entries of the current term to the entries that are missing locally.
 
     Neither the reply nor the commit index goes beyond the entries that the message covers.
@@ -60,7 +60,7 @@ def admit_append(log: LogView, committed: int, message: RaftMessage) -> Admitted
         return Admitted(message)
     if _differs(log, previous, message["prevLogTerm"], message.get(PREVIOUS_DIGEST)):
         if previous <= committed:
-            return Refused(f"another entry {previous} is committed here")
+            return ForeignMessage(f"another entry {previous} is committed here")
         mismatch = message | {"prevLogTerm": -1}  # pysyncobj compares only the terms
         return Admitted(mismatch, reply_next=max(committed + 1, _start_of_term(log, previous)))
     entries: list[Entry] = message["entries"]
@@ -70,7 +70,7 @@ def admit_append(log: LogView, committed: int, message: RaftMessage) -> Admitted
             break
         if index >= log.first_index and log.term_at(index) != term:
             if index <= committed:
-                return Refused(f"entry {index} is committed here in another term")
+                return ForeignMessage(f"entry {index} is committed here in another term")
             break
         if index > committed and log.entry(index)[0] != command:
             break
@@ -237,12 +237,12 @@ def is_superseded(generation: int, other: int) -> bool:
 # 11. No node forgets an entry, unless its machine is reverted to an earlier image (see `histories`).
 
 
-def lacks(log: LogView, theirs: Commitment) -> bool:
+def lacks(log: LogView, theirs: CommittedEntry) -> bool:
     """Whether the log is known to be without an entry that a peer has committed."""
     return theirs.index > log.last_index or _differs(log, theirs.index, theirs.term, theirs.digest)
 
 
-def has_forgotten(own: Commitment, theirs: Commitment, leading: int | None) -> bool:
+def has_forgotten(own: CommittedEntry, theirs: CommittedEntry, leading: int | None) -> bool:
     """Whether a node that lacks the entry `theirs` must have had it. `leading` is the term that it leads.
 
     A leader has all entries of its term, and an only voter has all committed entries. Of two only voters,
@@ -253,6 +253,6 @@ def has_forgotten(own: Commitment, theirs: Commitment, leading: int | None) -> b
     return theirs.alone_since is None or theirs.alone_since > own.alone_since
 
 
-def may_lag(own: Commitment, theirs: Commitment) -> bool:
+def may_lag(own: CommittedEntry, theirs: CommittedEntry) -> bool:
     """Whether a node that lacks the entry `theirs` can still get it from a leader."""
     return own.alone_since is None and theirs.index > own.index

@@ -10,16 +10,16 @@ from __future__ import annotations
 from kraft.server.quorum.identity import IdentityKeeper, RevertedError
 from kraft.server.quorum.members import Members
 from kraft.server.quorum.raft import guard
-from kraft.server.quorum.raft.messages import Commitment
+from kraft.server.quorum.raft.messages import CommittedEntry
 from kraft.server.quorum.raft.raft import Raft
 from kraft.server.quorum.storage.journal import Journal
 
 
-def own_commitment(journal: Journal, committed: int, members: Members) -> Commitment:
+def own_commitment(journal: Journal, committed: int, members: Members) -> CommittedEntry:
     """The last entry that this node knows to be committed. `committed` is Raft's commit index."""
     index = journal.surely_committed(committed)
     alone_since = journal.voters_index if members.is_alone else None
-    return Commitment(index, journal.term_at(index), journal.digest_at(index), alone_since)
+    return CommittedEntry(index, journal.term_at(index), journal.digest_at(index), alone_since)
 
 
 class Histories:
@@ -31,7 +31,7 @@ class Histories:
         self._members = members
         self._identity = identity
 
-    def admits(self, peer: int, theirs: Commitment) -> bool:
+    def admits(self, peer: int, theirs: CommittedEntry) -> bool:
         """Whether a message with this commitment is handled. Raises RevertedError."""
         raft, journal = self._raft, self._journal
         if not guard.lacks(journal, theirs):

@@ -38,7 +38,7 @@ class SnapshotPiece(NamedTuple):
     position: int
 
 
-class Commitment(NamedTuple):
+class CommittedEntry(NamedTuple):
     """An entry that a sender knows to be committed. See `Journal.digest_at` for `digest`."""
 
     index: int  # type: ignore[assignment]  # hides the tuple's method
@@ -94,11 +94,11 @@ def parse_introduction(peer: int, introduction: object) -> tuple[int | None, Vot
             raise MalformedMessageError("the sender is not described")
 
 
-def parse_commitment(value: object) -> Commitment | None:
+def parse_commitment(value: object) -> CommittedEntry | None:
     """The commitment in a message; None for anything else, as from an earlier release."""
     match value:
         case [int() as index, int() as term, int() | None as digest, int() | None as alone_since]:
-            return Commitment(index, term, digest, alone_since)
+            return CommittedEntry(index, term, digest, alone_since)
         case _:
             return None
 

@@ -17,7 +17,7 @@ from kraft.server.quorum.status import VoterStatus
 from kraft.server.quorum.voter_set import Voter
 
 
-class Envelope(NamedTuple):
+class SenderClaims(NamedTuple):
     """The facts that a message states about its sender (see `identity`)."""
 
     introduction: object = None
@@ -25,7 +25,7 @@ class Envelope(NamedTuple):
     has_committed_origin: bool = False
 
 
-PLAIN = Envelope()
+PLAIN = SenderClaims()
 """The envelope of a fixed voter that has not been asked for its directory id."""
 
 
@@ -64,7 +64,7 @@ class RaftPeers:
         for peer in raft.regroup(members.counted, absent, members.learners):
             self._reception.forget(peer)
 
-    def admit(self, peer: int, envelope: Envelope, kind: str, now: float, *, is_blank: bool) -> bool:
+    def admit(self, peer: int, envelope: SenderClaims, kind: str, now: float, *, is_blank: bool) -> bool:
         """Whether a message of type `kind` is handled. `is_blank` says that the local log is empty.
 
         Raises MalformedMessageError and SupersededError.

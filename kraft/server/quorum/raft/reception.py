@@ -84,7 +84,7 @@ class Reception:
             self._snapshot_piece(peer, message, now)
             return True
         admission = guard.admit_append(self._journal, raft.commit_index, message)
-        if isinstance(admission, guard.Refused):
+        if isinstance(admission, guard.ForeignMessage):
             return False
         self._elections.note_leader_contact(now)
         if not message["entries"] and self._journal.written > self._journal.synced:

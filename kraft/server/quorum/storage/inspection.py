@@ -15,13 +15,13 @@ from kraft.server.quorum.storage.journal import QuorumIdentity, Vote
 from kraft.server.quorum.storage.snapshots import CorruptMetadataSnapshotError, Snapshot
 from kraft.server.quorum.storage.state_file import decode_state
 from kraft.server.quorum.storage.stored import LOG_DIRECTORY, MEMBER_FILE, STATE_FILE
-from kraft.server.quorum.storage.synced_mark import UNKNOWN_TERM, Mark, read_mark
+from kraft.server.quorum.storage.synced_mark import UNKNOWN_TERM, SyncedEntry, read_mark
 from logstore.disk.files import LOG, offset_in_name
 from logstore.disk.storage import Storage, StorageError
 from logstore.segments.scan import scan_valid
 
 
-class Findings(msgspec.Struct, frozen=True):
+class IntactContents(msgspec.Struct, frozen=True):
     """The intact part of a controller's files."""
 
     vote: Vote | None
@@ -36,7 +36,7 @@ class Findings(msgspec.Struct, frozen=True):
     """Whether `snapshot` and `entries` have every entry that was synced."""
 
 
-def inspect(storage: Storage, directory: str) -> Findings:
+def inspect(storage: Storage, directory: str) -> IntactContents:
     """Read the journal in the data directory `directory`. Raises StorageError if the disk fails."""
     path = f"{directory}/{LOG_DIRECTORY}"
     vote, identity = _read_state(storage, f"{path}/{STATE_FILE}")
@@ -60,7 +60,7 @@ def inspect(storage: Storage, directory: str) -> Findings:
     entries = _continuing(snapshot, found)
     required = max(1, mark.last_index, int(names[-1].partition("-")[0]) if names else 0)
     is_complete = is_whole and bool(entries) and entries[-1][1] >= required
-    return Findings(vote, identity, snapshot, entries, damage[0] if damage else None, is_complete)
+    return IntactContents(vote, identity, snapshot, entries, damage[0] if damage else None, is_complete)
 
 
 def _read_state(storage: Storage, path: str) -> tuple[Vote | None, QuorumIdentity | None]:
@@ -110,7 +110,7 @@ def _stored_entries(storage: Storage, path: str) -> Iterator[tuple[int, Entry]]:
                 yield index, (command, header.base_offset, header.partition_leader_epoch)
 
 
-def _reaches(entries: list[Entry], first: int, mark: Mark) -> bool:
+def _reaches(entries: list[Entry], first: int, mark: SyncedEntry) -> bool:
     """Whether `entries` has every index from `first` to the mark, and the marked term there."""
     if not entries or not entries[0][1] <= first <= mark.last_index <= entries[-1][1]:
         return False

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.raft.messages import Entry
-from kraft.server.quorum.storage.inspection import Findings, inspect
+from kraft.server.quorum.storage.inspection import IntactContents, inspect
 from kraft.server.quorum.storage.journal import Append, JournalChange, QuorumIdentity, Seat, Vote
 from kraft.server.quorum.storage.snapshots import Snapshot
 from kraft.server.quorum.storage.stored import LOG_DIRECTORY, MEMBER_FILE, STATE_FILE, QuorumStore
@@ -32,7 +32,7 @@ _SKIPPED_TERMS = 100
 """A lone voter that has lost its vote skips the terms that it may have voted in."""
 
 
-class Repair(NamedTuple):
+class JournalRepair(NamedTuple):
     """A repair, for the operator. `aside` is the path of the earlier files, if there were any."""
 
     reason: str
@@ -40,7 +40,7 @@ class Repair(NamedTuple):
     has_new_identity: bool
 
 
-class Contents(NamedTuple):
+class QuorumContents(NamedTuple):
     """All that a controller stores. With a snapshot, `entries` begins with the snapshot's two entries."""
 
     vote: Vote
@@ -51,7 +51,7 @@ class Contents(NamedTuple):
 
 def open_store(
     storage: Storage, directory: str, config: QuorumConfig, now_ms: int, rng: Random
-) -> tuple[QuorumStore, Repair | None]:
+) -> tuple[QuorumStore, JournalRepair | None]:
     """`QuorumStore.open`, after a repair if one is needed. Raises StorageError."""
     _finish_replacement(storage, directory)
     repair = None
@@ -77,7 +77,7 @@ def open_store(
     return store, repair
 
 
-def _check_fixed_voter(directory: str, findings: Findings, config: QuorumConfig) -> None:
+def _check_fixed_voter(directory: str, findings: IntactContents, config: QuorumConfig) -> None:
     """Refuse a journal that has lost a synced entry. A fixed voter cannot return as a learner."""
     if findings.is_complete:
         return
@@ -88,7 +88,7 @@ def _check_fixed_voter(directory: str, findings: Findings, config: QuorumConfig)
     raise _only_voter_is_damaged(directory, findings)
 
 
-def _only_voter_is_damaged(directory: str, findings: Findings) -> StorageError:
+def _only_voter_is_damaged(directory: str, findings: IntactContents) -> StorageError:
     return StorageError(
         f"{directory}/{LOG_DIRECTORY}",
         f"{findings.damage}, and this controller is the only voter. Restore a backup, or see what "
@@ -100,15 +100,19 @@ def _new_directory_id(rng: Random) -> UUID:
     return UUID(int=rng.getrandbits(128), version=4)
 
 
-def _start_over(storage: Storage, directory: str, findings: Findings, generation: int, rng: Random) -> Repair:
+def _start_over(
+    storage: Storage, directory: str, findings: IntactContents, generation: int, rng: Random
+) -> JournalRepair:
     """Keep no entry: the recovered quorum may have committed others."""
     origin = None if findings.identity is None else findings.identity.origin
     identity = QuorumIdentity((), origin, Seat(_new_directory_id(rng), generation))
-    aside = replace_files(storage, directory, Contents(Vote(0, None), identity, None, []))
-    return Repair("the quorum was recovered without this controller", aside, has_new_identity=True)
+    aside = replace_files(storage, directory, QuorumContents(Vote(0, None), identity, None, []))
+    return JournalRepair("the quorum was recovered without this controller", aside, has_new_identity=True)
 
 
-def _repair(storage: Storage, directory: str, findings: Findings, node_id: int, rng: Random) -> Repair:
+def _repair(
+    storage: Storage, directory: str, findings: IntactContents, node_id: int, rng: Random
+) -> JournalRepair:
     identity = findings.identity or QuorumIdentity((), None)
     seat, vote = identity.seat, findings.vote
     term = findings.entries[-1][2] if findings.entries else 0
@@ -120,11 +124,11 @@ def _repair(storage: Storage, directory: str, findings: Findings, node_id: int, 
     if is_stranger:
         new_seat = Seat(_new_directory_id(rng), 0 if seat is None else seat.generation)
         identity = replace(identity, voters=(), seat=new_seat)
-    contents = Contents(vote or Vote(term, None), identity, findings.snapshot, findings.entries)
-    return Repair(str(findings.damage), replace_files(storage, directory, contents), is_stranger)
+    contents = QuorumContents(vote or Vote(term, None), identity, findings.snapshot, findings.entries)
+    return JournalRepair(str(findings.damage), replace_files(storage, directory, contents), is_stranger)
 
 
-def replace_files(storage: Storage, directory: str, contents: Contents) -> str | None:
+def replace_files(storage: Storage, directory: str, contents: QuorumContents) -> str | None:
     """Set the journal aside, and put `contents` in its place. Returns the path of the earlier journal.
 
     1. Write the new journal into a staging directory.
@@ -146,7 +150,7 @@ def replace_files(storage: Storage, directory: str, contents: Contents) -> str |
     return aside
 
 
-def _write(storage: Storage, directory: str, contents: Contents) -> None:
+def _write(storage: Storage, directory: str, contents: QuorumContents) -> None:
     entries = contents.entries
     store = QuorumStore.open(storage, directory, max_entry_bytes=_LARGEST_ENTRY, now_ms=0)
     if contents.snapshot is not None:

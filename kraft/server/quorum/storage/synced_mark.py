@@ -20,30 +20,30 @@ _FIELDS = Struct(">qi")
 _CHECKSUM = Struct(">I")
 
 
-class Mark(NamedTuple):
+class SyncedEntry(NamedTuple):
     """The index and term of a synced entry."""
 
     last_index: int = 0
     term: int = UNKNOWN_TERM
 
 
-def _encode(mark: Mark) -> bytes:
+def _encode(mark: SyncedEntry) -> bytes:
     fields = _FIELDS.pack(*mark)
     return fields + _CHECKSUM.pack(crc32c(fields))
 
 
-def read_mark(storage: Storage, directory: str) -> Mark:
+def read_mark(storage: Storage, directory: str) -> SyncedEntry:
     """The stored mark; index 0 if the file is missing or damaged. Raises StorageError."""
     try:
         file = storage.open(f"{directory}/{MARK_FILE}")
     except FileNotFoundError:
-        return Mark()
+        return SyncedEntry()
     try:
         data = file.read_at(0, _FIELDS.size + _CHECKSUM.size)
     finally:
         file.close()
-    mark = Mark(*_FIELDS.unpack_from(data)) if len(data) >= _FIELDS.size else Mark()
-    return mark if _encode(mark) == data else Mark()
+    mark = SyncedEntry(*_FIELDS.unpack_from(data)) if len(data) >= _FIELDS.size else SyncedEntry()
+    return mark if _encode(mark) == data else SyncedEntry()
 
 
 class SyncedMark:
@@ -53,7 +53,7 @@ class SyncedMark:
         self._storage = storage
         self._directory = directory
         self._file: File | None = None
-        self._mark = Mark()
+        self._mark = SyncedEntry()
 
     def open(self) -> None:
         """Begin to keep the mark."""
@@ -64,7 +64,7 @@ class SyncedMark:
     def advance(self, last_index: int, term: int) -> None:
         """Mark an entry that has just been synced."""
         if self._file is not None and self._mark != (last_index, term):
-            self._mark = Mark(last_index, term)
+            self._mark = SyncedEntry(last_index, term)
             self._file.write_at(0, _encode(self._mark))
 
     def lower(self, last_index: int) -> None:

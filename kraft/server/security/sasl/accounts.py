@@ -12,7 +12,7 @@ from kafkawire.access.scram_keys import DIGESTS, MIN_ITERATIONS, SALT_BYTES, Scr
 from kraft.server.config.values import Secret
 from kraft.server.security.sasl.delegation import stored_hmac
 from kraft.server.security.sasl.scram import Account
-from kraft.server.security.sasl.steps import Identity, Refused
+from kraft.server.security.sasl.steps import LoginIdentity, LoginRefused
 from metadata.image import MetadataImage, ScramKey
 from metadata.records import ScramMechanism, UserScramCredentialRecord
 
@@ -29,13 +29,13 @@ class _Shape(NamedTuple):
     is_alphanumeric: bool
 
 
-def identity_of(stored: UserScramCredentialRecord) -> Identity:
+def identity_of(stored: UserScramCredentialRecord) -> LoginIdentity:
     """The identity of whoever has logged in with this credential."""
     key = ScramKey(stored.name, stored.mechanism)
-    return Identity(f"User:{stored.name}", credential=key, created_offset=stored.created_offset)
+    return LoginIdentity(f"User:{stored.name}", credential=key, created_offset=stored.created_offset)
 
 
-class Accounts:
+class ScramAccounts:
     """`seed` is secret and the same on all nodes, so that a made-up salt is as constant as a real salt."""
 
     def __init__(self, seed: bytes, token_key: Secret | None) -> None:
@@ -48,7 +48,7 @@ class Accounts:
     def of_user(self, image: MetadataImage, mechanism: ScramMechanism, user: str) -> Account:
         """The user's account. Known and unknown users cost the same."""
         made_up = self._made_up(
-            image, mechanism, Refused(f"unknown user, or no {mechanism.label} password", user)
+            image, mechanism, LoginRefused(f"unknown user, or no {mechanism.label} password", user)
         )
         stored = image.scram_credentials.get(ScramKey(user, mechanism))
         if stored is None:
@@ -72,11 +72,11 @@ class Accounts:
         else:
             salt = self._salt(mechanism, token_id, SALT_BYTES)
             keys = partial(self._token_keys, mechanism.label, b64encode(hmac), salt, MIN_ITERATIONS)
-            identity = Identity(token.owner, token.expiry_ms, token_id=token_id)
+            identity = LoginIdentity(token.owner, token.expiry_ms, token_id=token_id)
             return Account(identity, salt, MIN_ITERATIONS, keys, is_slow=True)
-        return self._made_up(image, mechanism, Refused(reason, token_id))
+        return self._made_up(image, mechanism, LoginRefused(reason, token_id))
 
-    def _made_up(self, image: MetadataImage, mechanism: ScramMechanism, refusal: Refused) -> Account:
+    def _made_up(self, image: MetadataImage, mechanism: ScramMechanism, refusal: LoginRefused) -> Account:
         """An account that looks like those of the real users, and that no password fits."""
         shape = self._shape(image, mechanism, refusal.user)
         salt = self._salt(mechanism, refusal.user, shape.salt_bytes)

@@ -13,12 +13,12 @@ from kafkawire.access.scram_keys import DIGESTS, derive_keys
 from kraft.process.clock import Clock
 from kraft.server.config.sasl_model import OAUTHBEARER, PLAIN, ListenerSasl, OAuthConfig, SaslConfig
 from kraft.server.config.values import Secret
-from kraft.server.security.sasl.accounts import Accounts, identity_of
+from kraft.server.security.sasl.accounts import ScramAccounts, identity_of
 from kraft.server.security.sasl.derivations import Derivations
 from kraft.server.security.sasl.oauthbearer import OAuthBearer
 from kraft.server.security.sasl.plain import Plain, check_plain
 from kraft.server.security.sasl.scram import Account, Scram
-from kraft.server.security.sasl.steps import Derive, Identity, Mechanism, Outcome, Refused, Verify
+from kraft.server.security.sasl.steps import Derive, LoginIdentity, LoginRefused, Mechanism, Outcome, Verify
 from metadata.image import MetadataImage, ScramKey
 from metadata.records import ScramMechanism
 
@@ -35,7 +35,7 @@ class Authenticator:
         self.config = config
         self._image = image
         self._clock = clock
-        self._accounts = Accounts(secret.reveal(), config.token_key)
+        self._accounts = ScramAccounts(secret.reveal(), config.token_key)
         self._derivations = Derivations()
         self._providers: list[ProviderKeys] = []
         for oauth in self._oauth_without(()):
@@ -54,13 +54,13 @@ class Authenticator:
         finally:
             self._derivations.close()
 
-    def is_valid(self, identity: Identity) -> bool:
+    def is_valid(self, identity: LoginIdentity) -> bool:
         """Whether the user of an earlier login still exists, and its token has not expired."""
         if identity.expires_ms is not None and identity.expires_ms <= self._clock.wall_ms():
             return False
         return not self.is_revoked(identity)
 
-    def is_revoked(self, identity: Identity) -> bool:
+    def is_revoked(self, identity: LoginIdentity) -> bool:
         """Whether a login's credential has been removed or cut short. A new password revokes nothing."""
         if identity.token_id is not None:
             token = self._image().delegation_tokens.get(identity.token_id)
@@ -81,7 +81,7 @@ class Authenticator:
 
     async def check_password(
         self, user: str, password: str, closed: Collection[str] = ()
-    ) -> Identity | Refused:
+    ) -> LoginIdentity | LoginRefused:
         """Check a password against the PLAIN users of all listeners, then against the SCRAM credentials.
 
         The `closed` listeners do not count, nor does SCRAM if only they have it.
@@ -90,17 +90,19 @@ class Authenticator:
         which also hides whether the user has one credential or two.
         """
         given = password.encode(errors="replace")
-        refusal = Refused("unknown user", user)
+        refusal = LoginRefused("unknown user", user)
         for listener in self._without(closed):
             if user in listener.plain_users:
-                if isinstance(verdict := check_plain(listener.plain_users, user, given), Identity):
+                if isinstance(verdict := check_plain(listener.plain_users, user, given), LoginIdentity):
                     return verdict
-                refusal = Refused(verdict.reason, user)
+                refusal = LoginRefused(verdict.reason, user)
         with_scram = {
             name for name, each in self.config.listeners.items() if DIGESTS.keys() & each.mechanisms
         }
         if with_scram and with_scram.issubset(closed):
-            return Refused("the SCRAM listeners need a client certificate, and the caller shows none", user)
+            return LoginRefused(
+                "the SCRAM listeners need a client certificate, and the caller shows none", user
+            )
         for mechanism in ScramMechanism:
             account = self._find(mechanism, user, False)
             work = partial(derive_keys, mechanism.label, given, account.salt, account.iterations)
@@ -108,24 +110,24 @@ class Authenticator:
             if stored := self._image().scram_credentials.get(ScramKey(user, mechanism)):
                 if hmac.compare_digest(keys.stored_key, stored.stored_key):
                     return identity_of(stored)
-                refusal = Refused("wrong password", user)
+                refusal = LoginRefused("wrong password", user)
         return refusal
 
-    async def check_bearer(self, token: str, closed: Collection[str] = ()) -> Identity | Refused:
+    async def check_bearer(self, token: str, closed: Collection[str] = ()) -> LoginIdentity | LoginRefused:
         """Check an OAuth token against the providers of all listeners but the `closed` listeners."""
         configs = self._oauth_without(closed)
         if not configs:
-            return Refused("OAuth is not configured, or only where a client certificate is needed")
-        if isinstance(verdict := self._best_verdict(token, configs), Identity):
+            return LoginRefused("OAuth is not configured, or only where a client certificate is needed")
+        if isinstance(verdict := self._best_verdict(token, configs), LoginIdentity):
             return verdict
         await asyncio.gather(*(self._provider(each).prepare(token) for each in configs))
         return self._best_verdict(token, configs)
 
-    def _best_verdict(self, token: str, configs: list[OAuthConfig]) -> Identity | Refused:
+    def _best_verdict(self, token: str, configs: list[OAuthConfig]) -> LoginIdentity | LoginRefused:
         verdicts = [self._verify(oauth, token) for oauth in configs]
-        return next((each for each in verdicts if isinstance(each, Identity)), verdicts[0])
+        return next((each for each in verdicts if isinstance(each, LoginIdentity)), verdicts[0])
 
-    def _verify(self, oauth: OAuthConfig, token: str) -> Identity | Refused:
+    def _verify(self, oauth: OAuthConfig, token: str) -> LoginIdentity | LoginRefused:
         return self._provider(oauth).verify(token, oauth, self._clock.wall_ms())
 
     def _provider(self, oauth: OAuthConfig) -> ProviderKeys:

@@ -7,7 +7,15 @@ from functools import partial
 from typing import Final
 
 from kraft.server.security.sasl.scram_messages import split_header
-from kraft.server.security.sasl.steps import Accepted, Challenge, Identity, Outcome, Refused, Step, Verify
+from kraft.server.security.sasl.steps import (
+    Accepted,
+    Challenge,
+    LoginIdentity,
+    LoginRefused,
+    Outcome,
+    Step,
+    Verify,
+)
 
 MAX_MESSAGE: Final = 65_536
 """Bytes of the message, and so of a token."""
@@ -36,7 +44,7 @@ class OAuthBearer:
     """One login. A refused token is explained in a challenge; the client's next message gets the error."""
 
     def __init__(self) -> None:
-        self._refusal: Refused | None = None
+        self._refusal: LoginRefused | None = None
 
     def respond(self, message: bytes) -> Step:
         """See `Mechanism`."""
@@ -45,12 +53,12 @@ class OAuthBearer:
         try:
             acts_as, token = parse_initial(message)
         except ValueError as error:
-            return Refused(str(error))
+            return LoginRefused(str(error))
         return Verify(token, partial(self._conclude, acts_as))
 
-    def _conclude(self, acts_as: str, verdict: Identity | Refused) -> Outcome:
-        if isinstance(verdict, Refused):
-            self._refusal = Refused(verdict.reason, verdict.user, _INVALID)
+    def _conclude(self, acts_as: str, verdict: LoginIdentity | LoginRefused) -> Outcome:
+        if isinstance(verdict, LoginRefused):
+            self._refusal = LoginRefused(verdict.reason, verdict.user, _INVALID)
             return verdict if verdict.is_temporary else Challenge(_INVALID.encode(), self._refusal)
         user = verdict.principal.partition(":")[2]
         if acts_as not in {"", user}:
@@ -58,5 +66,5 @@ class OAuthBearer:
                 f"Authentication failed: Client requested an authorization id ({acts_as:.200}) "
                 f"that is different from the token's principal name ({user})"
             )
-            return Refused("the authorization id names another user", user, told)
+            return LoginRefused("the authorization id names another user", user, told)
         return Accepted(verdict)

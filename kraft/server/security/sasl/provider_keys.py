@@ -22,7 +22,7 @@ from kraft.client.security.tls import client_context, read_trust_store
 from kraft.process.events import Events
 from kraft.server.config.sasl_model import KeySource, OAuthConfig
 from kraft.server.security.sasl.signed_tokens import PublicKey, lacks_key, parse_key_set, verify
-from kraft.server.security.sasl.steps import Identity, Refused
+from kraft.server.security.sasl.steps import LoginIdentity, LoginRefused
 from kraft.server.stepping.backoff import Backoff
 
 MAX_BYTES: Final = 1024 * 1024
@@ -50,10 +50,10 @@ class ProviderKeys:
         """Counts of readings."""
         self._reading_ends = asyncio.Event()
 
-    def verify(self, token: str, config: OAuthConfig, now_ms: int) -> Identity | Refused:
+    def verify(self, token: str, config: OAuthConfig, now_ms: int) -> LoginIdentity | LoginRefused:
         """Verify a token with the keys at hand."""
         if self._failure is not None and lacks_key(token, self._keys):
-            return Refused(f"the provider's keys are missing: {self._failure}", is_temporary=True)
+            return LoginRefused(f"the provider's keys are missing: {self._failure}", is_temporary=True)
         return verify(token, self._keys, config, now_ms)
 
     async def prepare(self, token: str) -> None:

@@ -18,9 +18,9 @@ from kraft.server.security.sasl.steps import (
     Accepted,
     Challenge,
     Derive,
-    Identity,
+    LoginIdentity,
+    LoginRefused,
     Outcome,
-    Refused,
     Step,
 )
 
@@ -28,7 +28,7 @@ from kraft.server.security.sasl.steps import (
 class Account(msgspec.Struct, frozen=True):
     """What a name stands for. An unknown name has an account too, whose `verdict` is a refusal."""
 
-    verdict: Identity | Refused
+    verdict: LoginIdentity | LoginRefused
     salt: bytes
     iterations: int
     keys: Callable[[], ScramKeys]
@@ -62,21 +62,21 @@ class Scram:
                 return self._challenge(parse_first(message))
             final = parse_final(message)
         except ValueError as error:
-            return Refused(str(error), challenged.first.user if challenged else "")
+            return LoginRefused(str(error), challenged.first.user if challenged else "")
         first = challenged.first
         # Without this check a recorded login could be replayed (CVE-2024-56128). librdkafka before 2.6.1
         # puts its own nonce in front once more.
         if final.nonce not in {challenged.nonce, first.nonce + challenged.nonce}:
-            return Refused("the final message has another nonce", first.user)
+            return LoginRefused("the final message has another nonce", first.user)
         if final.binding not in {first.header, first.header[:1] + b",,"}:
-            return Refused("the final message has another channel binding", first.user)
+            return LoginRefused("the final message has another channel binding", first.user)
         account = self._find(first.user, first.has_token)
         verify = partial(self._verify, challenged, final)
         return Derive(account.keys, verify) if account.is_slow else verify()
 
     def _challenge(self, first: ClientFirst) -> Outcome:
         if first.acts_as not in {"", first.user}:
-            return Refused("the authorization id names another user", first.user, OTHER_AUTHORIZATION_ID)
+            return LoginRefused("the authorization id names another user", first.user, OTHER_AUTHORIZATION_ID)
         account = self._find(first.user, first.has_token)
         nonce = first.nonce + self._own_nonce
         challenge = b"r=%s,s=%s,i=%d" % (nonce, b64encode(account.salt), account.iterations)
@@ -93,10 +93,10 @@ class Scram:
         if fits:
             client_key = (int.from_bytes(final.proof) ^ int.from_bytes(signature)).to_bytes(len(signature))
             fits = hmac.compare_digest(hashlib.new(self._digest, client_key).digest(), keys.stored_key)
-        if isinstance(account.verdict, Refused):
+        if isinstance(account.verdict, LoginRefused):
             return account.verdict
         if not fits:
-            return Refused("wrong password", first.user)
+            return LoginRefused("wrong password", first.user)
         return Accepted(
             account.verdict, b"v=" + b64encode(hmac.digest(keys.server_key, transcript, self._digest))
         )

@@ -17,7 +17,7 @@ import msgspec
 
 from kraft.server.config.sasl_model import OAuthConfig
 from kraft.server.security.sasl.oauthbearer import MAX_MESSAGE
-from kraft.server.security.sasl.steps import Identity, Refused
+from kraft.server.security.sasl.steps import LoginIdentity, LoginRefused
 
 MAX_KEYS: Final = 100
 MAX_ATTEMPTS: Final = 4
@@ -107,16 +107,18 @@ def lacks_key(token: str, keys: Sequence[PublicKey]) -> bool:
         return False
 
 
-def verify(token: str, keys: Sequence[PublicKey], config: OAuthConfig, now_ms: int) -> Identity | Refused:
+def verify(
+    token: str, keys: Sequence[PublicKey], config: OAuthConfig, now_ms: int
+) -> LoginIdentity | LoginRefused:
     """Check the signature, then the claims. A reason never quotes the token or its signature."""
     user = ""
     try:
         claims = _signed_claims(token, keys)
         user = _user(claims, config)
         _check_parties(claims, config)
-        return Identity(f"User:{user}", _expiry_ms(claims, config.clock_skew, now_ms / 1000))
+        return LoginIdentity(f"User:{user}", _expiry_ms(claims, config.clock_skew, now_ms / 1000))
     except ValueError as error:
-        return Refused(str(error), user)
+        return LoginRefused(str(error), user)
 
 
 def _header(token: str) -> _Header:

@@ -14,7 +14,7 @@ OTHER_AUTHORIZATION_ID: Final = (
 )
 
 
-class Identity(msgspec.Struct, frozen=True):
+class LoginIdentity(msgspec.Struct, frozen=True):
     """Who has logged in, and what the login rests on."""
 
     principal: str
@@ -32,18 +32,18 @@ class Challenge(msgspec.Struct, frozen=True):
     """The client must send another message."""
 
     reply: bytes
-    refusal: Refused | None = None
+    refusal: LoginRefused | None = None
     """Set if the reply explains a failure, which the client only has to acknowledge (RFC 7628)."""
 
 
 class Accepted(msgspec.Struct, frozen=True):
     """The login has succeeded."""
 
-    identity: Identity
+    identity: LoginIdentity
     reply: bytes = b""
 
 
-class Refused(msgspec.Struct, frozen=True):
+class LoginRefused(msgspec.Struct, frozen=True):
     """The login has failed. `reason` is for the operator, and may tell whether a user exists."""
 
     reason: str
@@ -55,7 +55,7 @@ class Refused(msgspec.Struct, frozen=True):
     """Whether the node cannot decide now. The client then gets no error code, and so tries again."""
 
 
-Outcome: TypeAlias = Challenge | Accepted | Refused
+Outcome: TypeAlias = Challenge | Accepted | LoginRefused
 
 
 class Derive(msgspec.Struct, frozen=True):
@@ -69,7 +69,7 @@ class Verify(msgspec.Struct, frozen=True):
     """Verify a bearer token, which may need the provider's keys, and pass the verdict to `then`."""
 
     token: str
-    then: Callable[[Identity | Refused], Outcome]
+    then: Callable[[LoginIdentity | LoginRefused], Outcome]
 
     def __repr__(self) -> str:
         return "Verify(***)"

@@ -15,7 +15,7 @@ from kafkawire.protocol.cluster.metadata import MetadataRequest, MetadataRespons
 from kafkawire.protocol.cluster.private_call import PrivateCallRequest
 from kafkawire.versions.admin import metadata_by_id
 from kraft.server.broker.access.screening import Screening
-from kraft.server.security.audit import Action
+from kraft.server.security.audit import AuditedAction
 from kraft.server.stepping.steps import Steps
 from metadata.image import INTERNAL_TOPICS
 
@@ -102,9 +102,11 @@ def _cluster_operations(call: Screening) -> frozenset[AclOperation]:
     return call.operations(ResourceType.CLUSTER, CLUSTER_NAME)
 
 
-def private_call(_: Screening, message: PrivateCallRequest) -> Action | None:
+def private_call(_: Screening, message: PrivateCallRequest) -> AuditedAction | None:
     """The permission of the named call. An unknown name needs ALTER."""
     call = PRIVATE_CALLS.get(message.name)
     if call is not None and call.is_on_groups:
         return None
-    return Action(AclOperation.ALTER if call is None else call.needs, ResourceType.CLUSTER, CLUSTER_NAME)
+    return AuditedAction(
+        AclOperation.ALTER if call is None else call.needs, ResourceType.CLUSTER, CLUSTER_NAME
+    )

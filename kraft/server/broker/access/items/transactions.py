@@ -30,7 +30,7 @@ from kafkawire.protocol.transactions.list_transactions import (
     ListTransactionsResponse,
 )
 from kraft.server.broker.access.screening import Denial, Screening, refuse_partitions
-from kraft.server.security.audit import Action
+from kraft.server.security.audit import AuditedAction
 from kraft.server.stepping.steps import Steps, collect
 from metadata.controller.topics.topic_names import check_name
 from metadata.image import INTERNAL_TOPICS
@@ -38,15 +38,15 @@ from metadata.image import INTERNAL_TOPICS
 _Added = AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult
 
 
-def producer_id(call: Screening, message: InitProducerIdRequest) -> Action | None:
+def producer_id(call: Screening, message: InitProducerIdRequest) -> AuditedAction | None:
     """Need WRITE on the transactional id. Without an id, need WRITE on any topic, or IDEMPOTENT_WRITE."""
     if message.transactional_id is not None:
-        return Action(AclOperation.WRITE, ResourceType.TRANSACTIONAL_ID, message.transactional_id)
+        return AuditedAction(AclOperation.WRITE, ResourceType.TRANSACTIONAL_ID, message.transactional_id)
     session = call.request.connection.session
     authorizer = call.context.rights.control.authorizer()
     if authorizer.allows_any(session.principal, session.address[0], AclOperation.WRITE, ResourceType.TOPIC):
         return None
-    return Action(AclOperation.IDEMPOTENT_WRITE, ResourceType.CLUSTER, CLUSTER_NAME)
+    return AuditedAction(AclOperation.IDEMPOTENT_WRITE, ResourceType.CLUSTER, CLUSTER_NAME)
 
 
 def refuse_partitions_to_add(

@@ -7,7 +7,7 @@ from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.events import ROOT_LOGGER
-from metadata.configs.keys import ConfigKey, ConfigSource, ConfigType, ResolvedConfig, Scope, Update
+from metadata.configs.keys import ConfigKey, ConfigSource, ConfigType, KeyScope, ResolvedConfig, UpdateMode
 from metadata.controller.commands.all_commands import (
     AlterConfigOp,
     AlterConfigsResource,
@@ -31,7 +31,7 @@ def describe_loggers(node_id: int, resource_name: str) -> dict[str, ResolvedConf
     return {
         name: ResolvedConfig(
             ConfigKey(
-                name, ConfigType.STRING, None, "Log level.", scope=Scope.NODE, update=Update.PER_BROKER
+                name, ConfigType.STRING, None, "Log level.", scope=KeyScope.NODE, update=UpdateMode.PER_BROKER
             ),
             next((text for text, level in _LEVELS.items() if level <= logger.getEffectiveLevel()), "TRACE"),
             ConfigSource.DYNAMIC_BROKER_LOGGER_CONFIG,

@@ -90,7 +90,7 @@ class AwaitedProduce:
             self._respond(slot)
 
     def acknowledged(self, partition: LocalReplica, error: ErrorCode) -> None:
-        """End one wait: the batch is committed, or `error` says why not (see `Acknowledgement`)."""
+        """End one wait: the batch is committed, or `error` says why not (see `DelayedProduce`)."""
         self._outstanding -= 1
         if error:
             self._refuse(partition, error)

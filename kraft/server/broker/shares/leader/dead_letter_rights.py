@@ -5,7 +5,7 @@ from __future__ import annotations
 from kafkawire.access.acls import CLUSTER_NAME, AclOperation, ResourceType
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.shares.context import ShareContext
-from kraft.server.security.audit import Action
+from kraft.server.security.audit import AuditedAction
 from metadata.configs.sponsors import sponsor_of
 
 
@@ -33,7 +33,7 @@ class DeadLetterRights:
     def _allows(self, operation: AclOperation, name: str, kind: ResourceType = ResourceType.TOPIC) -> bool:
         sponsor = self._sponsor
         return sponsor is None or self._control.would_allow(
-            sponsor.principal, sponsor.host, Action(operation, kind, name)
+            sponsor.principal, sponsor.host, AuditedAction(operation, kind, name)
         )
 
     def _check(self, operation: AclOperation, topic: str) -> None:

@@ -27,7 +27,7 @@ _LOAD_SHARE: Final = 0.01
 _MAX_INTERVALS: Final = 5
 
 
-class Cockpit:
+class TopNavigator:
     """The Navigator of all views. `notice` is shown until the next key, and `outage` while it lasts."""
 
     def __init__(self, session: Invocation) -> None:
