@@ -7,6 +7,7 @@ Synchronous and without a clock: events carry `now` (monotonic seconds). Effects
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -17,7 +18,6 @@ from logstore.log import EMPTY_SLICE, EpochEnd, Log, LogAppendInfo, LogSlice, Or
 from logstore.preparation import LongPreparation
 from metadata.image import PartitionImage
 from replication.activity import PartitionActivity
-from replication.client_read import ClientRead
 from replication.damaged_replicas import (
     awaits_new_copy,
     could_store_twice,
@@ -35,6 +35,18 @@ from replication.outbox import PendingWork
 from replication.settings import ReplicationSettings
 from replication.sync_schedule import SyncSchedule
 from replication.waiting import DelayedProduce, ProducePurgatory, Watcher
+
+
+class ClientRead(NamedTuple):
+    """Records and offsets for a consumer. `records` ends below the high watermark or last stable offset."""
+
+    records: LogSlice
+    high_watermark: int
+    last_stable_offset: int
+    log_start_offset: int
+    aborted: list[tuple[int, int]] | None
+    diverging: EpochEnd | None = None
+    """The end of the last epoch that the log shares with a consumer that has read truncated records."""
 
 
 class LocalReplica:

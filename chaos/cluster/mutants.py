@@ -56,10 +56,9 @@ from metadata.controller.partitions import election, isr, reported_logs
 from metadata.controller.partitions.replica_moves import ReplicaSets
 from metadata.image import MetadataImage, PartitionImage
 from replication import partition as local_replicas
-from replication.client_read import ClientRead
 from replication.isr import CommittedIsr, PendingExpand
 from replication.leader import LeaderRole
-from replication.partition import LocalReplica
+from replication.partition import ClientRead, LocalReplica
 from replication.settings import ReplicationSettings
 
 _by_leader = MarkerQueue._by_leader

@@ -10,9 +10,8 @@ import pytest
 from kafkawire.batches.builder import build_batch
 from kafkawire.errors import ErrorCode
 from logstore.log import EpochEnd, Origin
-from replication.client_read import ClientRead
 from replication.log_starts import delete_records
-from replication.partition import LocalReplica
+from replication.partition import ClientRead, LocalReplica
 
 Refused = Callable[..., ErrorCode]
 ELSEWHERE = ErrorCode.NOT_LEADER_OR_FOLLOWER

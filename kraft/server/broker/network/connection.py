@@ -17,10 +17,11 @@ import msgspec
 from kafkawire.errors import KafkaError
 from kafkawire.frames import FrameError
 from kafkawire.messages import LONG_REQUEST
+from kraft.process.events import Events
+from kraft.process.line_budget import LineBudget
 from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.flow_control import ENDED_BY_BROKER, WITHOUT_SOCKET, FlowControl, Pause, Turn
 from kraft.server.broker.network.outgoing import Outgoing, ResponsePart
-from kraft.server.broker.network.refusal_log import RefusalLog
 from kraft.server.broker.network.request_buffer import RequestBuffer
 from kraft.server.broker.network.request_memory import RequestMemory
 from kraft.server.broker.network.response_slot import Amend, ResponseSlot
@@ -33,6 +34,29 @@ FLUSH_FROM = 64 * 1024
 _CLOCK_CHECK_EVERY = 8
 """Requests between two readings of the clock."""
 _IDLE, _RUNNING = Turn.IDLE, Turn.RUNNING  # looking up an enum member would cost every request
+
+_EVENTS = Events("listener")
+
+
+class RefusalLog:
+    """Logs the connections that a listener closes. Their clients retry, so the lines are limited.
+
+    `peer` is a client's address as a line shows it, and `host` is its host. `now` is monotonic seconds.
+    """
+
+    def __init__(self) -> None:
+        self._bad_frames = LineBudget()
+        self._refusals = LineBudget()
+
+    def bad_frame(self, now: float, host: str, peer: str, reason: str) -> None:
+        """Log a client that does not speak the listener's protocol."""
+        if (more := self._bad_frames.take(now, host)) is not None:
+            _EVENTS.warning("connection.bad_frame", peer=peer, reason=reason, **more)
+
+    def refused(self, now: float, host: str, peer: str, reason: str) -> None:
+        """Log a malformed request, or a client beyond a limit."""
+        if (more := self._refusals.take(now, host)) is not None:
+            _EVENTS.info("connection.refused", peer=peer, reason=reason, **more)
 
 
 class SharedByConnections(msgspec.Struct, frozen=True):
