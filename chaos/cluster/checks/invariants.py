@@ -19,7 +19,7 @@ from kafkawire.batches.header import headers
 from metadata.image import SHARE_GROUP_STATE, MetadataImage, PartitionImage
 from metadata.invariants import image_violations, transition_violations
 from replication.leader import LeaderRole
-from replication.partition import ClientRead, LocalReplica
+from replication.partition import LocalReplica
 
 
 class CheckedCluster(Protocol):

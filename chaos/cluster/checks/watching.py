@@ -13,10 +13,9 @@ from typing import Any, NamedTuple
 
 from chaos.cluster.checks.invariants import ReplicationInvariants, ViolationError
 from kafkawire.errors import ErrorCode, KafkaError
-from replication.client_read import ClientRead
 from replication.leader import LeaderRole
-from replication.partition import LocalReplica
-from replication.waiting import Acknowledgement
+from replication.partition import ClientRead, LocalReplica
+from replication.waiting import DelayedProduce
 
 CHANGING = (
     "update",
@@ -35,7 +34,7 @@ WATCHED = (*CHANGING, "_advance_high_watermark", "latest_offset", "read", "await
 
 
 class _CheckedWaiter(NamedTuple):
-    waiter: Acknowledgement[LocalReplica]
+    waiter: DelayedProduce[LocalReplica]
     on_committed: Callable[[], None]
 
     def acknowledged(self, partition: LocalReplica, error: ErrorCode) -> None:

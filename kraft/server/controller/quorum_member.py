@@ -16,7 +16,7 @@ from kraft.server.controller.autopilot import Autopilot
 from kraft.server.controller.controller_levels import ControllerLevels
 from kraft.server.controller.endpoints import ControllerEndpoints
 from kraft.server.controller.quorum_description import QuorumDescriber
-from kraft.server.controller.quorum_entry import EntrySettings, QuorumEntry, KnownQuorum
+from kraft.server.controller.quorum_entry import EntrySettings, KnownQuorum, QuorumEntry
 from kraft.server.controller.quorum_links import TransportLinks
 from kraft.server.controller.quorum_watch import QuorumView, QuorumWatch
 from kraft.server.controller.service import ControllerService
