@@ -39,6 +39,7 @@ from kafkawire.batches.header import (
     is_zstd,
     read_header,
     stamp,
+    stamp_create_time,
     stamp_log_append_time,
     stamp_max_timestamp,
 )
@@ -85,6 +86,7 @@ __all__ = [
     "records",
     "records_section",
     "stamp",
+    "stamp_create_time",
     "stamp_log_append_time",
     "stamp_max_timestamp",
     "with_base_timestamp",

@@ -36,8 +36,9 @@ _CRC_AT = 17
 _CRC = Struct(">I")
 _AFTER_CRC_AT = 21
 _ATTRIBUTES = Struct(">h")
+_BASE_TIMESTAMP_AT = 27
 _MAX_TIMESTAMP_AT = 35
-_MAX_TIMESTAMP = Struct(">q")
+_TIMESTAMP = Struct(">q")
 
 FLAGS_AT = 22
 """Position of the low byte of the attributes, which holds all of the following bits."""
@@ -208,9 +209,15 @@ def stamp_max_timestamp(
     buffer: bytearray | memoryview, position: int, header: BatchHeader, timestamp_ms: int
 ) -> None:
     """Set the largest timestamp of the batch at `position`, and recompute its checksum."""
-    _MAX_TIMESTAMP.pack_into(buffer, position + _MAX_TIMESTAMP_AT, timestamp_ms)
+    _TIMESTAMP.pack_into(buffer, position + _MAX_TIMESTAMP_AT, timestamp_ms)
     covered = memoryview(buffer)[position + _AFTER_CRC_AT : position + header.size]
     _CRC.pack_into(buffer, position + _CRC_AT, crc32c(covered))
+
+
+def stamp_create_time(batch: bytearray, now_ms: int) -> None:
+    """Set the time of a batch whose records all have one timestamp, and recompute its checksum."""
+    _TIMESTAMP.pack_into(batch, _BASE_TIMESTAMP_AT, now_ms)
+    stamp_max_timestamp(batch, 0, read_header(batch), now_ms)
 
 
 def stamp_log_append_time(

@@ -1,6 +1,7 @@
 """Carries dead letters into the log of their partition's leader, with acks=all.
 
-A call is [topic id, partition, batch]. The sender has checked the rights.
+A call is [topic id, partition, batch]. The sender has checked the rights. The leader sets the batch's time by
+its own clock, so no other broker's clock can get dead letters refused, or deleted early.
 
 Waiting dead letters hold back retention, so a full disk takes them from its reserve, as it takes markers.
 """
@@ -10,6 +11,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.records import stamp_create_time
 from kraft.server.broker.record_work import RecordWork
 from kraft.server.broker.shares.context import ShareContext
 from kraft.server.broker.transactions.markers import AwaitedCommit
@@ -55,10 +57,12 @@ async def receive_dead_letters(context: ShareContext, value: Any) -> CallResult:
     return CallResult(None)
 
 
-async def _write(context: ShareContext, topic_id: bytes, index: int, batch: bytes) -> None:
+async def _write(context: ShareContext, topic_id: bytes, index: int, sent: bytes) -> None:
     replica = context.replicas.find(topic_id, index)
     if replica.topic in INTERNAL_TOPICS:
         raise KafkaError(ErrorCode.INVALID_TOPIC_EXCEPTION)
+    batch = bytearray(sent)
+    stamp_create_time(batch, context.clock.wall_ms())
     appended = _append(context, replica, batch, Origin.CLIENT)
     while isinstance(appended, LongPreparation):
         prepared = await RecordWork(context.turns).prepare(appended, is_trusted=False)
@@ -76,7 +80,7 @@ async def _write(context: ShareContext, topic_id: bytes, index: int, batch: byte
 
 
 def _append(
-    context: ShareContext, replica: LocalReplica, batch: bytes | memoryview, origin: Origin
+    context: ShareContext, replica: LocalReplica, batch: bytearray | memoryview, origin: Origin
 ) -> LogAppendInfo | LongPreparation:
     leader = replica.check_append(_ACKS_ALL)
     if shortage := why_no_room(leader, replica.settings.min_insync_replicas):
@@ -98,4 +102,4 @@ def _check_reserve(context: ShareContext, replica: LocalReplica, size: int, shor
     taken = sum(each.role.reserve_taken for each in context.replicas if isinstance(each.role, LeaderRole))
     volume = context.log_directories.reserve.volume_of(replica.log.directory)
     if volume.is_exhausted or taken + size > volume.reserve // RESERVE_PARTS:
-        raise KafkaError(NO_ROOM, f"{shortage}, and its reserve takes no more letters; free space there")
+        raise KafkaError(NO_ROOM, f"{shortage}, and its reserve takes no more dead letters; free space there")
