@@ -66,32 +66,32 @@ class TransactionOwner(msgspec.Struct, frozen=True):
     producer_epoch: int
 
 
-class Ticket:
-    """A placeholder for a reply that a later decision provides. Tickets are compared by identity."""
+class PendingReply:
+    """A placeholder for a reply that a later decision provides. Compared by identity."""
 
     __slots__ = ()
 
 
 class DeferredReply(msgspec.Struct, frozen=True):
-    """The reply to the command that got `ticket`. A KafkaError is raised in the waiting request."""
+    """The reply to the command that got `pending_reply`. A KafkaError is raised in the waiting request."""
 
-    ticket: Ticket
+    pending_reply: PendingReply
     reply: Any
 
 
 class ShardDecision(msgspec.Struct, Generic[R_co], frozen=True):
     """The records and the reply that result from a command.
 
-    `reply` is sent when `records` and all earlier records are committed. A Ticket as reply is completed by
-    the `deferred_replies` of a later decision. With `producer`, the records form a separate transactional
-    batch. `happenings` tell the broker's log what the decision did.
+    `reply` is sent when `records` and all earlier records are committed. A PendingReply is completed by the
+    `deferred_replies` of a later decision. With `producer`, the records form a separate transactional batch.
+    `events` tell the broker's log what the decision did.
     """
 
     records: tuple[LogRecord, ...]
-    reply: R_co | Ticket
+    reply: R_co | PendingReply
     deferred_replies: tuple[DeferredReply, ...] = ()
     producer: TransactionOwner | None = None
-    happenings: tuple[Any, ...] = ()
+    events: tuple[Any, ...] = ()
 
 
 class Shard(Protocol):
@@ -121,8 +121,8 @@ class Shard(Protocol):
         """Handle expired deadlines in steps. Each step yields a decision or None.
 
         A decision is replayed before the next step. The caller may stop after any step; the rest stays due. A
-        reply must not be a Ticket. A reply other than None goes to the runtime's `ShardObserver` after its
-        commit.
+        reply must not be a PendingReply. A reply other than None goes to the runtime's `ShardObserver` after
+        its commit.
         """
 
     def resumed(self, now: float) -> None:

@@ -15,7 +15,7 @@ from coordinator.group import offsets
 from coordinator.group.classic.group import ClassicGroup, ClassicGroupMember
 from coordinator.group.consumer.commands import ConsumerHeartbeat
 from coordinator.group.formats import NO_TOPIC_ID, CommittedOffset, encode_offset
-from coordinator.transaction.marker_queue import LeaderOf, MarkerQueue, OwedMarkers
+from coordinator.transaction.marker_queue import LeaderOf, MarkerQueue, PendingMarkers
 from coordinator.transaction.shard import TransactionShard
 from coordinator.transaction.states import TransactionMetadata
 from kafkawire.aliases import PartitionName
@@ -200,7 +200,7 @@ def _reply_before_commit(self: Pipeline, share: list[EncodedStep], size: int) ->
 
 
 def _take_unknown_for_deleted(
-    self: MarkerQueue, delivery: OwedMarkers, leader_of: LeaderOf
+    self: MarkerQueue, delivery: PendingMarkers, leader_of: LeaderOf
 ) -> dict[int, list[PartitionName]]:
     for partition in sorted(delivery.unsent):
         if leader_of(partition) is None:

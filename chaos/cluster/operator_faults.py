@@ -15,7 +15,7 @@ from kafkawire.aliases import PartitionName
 
 AWAY = (3.0, 7.0)
 """Seconds. Long enough for two cleanings with `delete.retention.ms` between them."""
-PATIENCE = 4.0
+WAIT_TIMEOUT = 4.0
 """Seconds that the operator waits for a reassignment, or for a replica to catch up."""
 THROTTLED = (2.0, 10.0)
 """Seconds."""
@@ -100,7 +100,7 @@ class OperatorFaults(Faults):
                 for name, replicas in before.items()
             }
         )
-        await operator.wait(rng.choice((0.0, PATIENCE)), lambda: not self._replicas_on(broker_id))
+        await operator.wait(rng.choice((0.0, WAIT_TIMEOUT)), lambda: not self._replicas_on(broker_id))
         self._release(victim)
         await operator.wait(rng.uniform(*AWAY))
         await self._let_lead(broker_id, before)
@@ -123,7 +123,7 @@ class OperatorFaults(Faults):
         await self.operator.reassign(
             {name: list(dict.fromkeys((broker_id, *replicas))) for name, replicas in assignment.items()}
         )
-        await self.operator.wait(PATIENCE, is_in_sync)
+        await self.operator.wait(WAIT_TIMEOUT, is_in_sync)
         await self.operator.elect_preferred_leaders()
 
     def _change_min_isr(self) -> str | None:

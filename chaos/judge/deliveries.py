@@ -57,7 +57,7 @@ class JudgedTask:
 
     deliveries: list[JudgedDelivery] = field(default_factory=list)
     attempts: list[Attempt] = field(default_factory=list)
-    letters: list[int] = field(default_factory=list)
+    dead_letters: list[int] = field(default_factory=list)
 
     def answered(self, session: JudgedSession, at: float, outcome: Outcome) -> None:
         """Note the response to a session's oldest open attempt. Raises ValueError if there is no attempt."""
@@ -68,22 +68,22 @@ class JudgedTask:
         attempt.delivery = next((each for each in reversed(self.deliveries) if each.session is session), None)
 
     def anomalies(self, queue: QueueDeclared, *, is_drained: bool) -> Iterator[tuple[Anomaly, str]]:
-        """The anomalies of the deliveries and dead letters. In a drained queue, all letters are known."""
+        """The anomalies of the deliveries and dead letters. A drained queue has no unread dead letter."""
         confirmed = [each for each in self.attempts if each.outcome is Outcome.ACKNOWLEDGED]
         for delivery in self.deliveries:
             earlier = [each for each in confirmed if each.at < delivery.began]
             yield from _after(earlier, delivery, queue.attempts)
         if len(self.deliveries) > 1:
-            may_be_exhausted = not is_drained or any(count >= queue.attempts for count in self.letters)
+            may_be_exhausted = not is_drained or any(count >= queue.attempts for count in self.dead_letters)
             owned = [] if may_be_exhausted else [each for each in confirmed if self._is_first_end(each)]
             yield from self._overlaps(owned, queue.lock)
-        if self.letters and min(self.letters) < queue.attempts and not self._may_be(Verdict.REJECT):
-            text = f"has a dead letter after {min(self.letters)} of {queue.attempts} deliveries"
+        if self.dead_letters and min(self.dead_letters) < queue.attempts and not self._may_be(Verdict.REJECT):
+            text = f"has a dead letter after {min(self.dead_letters)} of {queue.attempts} deliveries"
             yield Anomaly.NEEDLESS_DEAD_LETTER, f"{text}, and was not rejected"
 
     def bad_end(self) -> tuple[Anomaly, str] | None:
         """The anomaly of a record that a drained queue has passed, if there is an anomaly."""
-        if self.letters or self._may_be(Verdict.ACCEPT):
+        if self.dead_letters or self._may_be(Verdict.ACCEPT):
             return None
         if self._may_be(Verdict.REJECT):
             return Anomaly.LOST_DEAD_LETTER, "was rejected, and has no dead letter"

@@ -66,7 +66,7 @@ class Queues:
     def dead_letters(self) -> int:
         """The number of records that have a dead letter."""
         partitions = [tasks for queue in self._queues.values() for tasks in queue.tasks.values()]
-        return sum(bool(task.letters) for tasks in partitions for task in tasks.values())
+        return sum(bool(task.dead_letters) for tasks in partitions for task in tasks.values())
 
     def observe(self, event: QueueEvent) -> None:
         """Process an event. Raises ValueError if the event contradicts earlier events."""
@@ -95,16 +95,16 @@ class Queues:
             case StartFetched():
                 queue.starts[event.partition].append(event)
             case LettersRead():
-                self._read_letters(queue, event)
+                self._read_dead_letters(queue, event)
             case QueueDrained():
                 queue.is_drained = True
 
-    def _read_letters(self, queue: _Queue, event: LettersRead) -> None:
+    def _read_dead_letters(self, queue: _Queue, event: LettersRead) -> None:
         self._read(
             queue, event._replace(records=tuple(each for each in event.records if each.record != MISSING))
         )
         for read, count in zip(event.records, event.counts, strict=True):
-            queue.tasks[read.partition][read.offset].letters.append(count)
+            queue.tasks[read.partition][read.offset].dead_letters.append(count)
             if read.record == MISSING:
                 queue.missing[read.partition].append(read.offset)
 

@@ -8,7 +8,7 @@ import random
 from collections.abc import AsyncIterator, Callable
 
 from chaos.judge.history import MISSING, LettersRead, QueueDrained, Read, StartFetched, record_of
-from chaos.queues.queue import LETTER_PREFIX, task_of
+from chaos.queues.queue import DEAD_LETTER_PREFIX, task_of
 from chaos.queues.tap import TappedCluster
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
@@ -65,7 +65,7 @@ async def drain(cluster: TappedCluster, rng: random.Random) -> None:
                 await asyncio.sleep(INQUIRY_PAUSE / 4)
                 reached = await starts()
                 left = {index: end for index, end in left.items() if reached.get(index, -1) < end}
-        await _read_letters(cluster, consumer)
+        await _read_dead_letters(cluster, consumer)
     note(QueueDrained(client, now(), queue.group))
 
 
@@ -127,19 +127,22 @@ async def _membership(
         await member.close(CLOSE_TIMEOUT)
 
 
-async def _read_letters(cluster: TappedCluster, consumer: Consumer) -> None:
+async def _read_dead_letters(cluster: TappedCluster, consumer: Consumer) -> None:
     client, queue, now, note = cluster.witness
     partition = TopicPartition(queue.dead_letters, 0)
     end = (await consumer.offsets([partition], LATEST))[partition]
     consumer.assign({partition: 0})
     while consumer.positions[partition] < end:
         reads, counts = [], []
-        for letter in (record for each in await consumer.poll() for record in each.records):
+        for dead_letter in (record for each in await consumer.poll() for record in each.records):
             facts = {
-                name.removeprefix(LETTER_PREFIX): (text or b"").decode() for name, text in letter.headers
+                name.removeprefix(DEAD_LETTER_PREFIX): (text or b"").decode()
+                for name, text in dead_letter.headers
             }
             record = (
-                MISSING if "record.missing" in facts else task_of(letter.key, letter.value, letter.headers)
+                MISSING
+                if "record.missing" in facts
+                else task_of(dead_letter.key, dead_letter.value, dead_letter.headers)
             )
             reads.append(Read(facts["topic"], int(facts["partition"]), int(facts["offset"]), record))
             counts.append(int(facts["delivery.count"]))

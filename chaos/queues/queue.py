@@ -15,7 +15,7 @@ from metadata.records import ConfigResourceType
 
 SHORT_LOCKS = {"group.share.min.record.lock.duration.ms": "1000"}
 """The setting that the nodes need."""
-LETTER_PREFIX = "__dlq.errors."
+DEAD_LETTER_PREFIX = "__dlq.errors."
 
 Headers = Sequence[tuple[str, bytes | None]]
 
@@ -84,5 +84,5 @@ def headers_of(record: int) -> list[tuple[str, bytes | None]]:
 def task_of(key: bytes | None, value: bytes | None, headers: Headers) -> int:
     """The record number of a task or its dead letter; `ALTERED` unless key, value and headers are whole."""
     record = record_of(value, key or b"")
-    own = [(name, text) for name, text in headers if not name.startswith(LETTER_PREFIX)]
+    own = [(name, text) for name, text in headers if not name.startswith(DEAD_LETTER_PREFIX)]
     return record if own == headers_of(record) else ALTERED

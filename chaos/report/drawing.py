@@ -44,7 +44,7 @@ LANE = 0.3
 PANEL = 1.9
 KINDS_A_ROW = 8
 TIME_STEPS = (0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200)
-COMMAND_LETTERS = 170
+COMMAND_CHARACTERS = 170
 
 _LIGHT = Palette(
     ink="#1f2328",
@@ -93,7 +93,7 @@ def draw_svg(record: RunRecord) -> str:
 def draw_png(record: RunRecord, path: Path) -> None:
     """Write the chart to a file, with a header showing verdict, totals, seed and command."""
     with mpl.rc_context(_STYLE):
-        command = textwrap.wrap(f"$ {record.command}", COMMAND_LETTERS, subsequent_indent="    ")
+        command = textwrap.wrap(f"$ {record.command}", COMMAND_CHARACTERS, subsequent_indent="    ")
         figure = _draw(record, _LIGHT, head=2.2 + 0.18 * len(command))
         _draw_head(figure, record, command)
         figure.savefig(path, format="png", dpi=DPI, facecolor="white", metadata={"Software": "kraft-node"})

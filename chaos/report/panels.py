@@ -24,7 +24,7 @@ MAX_LANES = 24
 MOST_STEPS = 720
 MANY_STEPS = 250
 """Step count from which lines are drawn thin, to keep the steps visible."""
-MAX_LETTERS = 14
+MAX_CHARACTERS = 14
 CLUSTER = "cluster"
 """The lane of faults whose target is not a node."""
 FAULT_COLOURS = (
@@ -69,9 +69,9 @@ def fault_colours(faults: Sequence[FaultSpan]) -> dict[str, str]:
     return {kind: FAULT_COLOURS[number % len(FAULT_COLOURS)] for number, kind in enumerate(kinds)}
 
 
-def shortened(text: str, letters: int = MAX_LETTERS) -> str:
-    """Truncate `text` to `letters` characters."""
-    return text if len(text) <= letters else text[: letters - 1] + "…"
+def shortened(text: str, length: int = MAX_CHARACTERS) -> str:
+    """Truncate `text` to `length` characters."""
+    return text if len(text) <= length else text[: length - 1] + "…"
 
 
 def clock_text(seconds: float, step: float = 1.0) -> str:

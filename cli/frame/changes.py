@@ -64,8 +64,8 @@ class ChangeMode(NamedTuple):
 
     def asks(self, terminal: Terminal) -> bool:
         """Whether a destructive change needs an answer. A redirected stream marks a script."""
-        is_seated = terminal.is_interactive and terminal.is_screen and terminal.err.isatty()
-        return is_seated and not (self.yes or self.is_preview or terminal.is_agreed)
+        is_attended = terminal.is_interactive and terminal.is_screen and terminal.err.isatty()
+        return is_attended and not (self.yes or self.is_preview or terminal.is_agreed)
 
     def allows_destruction(self, terminal: Terminal, action: str) -> bool:
         """Ask the person at the terminal, if the mode `asks`."""

@@ -60,8 +60,8 @@ async def top(
     `?` lists the keys, `/` filters, and `:` opens a view or runs any command. Ctrl-C quits.
     """
     terminal = session.terminal
-    is_seated = terminal.is_interactive and terminal.is_screen and terminal.err.isatty()
-    if not is_seated or os.environ.get("TERM") == "dumb":
+    is_attended = terminal.is_interactive and terminal.is_screen and terminal.err.isatty()
+    if not is_attended or os.environ.get("TERM") == "dumb":
         raise invalid("kraft top needs a terminal", "Use `ssh -t`, or `kraft cluster` in a script.")
     await session.connect()
     outcome = await _show(session, [view] if name is None else [view, name])

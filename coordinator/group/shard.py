@@ -38,7 +38,7 @@ from coordinator.group.consumer.commands import (
     DescribedConsumerGroup,
 )
 from coordinator.group.consumer.config import TimingOf
-from coordinator.group.consumer.groups import ConsumerGroupWorld
+from coordinator.group.consumer.groups import ConsumerGroupContext
 from coordinator.group.consumer.migration import Migration
 from coordinator.group.formats import (
     SHARE_KEYS,
@@ -86,8 +86,8 @@ class GroupShard:
         topics = topics or KnownTopics()
         self.offsets = Offsets(config, topics)
         consumer = config.consumer
-        world = ConsumerGroupWorld(consumer, new_id, topics, timing or consumer.timing)
-        self.migration = Migration(self.classic, world)
+        context = ConsumerGroupContext(consumer, new_id, topics, timing or consumer.timing)
+        self.migration = Migration(self.classic, context)
         self.consumer = self.migration.consumer
         self._housekeeping = Housekeeping(
             config, self.classic, self.consumer, self.offsets, self._bytes_at_once

@@ -47,7 +47,7 @@ class Marker(NamedTuple):
     """Whether the marker bumps the epoch. A partition at that epoch or later has the marker (KIP-890)."""
 
 
-class OwedMarkers:
+class PendingMarkers:
     """A transaction of shard `index` with unacknowledged markers."""
 
     __slots__ = ("decided", "index", "left", "unsent")
@@ -73,22 +73,22 @@ class OwedMarkers:
 class MarkerEntry(NamedTuple):
     """The markers of one transaction within one call to a broker."""
 
-    delivery: OwedMarkers
+    delivery: PendingMarkers
     marker: Marker
 
 
-Missing = Sequence[tuple[OwedMarkers, PartitionName]]
+Missing = Sequence[tuple[PendingMarkers, PartitionName]]
 """Partitions that need a marker and are missing from this broker's metadata."""
 
 
 class MarkerQueue:
-    """The queue of owed markers. Completed transactions wait for `take_acknowledged`."""
+    """The queue of pending markers. Completed transactions wait for `take_acknowledged`."""
 
     def __init__(self) -> None:
-        self._deliveries: dict[tuple[int, Decided], OwedMarkers] = {}
-        self._waiting: dict[OwedMarkers, None] = {}
-        self._acknowledged: list[OwedMarkers] = []
-        self._unknown: dict[tuple[OwedMarkers, PartitionName], None] = {}
+        self._deliveries: dict[tuple[int, Decided], PendingMarkers] = {}
+        self._waiting: dict[PendingMarkers, None] = {}
+        self._acknowledged: list[PendingMarkers] = []
+        self._unknown: dict[tuple[PendingMarkers, PartitionName], None] = {}
 
     def __len__(self) -> int:
         """The number of transactions with unacknowledged markers."""
@@ -104,7 +104,7 @@ class MarkerQueue:
         key = (index, decided)
         if key in self._deliveries:
             return
-        delivery = OwedMarkers(index, decided)
+        delivery = PendingMarkers(index, decided)
         self._deliveries[key] = delivery
         if delivery.left:
             self._waiting[delivery] = None
@@ -117,7 +117,7 @@ class MarkerQueue:
             if key[0] == index:
                 self._drop(delivery)
 
-    def take_acknowledged(self) -> list[OwedMarkers]:
+    def take_acknowledged(self) -> list[PendingMarkers]:
         """Take the transactions whose markers are all acknowledged."""
         acknowledged, self._acknowledged = self._acknowledged, []
         return acknowledged
@@ -143,7 +143,7 @@ class MarkerQueue:
                 self._waiting.pop(delivery, None)
         return list(calls.items())
 
-    def _by_leader(self, delivery: OwedMarkers, leader_of: LeaderOf) -> dict[int, list[PartitionName]]:
+    def _by_leader(self, delivery: PendingMarkers, leader_of: LeaderOf) -> dict[int, list[PartitionName]]:
         brokers: dict[int, list[PartitionName]] = {}
         for partition in sorted(delivery.unsent):
             broker = leader_of(partition)
@@ -183,24 +183,24 @@ class MarkerQueue:
         for partition in entry.marker.partitions:
             self._requeue(entry.delivery, partition)
 
-    def _acknowledge(self, delivery: OwedMarkers, partition: PartitionName) -> None:
+    def _acknowledge(self, delivery: PendingMarkers, partition: PartitionName) -> None:
         delivery.left.discard(partition)
         if not delivery.left and self._is_current(delivery):
             self._finish(delivery)
 
-    def _requeue(self, delivery: OwedMarkers, partition: PartitionName) -> None:
+    def _requeue(self, delivery: PendingMarkers, partition: PartitionName) -> None:
         if self._is_current(delivery) and partition in delivery.left:
             delivery.unsent.add(partition)
             self._waiting[delivery] = None
 
-    def _finish(self, delivery: OwedMarkers) -> None:
+    def _finish(self, delivery: PendingMarkers) -> None:
         self._drop(delivery)
         self._acknowledged.append(delivery)
 
-    def _drop(self, delivery: OwedMarkers) -> None:
+    def _drop(self, delivery: PendingMarkers) -> None:
         if self._is_current(delivery):
             del self._deliveries[delivery.index, delivery.decided]
         self._waiting.pop(delivery, None)
 
-    def _is_current(self, delivery: OwedMarkers) -> bool:
+    def _is_current(self, delivery: PendingMarkers) -> bool:
         return self._deliveries.get((delivery.index, delivery.decided)) is delivery

@@ -22,10 +22,10 @@ from metadata.calls import QUORUM_VOTERS, copied_from
 
 _CALL_TIMEOUT: Final = 2.0
 _RETRY_INTERVAL: Final = 5.0
-_FOUNDING_PATIENCE: Final = 3.0
+_FOUNDING_TIMEOUT: Final = 3.0
 """The most seconds for which a controller with an empty directory looks for an existing quorum."""
 _DIAL_POLL: Final = 0.002
-_OTHER_QUORUMS_PATIENCE: Final = 30.0
+_OTHER_QUORUMS_TIMEOUT: Final = 30.0
 """Seconds after its start for which an only voter looks for other quorums."""
 
 
@@ -58,7 +58,7 @@ async def check_no_original(
     left = sorted(set(former) - {config.network.advertised_node_listener})
     peers = [make_peer(config.node_id, address, lambda: None, lambda: None) for address in left]
     undialled = {peer: peer.last_error for peer in peers}
-    async with _dialling(peers, _FOUNDING_PATIENCE):
+    async with _dialling(peers, _FOUNDING_TIMEOUT):
         while any(peer.last_error is error for peer, error in undialled.items()):
             await asyncio.sleep(_DIAL_POLL)
             for peer in peers:
@@ -86,7 +86,7 @@ async def _dialling(peers: Sequence[Peer], seconds: float) -> AsyncIterator[None
 async def _has_quorum(servers: Sequence[Address], make_peer: MakePeer) -> bool:
     connected = asyncio.Event()
     peers = [make_peer(ANY_NODE, server, connected.set, lambda: None) for server in servers]
-    async with _dialling(peers, _FOUNDING_PATIENCE):
+    async with _dialling(peers, _FOUNDING_TIMEOUT):
         while True:
             await connected.wait()
             connected.clear()
@@ -102,7 +102,7 @@ async def _has_dynamic_quorum(servers: Sequence[Address], make_peer: MakePeer) -
     """Dial each server only once, because the voters of a new cluster do not listen yet."""
     peers = [make_peer(ANY_NODE, server, lambda: None, lambda: None) for server in servers]
     undialled = {peer: peer.last_error for peer in peers}
-    async with _dialling(peers, _FOUNDING_PATIENCE):
+    async with _dialling(peers, _FOUNDING_TIMEOUT):
         while undialled:
             await asyncio.sleep(_DIAL_POLL)
             for peer in [each for each, error in undialled.items() if each.last_error is not error]:
@@ -123,7 +123,7 @@ async def report_other_quorums(
         return
     peers = [make_peer(ANY_NODE, server, lambda: None, lambda: None) for server in _other_servers(config)]
     unknown = list(peers)
-    async with _dialling(peers, _OTHER_QUORUMS_PATIENCE):
+    async with _dialling(peers, _OTHER_QUORUMS_TIMEOUT):
         while unknown:
             await asyncio.sleep(ASK_INTERVAL)
             for peer in tuple(unknown):

@@ -1,7 +1,7 @@
 """The sponsor of a group's dead letters: the client that last changed the group's keys for dead letters.
 
-Brokers deal with the letters by the sponsor's rights. The sponsor is stored among the group's configs, under
-a key that no client can set or describe.
+Brokers deal with the dead letters by the sponsor's rights. The sponsor is stored among the group's configs,
+under a key that no client can set or describe.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
 SPONSOR_KEY: Final = "errors.deadletterqueue.sponsor"
-_LETTER_KEYS: Final = "errors.deadletterqueue."
+_DEAD_LETTER_KEYS: Final = "errors.deadletterqueue."
 _TOPIC_KEY: Final = "errors.deadletterqueue.topic.name"
 
 
@@ -33,7 +33,7 @@ def sponsor_of(configs: Mapping[str, str]) -> Sponsor | None:
 
 def note_sponsor(configs: dict[str, str], named: Iterable[str], client: str) -> None:
     """Update a group's new `configs` after a request that has `named` keys. `client` may be empty."""
-    if any(name.startswith(_LETTER_KEYS) for name in named):
+    if any(name.startswith(_DEAD_LETTER_KEYS) for name in named):
         configs.pop(SPONSOR_KEY, None)
         if client and configs.get(_TOPIC_KEY):
             configs[SPONSOR_KEY] = client

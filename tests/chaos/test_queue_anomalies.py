@@ -56,7 +56,7 @@ def intact(client: str, at: float) -> Event:
     return SessionIntact(client, at + 0.1, "q", 1, at)
 
 
-def letter(count: int, record: int = 0) -> Event:
+def dead_letter(count: int, record: int = 0) -> Event:
     return LettersRead("z", 98, "q", (Read("t", 0, 0, record),), (count,))
 
 
@@ -87,12 +87,12 @@ def test_a_record_that_may_not_exist_needs_no_end() -> None:
 def test_a_rejected_record_needs_a_dead_letter_and_may_have_two() -> None:
     rejected = [got("a", 1), *says("a", 2, REJECT, CONFIRMED)]
     assert found(rejected, DRAINED) == {Anomaly.LOST_DEAD_LETTER: 1}
-    assert found(rejected, letter(1), letter(1), DRAINED) == {}
+    assert found(rejected, dead_letter(1), dead_letter(1), DRAINED) == {}
 
 
 def test_a_dead_letter_needs_a_rejection_or_the_last_delivery() -> None:
-    assert found(got("a", 1), letter(2), DRAINED) == {Anomaly.NEEDLESS_DEAD_LETTER: 1}
-    assert found(letter(3), DRAINED) == {}, "the responses with the deliveries were lost"
+    assert found(got("a", 1), dead_letter(2), DRAINED) == {Anomaly.NEEDLESS_DEAD_LETTER: 1}
+    assert found(dead_letter(3), DRAINED) == {}, "the responses with the deliveries were lost"
 
 
 def test_a_dead_letter_keeps_key_value_and_headers() -> None:
@@ -101,7 +101,7 @@ def test_a_dead_letter_keeps_key_value_and_headers() -> None:
     assert task_of(b"k", value, added) == ALTERED
     assert task_of(None, value, headers_of(7)) == ALTERED
     assert task_of(b"k", None, headers_of(7)) == ALTERED
-    assert found(letter(3, ALTERED), DRAINED) == {Anomaly.ALTERED: 1}
+    assert found(dead_letter(3, ALTERED), DRAINED) == {Anomaly.ALTERED: 1}
 
 
 def test_an_aborted_record_is_delivered_only_without_read_committed() -> None:
@@ -195,7 +195,7 @@ def test_a_confirmation_proves_a_lock_unless_the_record_was_finished() -> None:
     both, late = [got("a", 1), got("b", 12, 2)], says("a", 20, ACCEPT, CONFIRMED)
     assert found(both, late, DRAINED) == TWICE
     assert found(both, says("b", 13, ACCEPT, None), late, DRAINED) == {}
-    assert found(both, late, letter(3), DRAINED) == {}
+    assert found(both, late, dead_letter(3), DRAINED) == {}
     assert found(both, late) == {}, "the dead letters are not known yet"
 
 

@@ -1,6 +1,6 @@
 """Clusters of real processes that tests kill and pause.
 
-Tests wait for a cluster state (`World.until`) or for acknowledgements (`Load.more`).
+Tests wait for a cluster state (`ObservedCluster.until`) or for acknowledgements (`Load.more`).
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ def _responds(process: ManagedProcess) -> bool:
     return False
 
 
-class World(PatientObserver):
+class ObservedCluster(PatientObserver):
     """A running cluster, controllers 101, … and brokers 1, …, and a client that watches it."""
 
     def __init__(self, nodes: LocalCluster, client: ClusterClient) -> None:
@@ -109,10 +109,10 @@ class Load:
     """An idempotent producer of ours that keeps sending, and the history of all that it sent."""
 
     def __init__(
-        self, world: World, topic: str, partitions: int, options: ProducerOptions | None = None
+        self, cluster: ObservedCluster, topic: str, partitions: int, options: ProducerOptions | None = None
     ) -> None:
         self._options = options
-        self._world = world
+        self._cluster = cluster
         self._topic = topic
         self._partitions = partitions
         self._history = ProducerHistory("load", topic, asyncio.get_running_loop().time)
@@ -128,7 +128,7 @@ class Load:
 
     async def _run(self) -> None:
         async with (
-            ClusterClient(self._world.bootstrap) as client,
+            ClusterClient(self._cluster.bootstrap) as client,
             IdempotentProducer(client, self._options, on_acknowledged=self._on_acknowledged) as producer,
         ):
             for burst in itertools.count():
@@ -164,7 +164,7 @@ class Load:
 
     async def verdict(self) -> Judgement:
         """Read everything back and judge."""
-        found = await read_all(self._world.bootstrap, self._topic, self._partitions)
+        found = await read_all(self._cluster.bootstrap, self._topic, self._partitions)
         for partition in range(self._partitions):
             here = [record for name, record in found if name.partition == partition]
             self._history.read_whole(
@@ -189,31 +189,31 @@ async def read_all(bootstrap: str, topic: str, partitions: int) -> list[tuple[To
 
 
 @pytest_asyncio.fixture(scope="package", loop_scope="session")
-async def running(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[World]:
+async def running(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[ObservedCluster]:
     """One cluster shared by these tests. Killed nodes are restarted before the next test."""
     plan = plan_cluster(3, 3, tmp_path_factory.mktemp("cluster"))
     settings = {"auto.leader.rebalance.enable": "false"}  # leaders move only when a test moves them
     async with LocalCluster(plan, settings) as nodes, ClusterClient(plan.bootstrap) as client:
         await nodes.start(PATIENCE)
-        world = World(nodes, client)
-        yield world
-        assert world.tracebacks() == []
+        cluster = ObservedCluster(nodes, client)
+        yield cluster
+        assert cluster.tracebacks() == []
 
 
 @pytest_asyncio.fixture(loop_scope="session")
-async def world(running: World) -> World:
+async def cluster(running: ObservedCluster) -> ObservedCluster:
     """The cluster, fully healed."""
     await running.heal()
     return running
 
 
 @pytest_asyncio.fixture(loop_scope="session")
-async def start_load(world: World) -> AsyncIterator[Callable[[str, int], Load]]:
+async def start_load(cluster: ObservedCluster) -> AsyncIterator[Callable[[str, int], Load]]:
     """Starts producers, and stops any that the test leaves running."""
     loads: list[Load] = []
 
     def start(topic: str, partitions: int) -> Load:
-        loads.append(Load(world, topic, partitions))
+        loads.append(Load(cluster, topic, partitions))
         return loads[-1]
 
     yield start

@@ -214,24 +214,24 @@ async def with_java(bootstrap: str, topic: str, rounds: Rounds) -> Read:
     return await with_children(writer, [*lines, "read", bootstrap, topic, str(RECORDS)], rounds)
 
 
-async def write_and_read_through_kills(world: Any, *clients: Callable[..., Any]) -> None:
-    topics = [await world.create_topic(1) for _ in clients]
+async def write_and_read_through_kills(cluster: Any, *clients: Callable[..., Any]) -> None:
+    topics = [await cluster.create_topic(1) for _ in clients]
     rounds = Rounds()
     working = [
-        asyncio.create_task(client(world.bootstrap, topic, rounds))
+        asyncio.create_task(client(cluster.bootstrap, topic, rounds))
         for client, topic in zip(clients, topics, strict=True)
     ]
     try:
         for index in range(ROUNDS):
             rounds.begin(index)
-            victims = [await world.leader(topics[index % len(topics)])]
+            victims = [await cluster.leader(topics[index % len(topics)])]
             if index == ROUNDS - 1:
-                victims.append(await world.active_controller())
+                victims.append(await cluster.active_controller())
             for victim in victims:
-                await world.faults.kill(victim)
+                await cluster.faults.kill(victim)
             for victim in victims:
-                await world.faults.restart(victim)
-            await world.until_in_sync()
+                await cluster.faults.restart(victim)
+            await cluster.until_in_sync()
         async with asyncio.timeout(2 * TIMEOUT):
             results = await asyncio.gather(*working)
     finally:
@@ -243,16 +243,16 @@ async def write_and_read_through_kills(world: Any, *clients: Callable[..., Any])
         assert found == wanted, client.__name__
 
 
-async def test_python_clients_read_back_what_they_wrote(world: Any) -> None:
-    await write_and_read_through_kills(world, with_lz4, with_zstd, with_aiokafka, with_kafka_python)
+async def test_python_clients_read_back_what_they_wrote(cluster: Any) -> None:
+    await write_and_read_through_kills(cluster, with_lz4, with_zstd, with_aiokafka, with_kafka_python)
 
 
 @pytest.mark.skipif(KCAT is None, reason="kcat is not installed")
-async def test_kcat_reads_back_what_it_wrote(world: Any) -> None:
-    await write_and_read_through_kills(world, with_kcat)
+async def test_kcat_reads_back_what_it_wrote(cluster: Any) -> None:
+    await write_and_read_through_kills(cluster, with_kcat)
 
 
-async def test_the_java_client_reads_back_what_it_wrote(world: Any) -> None:
+async def test_the_java_client_reads_back_what_it_wrote(cluster: Any) -> None:
     if why_not := await asyncio.to_thread(why_not_java):
         pytest.skip(why_not)
-    await write_and_read_through_kills(world, with_java)
+    await write_and_read_through_kills(cluster, with_java)

@@ -134,8 +134,8 @@ class Copying:
 class StableOffsets:
     """Measures how long a last stable offset stalls while later records exist."""
 
-    def __init__(self, world: Any, topic: str) -> None:
-        self._world = world
+    def __init__(self, cluster: Any, topic: str) -> None:
+        self._cluster = cluster
         self._topic = topic
         self._since: dict[int, tuple[int, float]] = {}
         self.longest = 0.0
@@ -163,12 +163,12 @@ class StableOffsets:
         asked = request(replica_id=-1, isolation_level=isolation, topics=[topic], timeout_ms=1000)
 
         async def answered() -> int | None:
-            leader = await self._world.leader(self._topic, partition)
-            response = await self._world.client.call(leader, ApiKey.LIST_OFFSETS, asked, 2.0)
+            leader = await self._cluster.leader(self._topic, partition)
+            response = await self._cluster.client.call(leader, ApiKey.LIST_OFFSETS, asked, 2.0)
             result = response.topics[0].partitions[0]
             return result.offset + 1 if result.error_code == 0 else None
 
-        return int(await self._world.until(answered)) - 1
+        return int(await self._cluster.until(answered)) - 1
 
 
 def fill(bootstrap: str, topic: str) -> None:
@@ -208,7 +208,7 @@ def committed_values(bootstrap: str, topic: str) -> list[list[int]]:
     return found
 
 
-async def victim(world: Any, source: str, target: str, rng: random.Random) -> int | str:
+async def victim(cluster: Any, source: str, target: str, rng: random.Random) -> int | str:
     """A copier, or the leader of a partition that the copiers need."""
     kind = rng.choice(["group", "transactions", "source", "target", "copier"])
     if kind == "copier":
@@ -221,8 +221,8 @@ async def victim(world: Any, source: str, target: str, rng: random.Random) -> in
     }[kind]
     partition = rng.randrange(PARTITIONS)
     if key is not None:
-        partition = partition_of(key, len((await world.topic(topic)).partitions))
-    return int(await world.leader(topic, partition))
+        partition = partition_of(key, len((await cluster.topic(topic)).partitions))
+    return int(await cluster.leader(topic, partition))
 
 
 @contextlib.asynccontextmanager
@@ -236,31 +236,31 @@ async def watched(stable: StableOffsets) -> AsyncIterator[None]:
             await watching
 
 
-async def test_a_copy_in_transactions_survives_kills_exactly_once(world: Any) -> None:
+async def test_a_copy_in_transactions_survives_kills_exactly_once(cluster: Any) -> None:
     rng = random.Random(SEED)
-    source, target = await world.create_topic(PARTITIONS), await world.create_topic(PARTITIONS)
-    await asyncio.to_thread(fill, world.bootstrap, source)
-    copying = Copying(world.bootstrap, source, target)
-    stable = StableOffsets(world, target)
+    source, target = await cluster.create_topic(PARTITIONS), await cluster.create_topic(PARTITIONS)
+    await asyncio.to_thread(fill, cluster.bootstrap, source)
+    copying = Copying(cluster.bootstrap, source, target)
+    stable = StableOffsets(cluster, target)
     killed: list[int | str] = []
     try:
         async with watched(stable):
             for number in range(KILLS):
                 await copying.until((number + 1) * RECORDS // (KILLS + 2))
-                hurt = await victim(world, source, target, rng)
+                hurt = await victim(cluster, source, target, rng)
                 copying.begin_another()
                 killed.append(hurt)
                 log_line("kill", hurt)
                 if isinstance(hurt, str):
                     copying.kill(hurt)
                 else:
-                    await world.faults.kill(hurt)
-                    await world.faults.restart(hurt)
+                    await cluster.faults.kill(hurt)
+                    await cluster.faults.restart(hurt)
                     log_line("restarted", hurt)
             await copying.finish()
     finally:
         await copying.close()
-    values = await asyncio.to_thread(committed_values, world.bootstrap, target)
+    values = await asyncio.to_thread(committed_values, cluster.bootstrap, target)
     for partition, copied in enumerate(values):
         assert copied == list(range(partition, RECORDS, PARTITIONS)), (killed, copying.failures)
     assert len(killed) == KILLS

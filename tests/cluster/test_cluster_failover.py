@@ -20,7 +20,7 @@ from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import build_batch
 from kraft.client.cluster import ClusterClient, describe_topics
 from kraft.launch.local_cluster import plan_cluster
-from tests.cluster.conftest import Load, World
+from tests.cluster.conftest import Load, ObservedCluster
 from tests.forked_nodes import forked_cluster
 from tests.waiting import PATIENCE
 
@@ -37,65 +37,65 @@ def produce_request(topic: str, batch: bytes, timeout_ms: int = 5000) -> Produce
     return ProduceRequest(None, -1, timeout_ms, [ProducePartition(topic, 0, memoryview(batch))])
 
 
-async def produce(world: Any, topic: str, batch: bytes) -> Any:
+async def produce(cluster: Any, topic: str, batch: bytes) -> Any:
     """Produce one batch successfully to the current leader of partition 0."""
 
     async def done() -> Any:
-        leader = await world.leader(topic)
-        response = await world.client.call(leader, ApiKey.PRODUCE, produce_request(topic, batch), 6.0)
+        leader = await cluster.leader(topic)
+        response = await cluster.client.call(leader, ApiKey.PRODUCE, produce_request(topic, batch), 6.0)
         (result,) = response.results
         return result if result.error_code == ErrorCode.NONE else None
 
-    return await world.until(done)
+    return await cluster.until(done)
 
 
-async def test_sigterm_moves_leaderships_first(world: Any, start_load: Callable[..., Any]) -> None:
-    topic = await world.create_topic(3)
+async def test_sigterm_moves_leaderships_first(cluster: Any, start_load: Callable[..., Any]) -> None:
+    topic = await cluster.create_topic(3)
     load = start_load(topic, 3)
     await load.more(100)
-    leader = await world.leader(topic)
-    logs = [world.nodes.processes[each].log_path for each in world.controllers]
+    leader = await cluster.leader(topic)
+    logs = [cluster.nodes.processes[each].log_path for each in cluster.controllers]
     handover = f'broker={leader} state="shutting down"'
     before = sum(each.read_text().count(handover) for each in logs)
-    assert await world.nodes.processes[leader].terminate(PATIENCE) == 0
+    assert await cluster.nodes.processes[leader].terminate(PATIENCE) == 0
     assert sum(each.read_text().count(handover) for each in logs) > before
-    for view in await world.metadata_of(set(world.brokers) - {leader}, (topic,)):
+    for view in await cluster.metadata_of(set(cluster.brokers) - {leader}, (topic,)):
         assert describe_topics(view)[0].partitions[0].leader not in (leader, -1), "moved before the exit"
-    assert "left_uncontrolled" not in world.nodes.processes[leader].log_path.read_text()
+    assert "left_uncontrolled" not in cluster.nodes.processes[leader].log_path.read_text()
     await load.more(100)
-    await world.faults.restart(leader)
-    await world.until_in_sync(topic)
+    await cluster.faults.restart(leader)
+    await cluster.until_in_sync(topic)
     await load.stop()
     verdict = await load.verdict()
     assert verdict.held, verdict
     assert verdict.totals.read == verdict.totals.sent == verdict.totals.acknowledged
 
 
-async def test_the_controller_knows_how_far_brokers_are_with_the_metadata(world: Any) -> None:
+async def test_the_controller_knows_how_far_brokers_are_with_the_metadata(cluster: Any) -> None:
     async def all_up_to_date() -> Any:
-        quorum = (await world.admin.state()).quorum
+        quorum = (await cluster.admin.state()).quorum
         if quorum is None:
             return None
         ends = {each.node_id: each.log_end_offset for each in quorum.observers}
         return ends if set(ends.values()) == {quorum.high_watermark} else None
 
-    assert set(await world.until(all_up_to_date)) == set(world.brokers)
+    assert set(await cluster.until(all_up_to_date)) == set(cluster.brokers)
 
 
-async def test_a_paused_leader_is_replaced_and_fenced(world: Any, start_load: Callable[..., Any]) -> None:
-    topic = await world.create_topic(3)
+async def test_a_paused_leader_is_replaced_and_fenced(cluster: Any, start_load: Callable[..., Any]) -> None:
+    topic = await cluster.create_topic(3)
     load = start_load(topic, 3)
     await load.more(100)
-    leader = await world.leader(topic)
-    connection = await world.client.connection(leader)
-    world.faults.pause(leader)
+    leader = await cluster.leader(topic)
+    connection = await cluster.client.connection(leader)
+    cluster.faults.pause(leader)
     # The paused leader reads this request before it learns that it was replaced.
     to_zombie = connection.send(
         ApiKey.PRODUCE, produce_request(topic, build_batch([(0, b"zombie", b"-1\tzombie")]))
     )
-    await world.until_led_by_another(topic, leader)
+    await cluster.until_led_by_another(topic, leader)
     await load.more(100)
-    world.faults.resume(leader)
+    cluster.faults.resume(leader)
     try:
         async with asyncio.timeout(PATIENCE):
             response = await to_zombie
@@ -107,19 +107,19 @@ async def test_a_paused_leader_is_replaced_and_fenced(world: Any, start_load: Ca
         )
     except ConnectionError:
         pass  # also acceptable
-    await world.until_in_sync(topic)
+    await cluster.until_in_sync(topic)
     await load.stop()
     verdict = await load.verdict()
     assert verdict.held, verdict
     assert verdict.totals.read == verdict.totals.sent
 
 
-async def test_idempotence_survives_the_death_of_all(world: Any, read_back: Callable[..., Any]) -> None:
+async def test_idempotence_survives_the_death_of_all(cluster: Any, read_back: Callable[..., Any]) -> None:
     """All processes are killed at once.
 
     A resent batch gets its original response, also from the next leader.
     """
-    topic = await world.create_topic(1)
+    topic = await cluster.create_topic(1)
     now_ms = time.time_ns() // 1_000_000  # old producers expire, as in Kafka
     batches = [
         build_batch(
@@ -127,37 +127,37 @@ async def test_idempotence_survives_the_death_of_all(world: Any, read_back: Call
         )
         for index in range(8)
     ]
-    assert [(await produce(world, topic, batch)).base_offset for batch in batches] == list(range(8))
-    everybody = world.nodes.processes
+    assert [(await produce(cluster, topic, batch)).base_offset for batch in batches] == list(range(8))
+    everybody = cluster.nodes.processes
     await asyncio.gather(*(process.kill() for process in everybody.values()))
-    await world.nodes.start(PATIENCE)
-    await world.until_in_sync(topic)
-    assert (await produce(world, topic, batches[-1])).base_offset == 7
-    leader = await world.leader(topic)
-    await world.faults.kill(leader)
-    await world.until_led_by_another(topic, leader)
-    assert (await produce(world, topic, batches[-2])).base_offset == 6
+    await cluster.nodes.start(PATIENCE)
+    await cluster.until_in_sync(topic)
+    assert (await produce(cluster, topic, batches[-1])).base_offset == 7
+    leader = await cluster.leader(topic)
+    await cluster.faults.kill(leader)
+    await cluster.until_led_by_another(topic, leader)
+    assert (await produce(cluster, topic, batches[-2])).base_offset == 6
     following = build_batch([(now_ms, b"k", b"8")], producer_id=9_000_000, producer_epoch=0, base_sequence=8)
-    assert (await produce(world, topic, following)).base_offset == 8
-    records = await read_back(world.bootstrap, topic, 1)
+    assert (await produce(cluster, topic, following)).base_offset == 8
+    records = await read_back(cluster.bootstrap, topic, 1)
     assert [record.value for _, record in records] == [b"%d" % index for index in range(9)]
 
 
-async def test_leaders_go_on_without_controllers(world: Any, start_load: Callable[..., Any]) -> None:
-    topic = await world.create_topic(3)
+async def test_leaders_go_on_without_controllers(cluster: Any, start_load: Callable[..., Any]) -> None:
+    topic = await cluster.create_topic(3)
     load = start_load(topic, 3)
     await load.more(100)
-    await asyncio.gather(*(world.faults.kill(node_id) for node_id in world.controllers))
+    await asyncio.gather(*(cluster.faults.kill(node_id) for node_id in cluster.controllers))
     await load.more(1000)
     request = messages.request_class(ApiKey.CREATE_TOPICS)
     wanted = request.CreatableTopic(name="in-vain", num_partitions=1, replication_factor=1)
-    refused = await world.client.call_any(
+    refused = await cluster.client.call_any(
         ApiKey.CREATE_TOPICS, request(topics=[wanted], timeout_ms=500), timeout=10
     )
     assert refused.topics[0].error_code == ErrorCode.REQUEST_TIMED_OUT
-    await asyncio.gather(*(world.faults.restart(node_id) for node_id in world.controllers))
+    await asyncio.gather(*(cluster.faults.restart(node_id) for node_id in cluster.controllers))
     await load.more(100)
-    await world.create_topic(1)
+    await cluster.create_topic(1)
     await load.stop()
     verdict = await load.verdict()
     assert verdict.held, verdict
@@ -173,62 +173,64 @@ async def test_a_killed_leader_is_replaced_before_its_session_ends(tmp_path: Pat
         ClusterClient(plan.bootstrap) as client,
     ):
         await nodes.start()
-        world = World(nodes, client)
-        topic = await world.create_topic(3)
-        load = Load(world, topic, 3)
+        cluster = ObservedCluster(nodes, client)
+        topic = await cluster.create_topic(3)
+        load = Load(cluster, topic, 3)
         await load.more(100)
-        leader = await world.leader(topic)
-        await world.faults.kill(leader)
-        await world.until_led_by_another(topic, leader)
+        leader = await cluster.leader(topic)
+        await cluster.faults.kill(leader)
+        await cluster.until_led_by_another(topic, leader)
         await load.more(100)
         await load.stop()
         verdict = await load.verdict()
         assert verdict.held, verdict
-        assert world.tracebacks() == []
+        assert cluster.tracebacks() == []
 
 
-async def test_a_silent_controller_gets_no_broker_fenced(world: Any, start_load: Callable[..., Any]) -> None:
+async def test_a_silent_controller_gets_no_broker_fenced(
+    cluster: Any, start_load: Callable[..., Any]
+) -> None:
     """The controller's links stay open, so brokers switch to its successor only after a timeout of seconds.
 
     Their links show that the brokers are alive, so the successor must not fence them.
     """
-    topic = await world.create_topic(3)
+    topic = await cluster.create_topic(3)
     load = start_load(topic, 3)
     await load.more(50)
-    before = (await world.topic(topic)).partitions
-    silent = await world.active_controller()
-    world.faults.pause(silent)
+    before = (await cluster.topic(topic)).partitions
+    silent = await cluster.active_controller()
+    cluster.faults.pause(silent)
     try:
-        await world.until(world.active_controller, lambda active: active != silent)
+        await cluster.until(cluster.active_controller, lambda active: active != silent)
         fenced_by = time.monotonic() + SESSION_TIMEOUT + 0.5
         while time.monotonic() < fenced_by:
             await load.more(5)
     finally:
-        world.faults.resume(silent)
-    await world.applied_everywhere()
-    after = (await world.topic(topic)).partitions
+        cluster.faults.resume(silent)
+    await cluster.applied_everywhere()
+    after = (await cluster.topic(topic)).partitions
     assert [(each.leader, each.leader_epoch) for each in after] == [
         (each.leader, each.leader_epoch) for each in before
     ]
     await load.stop()
 
 
-async def test_the_wrong_broker_names_the_right_one(world: Any) -> None:
+async def test_the_wrong_broker_names_the_right_one(cluster: Any) -> None:
     """The response names the leader (KIP-951), so that the client need not ask for metadata first."""
-    topic = await world.create_topic(1)
-    leader = await world.leader(topic)
-    partition = (await world.topic(topic)).partitions[0]
+    topic = await cluster.create_topic(1)
+    leader = await cluster.leader(topic)
+    partition = (await cluster.topic(topic)).partitions[0]
     batch = build_batch([(0, b"k", b"v")])
     for other in {1, 2, 3} - {leader}:
-        refused = await world.client.call(other, ApiKey.PRODUCE, produce_request(topic, batch), 5.0)
+        refused = await cluster.client.call(other, ApiKey.PRODUCE, produce_request(topic, batch), 5.0)
         (result,) = refused.results
         assert result.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
         assert result.leader == (leader, partition.leader_epoch)
         (endpoint,) = refused.endpoints
-        assert (endpoint.node_id, endpoint.port) == (leader, world.client.brokers[leader].port)
-        (described,) = (await world.client.metadata([topic])).topics
+        assert (endpoint.node_id, endpoint.port) == (leader, cluster.client.brokers[leader].port)
+        (described,) = (await cluster.client.metadata([topic])).topics
         by_id = FetchPartition(described.topic_id, 0, -1, 1, -1, -1, 1000)  # beyond the follower's log
-        redirect = await fetch_by_id(world.client.brokers[other], by_id)
+        redirect = await fetch_by_id(cluster.client.brokers[other], by_id)
         (unread,) = redirect.results
         assert (unread.error_code, unread.leader) == (
             ErrorCode.NOT_LEADER_OR_FOLLOWER,
@@ -248,19 +250,19 @@ async def fetch_by_id(broker: Any, partition: FetchPartition) -> FetchResponse:
     return response
 
 
-async def test_a_consumer_of_an_older_epoch_is_fenced(world: Any) -> None:
-    topic = await world.create_topic(1)
-    await produce(world, topic, build_batch([(0, b"k", b"v")]))
-    old = (await world.topic(topic)).partitions[0]
-    await world.faults.kill(old.leader)
-    await world.until_led_by_another(topic, old.leader)
-    new = (await world.topic(topic)).partitions[0]
+async def test_a_consumer_of_an_older_epoch_is_fenced(cluster: Any) -> None:
+    topic = await cluster.create_topic(1)
+    await produce(cluster, topic, build_batch([(0, b"k", b"v")]))
+    old = (await cluster.topic(topic)).partitions[0]
+    await cluster.faults.kill(old.leader)
+    await cluster.until_led_by_another(topic, old.leader)
+    new = (await cluster.topic(topic)).partitions[0]
     assert new.leader_epoch > old.leader_epoch
 
     async def fetch(epoch: int) -> FetchResult:
         wanted = [FetchPartition(topic, 0, epoch, 0, -1, -1, 1000)]
         asked = FetchRequest(-1, 0, 1, 1000, 0, 0, -1, wanted, [], "")
-        (result,) = (await world.client.call(new.leader, ApiKey.FETCH, asked, 5.0)).results
+        (result,) = (await cluster.client.call(new.leader, ApiKey.FETCH, asked, 5.0)).results
         return result
 
     fenced = await fetch(old.leader_epoch)

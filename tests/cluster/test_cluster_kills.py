@@ -88,18 +88,18 @@ class ConfluentLoad:
         return self._history.judgement()
 
 
-async def choose(world: Any, topic: str, rng: random.Random, restarting: set[int]) -> int:
+async def choose(cluster: Any, topic: str, rng: random.Random, restarting: set[int]) -> int:
     """A node that serves: a leader, a follower, the active controller or another."""
     kind = rng.choice(["leader", "follower", "active", "controller"])
     partition = rng.randrange(PARTITIONS)
-    up = [node_id for node_id in world.nodes.processes if node_id not in restarting]
-    brokers = [node_id for node_id in up if node_id in world.brokers]
-    controllers = [node_id for node_id in up if node_id in world.controllers]
-    if kind == "active" and len(controllers) == len(world.controllers):
-        return int(await world.active_controller())
+    up = [node_id for node_id in cluster.nodes.processes if node_id not in restarting]
+    brokers = [node_id for node_id in up if node_id in cluster.brokers]
+    controllers = [node_id for node_id in up if node_id in cluster.controllers]
+    if kind == "active" and len(controllers) == len(cluster.controllers):
+        return int(await cluster.active_controller())
     if kind in ("active", "controller") and controllers:
         return rng.choice(controllers)
-    described = (await world.topic(topic)).partitions[partition]
+    described = (await cluster.topic(topic)).partitions[partition]
     if kind == "leader" and described.leader in brokers:
         return int(described.leader)
     return rng.choice([node_id for node_id in brokers if node_id != described.leader] or brokers)
@@ -107,20 +107,20 @@ async def choose(world: Any, topic: str, rng: random.Random, restarting: set[int
 
 @pytest.mark.long
 async def test_twenty_kills_lose_nothing(
-    world: Any, start_load: Callable[..., Any], read_back: Callable[..., Any]
+    cluster: Any, start_load: Callable[..., Any], read_back: Callable[..., Any]
 ) -> None:
     rng = random.Random(SEED)
-    ours, theirs = await world.create_topic(PARTITIONS), await world.create_topic(PARTITIONS)
+    ours, theirs = await cluster.create_topic(PARTITIONS), await cluster.create_topic(PARTITIONS)
     load = start_load(ours, PARTITIONS)
-    confluent = ConfluentLoad(world.bootstrap, theirs)
+    confluent = ConfluentLoad(cluster.bootstrap, theirs)
     sending = asyncio.create_task(asyncio.to_thread(confluent.run))
     restarts: dict[asyncio.Task[Any], int] = {}
     try:
         for _ in range(KILLS):
             await load.more(rng.randrange(20, 200))
-            node_id = await choose(world, ours, rng, set(restarts.values()))
-            await world.faults.kill(node_id)
-            restarts[asyncio.create_task(world.faults.restart(node_id))] = node_id
+            node_id = await choose(cluster, ours, rng, set(restarts.values()))
+            await cluster.faults.kill(node_id)
+            restarts[asyncio.create_task(cluster.faults.restart(node_id))] = node_id
             while restarts and (len(restarts) >= MOST_DOWN or rng.random() < 0.5):
                 done, _ = await asyncio.wait(restarts, return_when=asyncio.FIRST_COMPLETED)
                 for each in done:
@@ -134,16 +134,16 @@ async def test_twenty_kills_lose_nothing(
         confluent.stop()
         await sending
     assert confluent.acknowledged >= before > 0
-    await world.nodes.stop()
-    assert not any(process.running for process in world.nodes.processes.values())
-    await world.nodes.start()
-    await world.until_in_sync(ours, theirs)
+    await cluster.nodes.stop()
+    assert not any(process.running for process in cluster.nodes.processes.values())
+    await cluster.nodes.start()
+    await cluster.until_in_sync(ours, theirs)
     verdict = await load.verdict()
     assert verdict.held, verdict
     assert verdict.totals.read == verdict.totals.sent == verdict.totals.acknowledged
-    verdict = confluent.verdict(await read_back(world.bootstrap, theirs, PARTITIONS))
+    verdict = confluent.verdict(await read_back(cluster.bootstrap, theirs, PARTITIONS))
     assert verdict.held, verdict
     assert verdict.totals.read == verdict.totals.sent == verdict.totals.acknowledged
-    killed = [fault.node_id for fault in world.faults.history if fault.what == "killed"]
+    killed = [fault.node_id for fault in cluster.faults.history if fault.what == "killed"]
     assert len(killed) >= KILLS
-    assert world.tracebacks() == []
+    assert cluster.tracebacks() == []

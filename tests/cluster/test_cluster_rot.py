@@ -27,10 +27,10 @@ RECORDS = 4000
 AT_ONCE = 100
 
 
-def segments(world: Any, broker: int, topic: str) -> list[Path]:
+def segments(cluster: Any, broker: int, topic: str) -> list[Path]:
     """The files of partition 0, the oldest first."""
-    (name,) = [node.name for node in world.nodes.plan.nodes if node.node_id == broker]
-    return sorted((world.nodes.plan.directory / name).rglob(f"{topic}-0/*.log"))
+    (name,) = [node.name for node in cluster.nodes.plan.nodes if node.node_id == broker]
+    return sorted((cluster.nodes.plan.directory / name).rglob(f"{topic}-0/*.log"))
 
 
 def rot(path: Path, rng: random.Random) -> None:
@@ -41,19 +41,19 @@ def rot(path: Path, rng: random.Random) -> None:
         os.pwrite(file.fileno(), bytes([byte ^ 1 << rng.randrange(8)]), position)
 
 
-async def lead_by_preference(world: Any, topic: str) -> None:
+async def lead_by_preference(cluster: Any, topic: str) -> None:
     """Let the first replica lead."""
 
     async def elected() -> bool:
-        return await world.elect(topic, PREFERRED) in (ErrorCode.NONE, ErrorCode.ELECTION_NOT_NEEDED)
+        return await cluster.elect(topic, PREFERRED) in (ErrorCode.NONE, ErrorCode.ELECTION_NOT_NEEDED)
 
-    await world.until(elected)
+    await cluster.until(elected)
 
 
-async def fill(world: Any, topic: str) -> list[bytes]:
+async def fill(cluster: Any, topic: str) -> list[bytes]:
     """Write some segments; returns the values in order."""
     values = [b"%09d" % number + bytes(1000) for number in range(RECORDS)]
-    async with ClusterClient(world.bootstrap) as client, IdempotentProducer(client) as producer:
+    async with ClusterClient(cluster.bootstrap) as client, IdempotentProducer(client) as producer:
         for start in range(0, RECORDS, AT_ONCE):
             chunk = values[start : start + AT_ONCE]
             await asyncio.gather(*[await producer.send(topic, value, partition=0) for value in chunk])
@@ -61,34 +61,34 @@ async def fill(world: Any, topic: str) -> list[bytes]:
 
 
 async def test_a_leader_gets_what_its_disk_has_damaged_from_its_followers(
-    world: Any, read_back: Callable[..., Any]
+    cluster: Any, read_back: Callable[..., Any]
 ) -> None:
-    topic = await world.create_topic(1, **{"segment.bytes": str(SEGMENT_BYTES)})
-    values = await fill(world, topic)
-    broker = (await world.topic(topic)).partitions[0].replicas[0]
-    process = world.nodes.processes[broker]
+    topic = await cluster.create_topic(1, **{"segment.bytes": str(SEGMENT_BYTES)})
+    values = await fill(cluster, topic)
+    broker = (await cluster.topic(topic)).partitions[0].replicas[0]
+    process = cluster.nodes.processes[broker]
     assert await process.terminate() == 0
-    rotten = [path for path in segments(world, broker, topic) if path.stat().st_size > SEGMENT_BYTES // 2]
+    rotten = [path for path in segments(cluster, broker, topic) if path.stat().st_size > SEGMENT_BYTES // 2]
     assert len(rotten) > 2
     rng = random.Random(5)
     for path in rotten:
         rot(path, rng)
     seen = process.log_path.stat().st_size
     await process.start()
-    await world.until_in_sync(topic)
-    await lead_by_preference(world, topic)
-    assert [record.value for _, record in await read_back(world.bootstrap, topic, 1)] == values
+    await cluster.until_in_sync(topic)
+    await lead_by_preference(cluster, topic)
+    assert [record.value for _, record in await read_back(cluster.bootstrap, topic, 1)] == values
 
     async def repaired() -> bool:
         output = process.log_path.read_text()[seen:]
         return output.count(f"log.repaired topic={topic} partition=0") == len(rotten)
 
-    await world.until(repaired)
+    await cluster.until(repaired)
 
     async def leads_again() -> bool:
-        await lead_by_preference(world, topic)  # a leader hands over while its log is damaged
-        return await world.leader(topic) == broker
+        await lead_by_preference(cluster, topic)  # a leader hands over while its log is damaged
+        return await cluster.leader(topic) == broker
 
-    await world.until(leads_again)
-    assert [record.value for _, record in await read_back(world.bootstrap, topic, 1)] == values
-    assert await world.leader(topic) == broker
+    await cluster.until(leads_again)
+    assert [record.value for _, record in await read_back(cluster.bootstrap, topic, 1)] == values
+    assert await cluster.leader(topic) == broker

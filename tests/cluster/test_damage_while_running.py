@@ -14,7 +14,7 @@ from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import plan_cluster
 from kraft.server.quorum.storage.synced_mark import MARK_FILE
 from tests.cluster.test_cluster_rot import fill, segments
-from tests.cluster.test_full_disks import PATIENT, SETTINGS, SmallWorld
+from tests.cluster.test_full_disks import PATIENT, SETTINGS, SmallCluster
 from tests.forked_nodes import forked_cluster
 from tests.waiting import PATIENCE, until
 
@@ -29,14 +29,14 @@ def flip(path: Path) -> None:
         file.write(b"\xff")
 
 
-async def findings(world: SmallWorld) -> list[dict[str, Any]]:
-    report = json.loads((await world.kraft("doctor --observe 0 --output json", status=None)).stdout)
+async def findings(cluster: SmallCluster) -> list[dict[str, Any]]:
+    report = json.loads((await cluster.kraft("doctor --observe 0 --output json", status=None)).stdout)
     return [each for each in report["findings"] if each["rule"].endswith("-damaged")]
 
 
-async def until_lost(world: SmallWorld) -> dict[str, Any]:
+async def until_lost(cluster: SmallCluster) -> dict[str, Any]:
     (lost,) = await until(
-        lambda: findings(world), lambda found: [each["rule"] for each in found] == ["records-damaged"]
+        lambda: findings(cluster), lambda found: [each["rule"] for each in found] == ["records-damaged"]
     )
     return lost
 
@@ -47,16 +47,18 @@ async def test_damage_heals_while_a_replica_is_intact_and_has_a_step_otherwise(
     plan = plan_cluster(1, 2, tmp_path)
     async with forked_cluster(plan, SETTINGS) as nodes, ClusterClient(plan.bootstrap, PATIENT) as client:
         await nodes.start(PATIENCE)
-        world = SmallWorld(nodes, client)
+        cluster = SmallCluster(nodes, client)
 
         async def values() -> list[bytes]:
-            return [record.value for _, record in await read_back(world.bootstrap, TOPIC, 1)]
+            return [record.value for _, record in await read_back(cluster.bootstrap, TOPIC, 1)]
 
-        await world.kraft(f"topics create {TOPIC} -p 1 --replication-factor 2 --config segment.bytes=1048576")
-        written = await fill(world, TOPIC)
-        leader = await world.leader(TOPIC)
+        await cluster.kraft(
+            f"topics create {TOPIC} -p 1 --replication-factor 2 --config segment.bytes=1048576"
+        )
+        written = await fill(cluster, TOPIC)
+        leader = await cluster.leader(TOPIC)
         (follower,) = set(plan.brokers) - {leader}
-        led, followed = segments(world, leader, TOPIC), segments(world, follower, TOPIC)
+        led, followed = segments(cluster, leader, TOPIC), segments(cluster, follower, TOPIC)
 
         async def are_equal() -> bool:
             pairs = zip(led, followed, strict=True)
@@ -70,32 +72,32 @@ async def test_damage_heals_while_a_replica_is_intact_and_has_a_step_otherwise(
 
         for path in (led[1], followed[1]):
             path.write_bytes(b"")
-        finding = await until_lost(world)
-        await world.kraft(finding["command"].removeprefix("kraft ") + " --execute")
+        finding = await until_lost(cluster)
+        await cluster.kraft(finding["command"].removeprefix("kraft ") + " --execute")
         assert await values() == written[int(led[2].stem) :]
 
-        await until(lambda: findings(world), lambda found: not found)
+        await until(lambda: findings(cluster), lambda found: not found)
 
 
 async def test_a_coordinator_without_an_intact_replica_has_a_step(tmp_path: Path) -> None:
     plan, settings = plan_cluster(1, 1, tmp_path), SETTINGS | {"offsets.topic.num.partitions": "1"}
     async with forked_cluster(plan, settings) as nodes, ClusterClient(plan.bootstrap, PATIENT) as client:
         await nodes.start(PATIENCE)
-        world, (broker,) = SmallWorld(nodes, client), plan.brokers
+        cluster, (broker,) = SmallCluster(nodes, client), plan.brokers
         commit = f"groups reset accounting --topic {TOPIC} --to beginning --execute"
-        await world.kraft(f"topics create {TOPIC} -p 1")
-        await world.kraft(commit)
+        await cluster.kraft(f"topics create {TOPIC} -p 1")
+        await cluster.kraft(commit)
         assert list(tmp_path.rglob(MARK_FILE)), "a fixed voter could not tell a damaged journal"
-        (segment,) = segments(world, broker, "__consumer_offsets")
+        (segment,) = segments(cluster, broker, "__consumer_offsets")
         segment.write_bytes(b"")
-        assert "move the partition's directories away" in (await until_lost(world))["advice"]
+        assert "move the partition's directories away" in (await until_lost(cluster))["advice"]
 
         await nodes.processes[broker].terminate()
         shutil.rmtree(segment.parent)
         await nodes.processes[broker].start()
 
         async def commits() -> bool:
-            return (await world.kraft(commit, status=None)).status == 0
+            return (await cluster.kraft(commit, status=None)).status == 0
 
         await until(commits)
-        assert not await findings(world)
+        assert not await findings(cluster)

@@ -22,7 +22,7 @@ from kraft.launch.local_cluster import plan_cluster
 from kraft.server.broker.disks.ballast import BALLAST
 from kraft.server.broker.disks.reserve import FIRST_BALLAST
 from tests.admin.support import CommandRunner, isolate
-from tests.cluster.conftest import World
+from tests.cluster.conftest import ObservedCluster
 from tests.forked_nodes import forked_cluster
 from tests.small_disks import SmallDisk, small_disk
 from tests.waiting import PATIENCE, until
@@ -39,7 +39,7 @@ MIB = 1 << 20
 PATIENT = ClusterOptions(connect_timeout=PATIENCE, metadata_timeout=PATIENCE)
 
 
-class SmallWorld(World):
+class SmallCluster(ObservedCluster):
     """A cluster whose nodes each have a small disk."""
 
     disks: dict[int, SmallDisk]
@@ -94,21 +94,23 @@ def _isolated(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 
 
 @contextlib.asynccontextmanager
-async def small_world(directory: Path, brokers: int) -> AsyncIterator[SmallWorld]:
+async def small_cluster(directory: Path, brokers: int) -> AsyncIterator[SmallCluster]:
     plan = plan_cluster(1, brokers, directory)
     with contextlib.ExitStack() as stack:
         disks = {each.node_id: stack.enter_context(small_disk(directory / each.name)) for each in plan.nodes}
         async with forked_cluster(plan, SETTINGS) as nodes, ClusterClient(plan.bootstrap, PATIENT) as client:
             await nodes.start(PATIENCE)
-            world = SmallWorld(nodes, client)
-            world.disks = disks
-            yield world
+            cluster = SmallCluster(nodes, client)
+            cluster.disks = disks
+            yield cluster
             assert all(process.running for process in nodes.processes.values())
-            assert world.tracebacks() == []
+            assert cluster.tracebacks() == []
 
 
-def producer(world: World, **settings: object) -> confluent.Producer:
-    return confluent.Producer({"bootstrap.servers": world.bootstrap, "enable.idempotence": True, **settings})
+def producer(cluster: ObservedCluster, **settings: object) -> confluent.Producer:
+    return confluent.Producer(
+        {"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True, **settings}
+    )
 
 
 def write(writer: confluent.Producer, topic: str, *values: bytes, partition: int = 0) -> None:
@@ -117,10 +119,10 @@ def write(writer: confluent.Producer, topic: str, *values: bytes, partition: int
     assert writer.flush(PATIENCE) == 0
 
 
-def read_and_commit(world: World, topic: str, count: int, group: str) -> list[bytes]:
+def read_and_commit(cluster: ObservedCluster, topic: str, count: int, group: str) -> list[bytes]:
     """The next committed values of a group."""
     settings = {"group.id": group, "auto.offset.reset": "earliest", "enable.auto.commit": False}
-    consumer = confluent.Consumer({"bootstrap.servers": world.bootstrap, **settings})
+    consumer = confluent.Consumer({"bootstrap.servers": cluster.bootstrap, **settings})
     try:
         consumer.subscribe([topic])
         values = [message.value() for message in consumer.consume(count, PATIENCE)]
@@ -133,137 +135,137 @@ def read_and_commit(world: World, topic: str, count: int, group: str) -> list[by
 async def test_a_node_that_fills_its_own_disk_refuses_records_until_a_topic_is_truncated(
     tmp_path: Path,
 ) -> None:
-    async with small_world(tmp_path, 1) as world:
-        await world.kraft("topics create big")
+    async with small_cluster(tmp_path, 1) as cluster:
+        await cluster.kraft("topics create big")
         appended = 0
-        while (outcome := await world.append(1, "big", MIB // 2)) is ErrorCode.NONE:
+        while (outcome := await cluster.append(1, "big", MIB // 2)) is ErrorCode.NONE:
             appended += 1
         assert outcome is ErrorCode.KAFKA_STORAGE_ERROR
         assert 44 <= appended < 64
-        await world.until_full(1)
-        assert (await world.kraft("log-dirs")).rows[1].startswith("1 full 1 ")
+        await cluster.until_full(1)
+        assert (await cluster.kraft("log-dirs")).rows[1].startswith("1 full 1 ")
         assert (
-            "disk-at-reserve" in (await world.kraft("doctor --observe 0 --output json", status=None)).stdout
+            "disk-at-reserve" in (await cluster.kraft("doctor --observe 0 --output json", status=None)).stdout
         )
-        assert (await world.metrics(1))["kraft_log_dir_full"] == 1
+        assert (await cluster.metrics(1))["kraft_log_dir_full"] == 1
 
         async def producer_says_why() -> bool:
-            failed = await world.kraft("produce big x --timeout 1", status=None)
+            failed = await cluster.kraft("produce big x --timeout 1", status=None)
             return "the disk of broker 1 is full" in failed.stderr
 
         await until(producer_says_why)
 
-        waiting = producer(world)
+        waiting = producer(cluster)
         waiting.produce("big", b"retried", partition=0)
-        await world.kraft("topics truncate big --execute")
+        await cluster.kraft("topics truncate big --execute")
         assert await asyncio.to_thread(waiting.flush, PATIENCE) == 0
-        assert world.disks[1].free > 28 * MIB  # so the active segment is gone, and closed
-        assert await asyncio.to_thread(read_and_commit, world, "big", 1, "after") == [b"retried"]
-        said = world.nodes.processes[1].log_path.read_text()
+        assert cluster.disks[1].free > 28 * MIB  # so the active segment is gone, and closed
+        assert await asyncio.to_thread(read_and_commit, cluster, "big", 1, "after") == [b"retried"]
+        said = cluster.nodes.processes[1].log_path.read_text()
         assert said.index("disk.full") < said.index("disk.has_room")
 
 
 async def test_a_node_without_a_free_byte_commits_restarts_and_deletes(tmp_path: Path) -> None:
-    async with small_world(tmp_path, 1) as world:
-        process, writer = world.nodes.processes[1], producer(world, **{"transactional.id": "open"})
-        await world.kraft("topics create kept")
-        await world.kraft("topics create big")
+    async with small_cluster(tmp_path, 1) as cluster:
+        process, writer = cluster.nodes.processes[1], producer(cluster, **{"transactional.id": "open"})
+        await cluster.kraft("topics create kept")
+        await cluster.kraft("topics create big")
         for _ in range(24):
-            assert await world.append(1, "big", MIB // 2) is ErrorCode.NONE
+            assert await cluster.append(1, "big", MIB // 2) is ErrorCode.NONE
         await asyncio.to_thread(writer.init_transactions, PATIENCE)
         writer.begin_transaction()
         await asyncio.to_thread(write, writer, "kept", b"a", b"b", b"c")
 
-        await world.take_last_byte(1)
-        assert await world.append(1, "kept") is ErrorCode.KAFKA_STORAGE_ERROR
+        await cluster.take_last_byte(1)
+        assert await cluster.append(1, "kept") is ErrorCode.KAFKA_STORAGE_ERROR
         await asyncio.to_thread(writer.commit_transaction, PATIENCE)
-        assert await asyncio.to_thread(read_and_commit, world, "kept", 1, "reader") == [b"a"]
+        assert await asyncio.to_thread(read_and_commit, cluster, "kept", 1, "reader") == [b"a"]
         for end, value in ((process.kill, b"b"), (process.terminate, b"c")):
             await end()
-            world.disks[1].fill()
+            cluster.disks[1].fill()
             await process.start(PATIENCE)
-            assert await asyncio.to_thread(read_and_commit, world, "kept", 1, "reader") == [value]
+            assert await asyncio.to_thread(read_and_commit, cluster, "kept", 1, "reader") == [value]
 
-        await world.kraft("topics delete big")
-        await world.until_full()
-        assert await world.append(1, "kept") is ErrorCode.NONE
+        await cluster.kraft("topics delete big")
+        await cluster.until_full()
+        assert await cluster.append(1, "kept") is ErrorCode.NONE
         assert "node.failed" not in process.log_path.read_text()
 
 
 async def test_replicas_of_a_new_topic_wait_for_space(tmp_path: Path) -> None:
-    async with small_world(tmp_path, 1) as world:
-        await world.take_last_byte(1)
-        await world.admin.create_topic("wide", partitions=150, replication_factor=1)
+    async with small_cluster(tmp_path, 1) as cluster:
+        await cluster.take_last_byte(1)
+        await cluster.admin.create_topic("wide", partitions=150, replication_factor=1)
         await until(
             lambda: asyncio.to_thread(
-                lambda: "log.postponed" in world.nodes.processes[1].log_path.read_text()
+                lambda: "log.postponed" in cluster.nodes.processes[1].log_path.read_text()
             )
         )
-        world.disks[1].unfill()
-        await asyncio.to_thread(write, producer(world), "wide", b"last", partition=149)
+        cluster.disks[1].unfill()
+        await asyncio.to_thread(write, producer(cluster), "wide", b"last", partition=149)
 
         async def has_all_replicas() -> bool:
-            return len((await world.directories())[1]["replicas"]) == 150
+            return len((await cluster.directories())[1]["replicas"]) == 150
 
         await until(has_all_replicas)  # the last partition need not be among the postponed ones
 
 
 async def test_partitions_go_on_without_one_full_broker_and_wait_while_all_are_full(tmp_path: Path) -> None:
-    async with small_world(tmp_path, 3) as world:
-        topic, writer = await world.create_topic(3), producer(world)
-        await world.take_last_byte(1)
+    async with small_cluster(tmp_path, 3) as cluster:
+        topic, writer = await cluster.create_topic(3), producer(cluster)
+        await cluster.take_last_byte(1)
         for partition in range(3):  # broker 1 leads one of them, and follows two
             await asyncio.to_thread(write, writer, topic, b"first", partition=partition)
 
         async def broker_1_is_out_of_sync() -> bool:
-            described = await CommandRunner().run_json("topics describe", topic, "-b", world.bootstrap)
+            described = await CommandRunner().run_json("topics describe", topic, "-b", cluster.bootstrap)
             return [sorted(each["isr"]) for each in described["partitions"]] == [[2, 3]] * 3
 
         await until(broker_1_is_out_of_sync)  # the broker that is asked may learn it after the leaders
 
-        await world.take_last_byte(2, 3, 101)
+        await cluster.take_last_byte(2, 3, 101)
         writer.produce(topic, b"second", partition=0)
-        assert await asyncio.to_thread(read_and_commit, world, topic, 3, "reader") == [b"first"] * 3
+        assert await asyncio.to_thread(read_and_commit, cluster, topic, 3, "reader") == [b"first"] * 3
         assert len(writer) == 1
 
-        for disk in world.disks.values():
+        for disk in cluster.disks.values():
             disk.unfill()
         assert await asyncio.to_thread(writer.flush, PATIENCE) == 0
-        assert await asyncio.to_thread(read_and_commit, world, topic, 1, "reader") == [b"second"]
-        await world.until_in_sync(topic)
+        assert await asyncio.to_thread(read_and_commit, cluster, topic, 1, "reader") == [b"second"]
+        await cluster.until_in_sync(topic)
 
 
 async def test_stray_logs_are_shown_and_removed(tmp_path: Path) -> None:
     plan = plan_cluster(1, 2, tmp_path)
     async with forked_cluster(plan, SETTINGS) as nodes, ClusterClient(plan.bootstrap, PATIENT) as client:
         await nodes.start(PATIENCE)
-        world = SmallWorld(nodes, client)
+        cluster = SmallCluster(nodes, client)
         for topic in ("gone", "other"):
-            await world.kraft(f"topics create {topic} --replication-factor 2")
-            await asyncio.to_thread(write, producer(world), topic, bytes(100_000))
+            await cluster.kraft(f"topics create {topic} --replication-factor 2")
+            await asyncio.to_thread(write, producer(cluster), topic, bytes(100_000))
         await nodes.processes[2].terminate()
-        await world.kraft("topics delete gone other")
+        await cluster.kraft("topics delete gone other")
         await nodes.processes[2].start(PATIENCE)
 
         async def both_are_stray() -> bool:
-            return (await world.directories()).get(2, {}).get("strays") == 2
+            return (await cluster.directories()).get(2, {}).get("strays") == 2
 
         await until(both_are_stray)
-        assert "stray-logs" in (await world.kraft("doctor --observe 0 --output json", status=None)).stdout
+        assert "stray-logs" in (await cluster.kraft("doctor --observe 0 --output json", status=None)).stdout
 
         async def strays_are_measured() -> bool:  # a scrape waits only a second for the disk
-            return (await world.metrics(2)).get("kraft_log_dir_stray_bytes", 0) > 200_000
+            return (await cluster.metrics(2)).get("kraft_log_dir_stray_bytes", 0) > 200_000
 
         await until(strays_are_measured)
-        preview = await world.kraft("log-dirs remove-strays --topic gone")
+        preview = await cluster.kraft("log-dirs remove-strays --topic gone")
         assert preview.rows[1].startswith("2 gone 0 ")
         assert "topic deleted" in preview.rows[1]
         assert len(list(tmp_path.glob("broker-2/*-stray"))) == 2
 
         assert (
             "Removed 1 stray log"
-            in (await world.kraft("log-dirs remove-strays --topic gone --execute")).stderr
+            in (await cluster.kraft("log-dirs remove-strays --topic gone --execute")).stderr
         )
         assert [path.name[:7] for path in tmp_path.glob("broker-2/*-0*")] == ["other-0"]
-        unknown = await world.kraft("log-dirs remove-strays --broker 7 --execute", status=None)
+        unknown = await cluster.kraft("log-dirs remove-strays --broker 7 --execute", status=None)
         assert (unknown.status > 0, "broker 7 is down or unknown" in unknown.stderr) == (True, True)

@@ -22,7 +22,7 @@ from kafkawire.protocol.topics.create_topics import CreateTopicsRequest
 from kafkawire.versions.offset_positions import EARLIEST, LATEST
 from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import LocalCluster, NodePlan, kraft_program, plan_cluster
-from tests.cluster.conftest import World
+from tests.cluster.conftest import ObservedCluster
 from tests.node.test_internal_topics import ask
 from tests.waiting import PATIENCE, eventually
 
@@ -37,17 +37,17 @@ def in_own_rack(node: NodePlan) -> Sequence[str]:
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def racks(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[World]:
+async def racks(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[ObservedCluster]:
     plan = plan_cluster(1, 2, tmp_path_factory.mktemp("racks"))
     async with LocalCluster(plan, SETTINGS, in_own_rack) as nodes, ClusterClient(plan.bootstrap) as client:
         await nodes.start()
-        world = World(nodes, client)
-        yield world
-        assert world.tracebacks() == []
+        cluster = ObservedCluster(nodes, client)
+        yield cluster
+        assert cluster.tracebacks() == []
 
 
 @pytest_asyncio.fixture(loop_scope="module")
-async def topic(racks: World, request: pytest.FixtureRequest) -> str:
+async def topic(racks: ObservedCluster, request: pytest.FixtureRequest) -> str:
     """A topic with the record b"0", which the follower serves."""
     name: str = request.node.name
     make = CreateTopicsRequest.CreatableTopic
@@ -65,14 +65,14 @@ async def topic(racks: World, request: pytest.FixtureRequest) -> str:
     return name
 
 
-async def produce(world: World, topic: str, value: bytes) -> None:
-    producer = Producer({"bootstrap.servers": world.bootstrap, "enable.idempotence": True})
+async def produce(cluster: ObservedCluster, topic: str, value: bytes) -> None:
+    producer = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True})
     producer.produce(topic, value)
     assert await asyncio.to_thread(producer.flush, PATIENCE) == 0
 
 
 async def fetch(
-    world: World,
+    cluster: ObservedCluster,
     broker: int,
     topic: str,
     offset: int,
@@ -84,7 +84,7 @@ async def fetch(
     """One fetch, which may wait for longer than the test does."""
     partition = FetchPartition(topic, 0, -1, offset, last_epoch, -1, 1000)
     request = FetchRequest(-1, 600_000, 1, 1000, 0, 0, -1, [partition], [], rack)
-    address = world.client.brokers[broker]
+    address = cluster.client.brokers[broker]
     reader, writer = await asyncio.open_connection(address.host, address.port)
     try:
         async with asyncio.timeout(PATIENCE):
@@ -96,7 +96,7 @@ async def fetch(
     return result
 
 
-async def test_the_leader_sends_a_consumer_to_its_rack(racks: World, topic: str) -> None:
+async def test_the_leader_sends_a_consumer_to_its_rack(racks: ObservedCluster, topic: str) -> None:
     for offset in (0, 1):
         sent = await fetch(racks, LEADER, topic, offset, rack="rack-2")
         assert (sent.error_code, sent.preferred_read_replica, sent.records.size) == (0, FOLLOWER, 0)
@@ -105,13 +105,13 @@ async def test_the_leader_sends_a_consumer_to_its_rack(racks: World, topic: str)
         assert (served.preferred_read_replica, bool(served.records.size)) == (-1, True)
 
 
-async def test_a_fetch_waits_at_the_follower_for_the_next_record(racks: World, topic: str) -> None:
+async def test_a_fetch_waits_at_the_follower_for_the_next_record(racks: ObservedCluster, topic: str) -> None:
     result, _ = await asyncio.gather(fetch(racks, FOLLOWER, topic, 1), produce(racks, topic, b"1"))
     assert (result.error_code, result.high_watermark, bool(result.records.size)) == (0, 2, True)
 
 
 async def test_a_follower_sends_old_clients_and_doubtful_offsets_to_the_leader(
-    racks: World, topic: str
+    racks: ObservedCluster, topic: str
 ) -> None:
     old = await fetch(racks, FOLLOWER, topic, 0, version=10)
     beyond = await fetch(racks, FOLLOWER, topic, 5)
@@ -119,12 +119,12 @@ async def test_a_follower_sends_old_clients_and_doubtful_offsets_to_the_leader(
     assert beyond.leader == (LEADER, 0)
 
 
-async def test_a_diverging_epoch_ends_the_wait(racks: World, topic: str) -> None:
+async def test_a_diverging_epoch_ends_the_wait(racks: ObservedCluster, topic: str) -> None:
     result = await fetch(racks, LEADER, topic, 5, last_epoch=0)
     assert (result.error_code, result.diverging_epoch, result.records.size) == (0, (0, 1), 0)
 
 
-async def test_a_follower_lists_offsets_only_for_tools(racks: World, topic: str) -> None:
+async def test_a_follower_lists_offsets_only_for_tools(racks: ObservedCluster, topic: str) -> None:
     async def listed(replica_id: int, timestamp: int) -> tuple[int, int]:
         make = ListOffsetsRequest.ListOffsetsTopic
         asked = make(topic, [make.ListOffsetsPartition(timestamp=timestamp)])
@@ -137,7 +137,7 @@ async def test_a_follower_lists_offsets_only_for_tools(racks: World, topic: str)
     assert await listed(-1, LATEST) == (ErrorCode.NOT_LEADER_OR_FOLLOWER, -1)
 
 
-async def test_metadata_0_leaves_out_a_stopped_replica(racks: World, topic: str) -> None:
+async def test_metadata_0_leaves_out_a_stopped_replica(racks: ObservedCluster, topic: str) -> None:
     async def described(version: int) -> tuple[int, list[int]]:
         request = MetadataRequest(topics=[MetadataRequest.MetadataRequestTopic(name=topic)])
         response = await ask(racks.client.brokers[LEADER].port, ApiKey.METADATA, version, request)
@@ -156,12 +156,14 @@ async def test_metadata_0_leaves_out_a_stopped_replica(racks: World, topic: str)
         await racks.heal()
 
 
-async def test_the_sdk_reads_beside_the_selector(racks: World, topic: str) -> None:
+async def test_the_sdk_reads_beside_the_selector(racks: ObservedCluster, topic: str) -> None:
     async with kraft.connect(racks.bootstrap) as k, k.topic(topic, value=str).read() as records:
         assert (await anext(records)).value == "0"
 
 
-async def test_librdkafka_reads_in_its_rack_and_outlives_the_follower(racks: World, topic: str) -> None:
+async def test_librdkafka_reads_in_its_rack_and_outlives_the_follower(
+    racks: ObservedCluster, topic: str
+) -> None:
     sources: list[int] = []
 
     def note_source(statistics: str) -> None:

@@ -12,7 +12,7 @@ import pytest
 from kafkawire.errors import ErrorCode
 from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import plan_cluster
-from tests.cluster.conftest import World
+from tests.cluster.conftest import ObservedCluster
 from tests.cluster.test_cluster_reassignments import reassign, until_on
 from tests.cluster.test_cluster_rot import lead_by_preference
 from tests.forked_nodes import forked_cluster
@@ -31,21 +31,21 @@ SETTINGS = {
 
 
 @pytest.fixture
-async def own(tmp_path: Path) -> AsyncIterator[World]:
+async def own(tmp_path: Path) -> AsyncIterator[ObservedCluster]:
     """A cluster whose tombstones and markers expire at once."""
     plan = plan_cluster(1, 3, tmp_path)
     async with forked_cluster(plan, SETTINGS) as nodes, ClusterClient(plan.bootstrap) as client:
         await nodes.start()
-        world = World(nodes, client)
-        yield world
-        assert world.tracebacks() == []
+        cluster = ObservedCluster(nodes, client)
+        yield cluster
+        assert cluster.tracebacks() == []
 
 
-async def create(world: World, topic: str, replicas: list[int], configs: dict[str, str]) -> None:
-    await world.admin.create_topic(topic, partitions=1, replication_factor=len(replicas), configs=configs)
-    assert await reassign(world, topic, replicas) is ErrorCode.NONE
-    await until_on(world, topic, replicas)
-    await lead_by_preference(world, topic)
+async def create(cluster: ObservedCluster, topic: str, replicas: list[int], configs: dict[str, str]) -> None:
+    await cluster.admin.create_topic(topic, partitions=1, replication_factor=len(replicas), configs=configs)
+    assert await reassign(cluster, topic, replicas) is ErrorCode.NONE
+    await until_on(cluster, topic, replicas)
+    await lead_by_preference(cluster, topic)
 
 
 def table(bootstrap: str, topic: str) -> dict[bytes, bytes]:
@@ -75,7 +75,9 @@ def commit(producer: confluent.Producer, topics: list[str], **values: bytes | No
     producer.commit_transaction(PATIENCE)
 
 
-async def test_a_replica_that_was_down_or_drained_shows_no_deleted_or_aborted_record(own: World) -> None:
+async def test_a_replica_that_was_down_or_drained_shows_no_deleted_or_aborted_record(
+    own: ObservedCluster,
+) -> None:
     topics, away = ["down", "drained"], own.nodes.processes[3]
     for topic in topics:
         await create(own, topic, [1, 2, 3], {"cleanup.policy": "compact", "min.insync.replicas": "2"})
@@ -104,7 +106,7 @@ async def test_a_replica_that_was_down_or_drained_shows_no_deleted_or_aborted_re
 
 
 @pytest.mark.parametrize("is_clean", [False, True])
-async def test_a_damaged_topic_id_loses_no_record(own: World, is_clean: bool) -> None:
+async def test_a_damaged_topic_id_loses_no_record(own: ObservedCluster, is_clean: bool) -> None:
     topics = {"flipped": [1, 2, 3], "erased": [1, 2, 3], "emptied": [1], "zeroed": [1]}
     for topic, replicas in topics.items():
         await create(own, topic, replicas, {"flush.messages": "1", "min.insync.replicas": "1"})

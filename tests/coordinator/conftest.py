@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.decision import LogRecord, ShardDecision, Ticket, TransactionMarker
+from coordinator.decision import LogRecord, PendingReply, ShardDecision, TransactionMarker
 from coordinator.group.commands import (
     CommitOffsets,
     DescribedGroup,
@@ -154,7 +154,7 @@ def topic_id(name: str) -> bytes:
     return name.encode().rjust(16, b"\0")
 
 
-class GroupWorld:
+class GroupHost:
     """A group shard run as by its runtime, except that records commit at once.
 
     `log` holds the written records, from which `reload` builds a new shard. Errors are returned as replies.
@@ -168,8 +168,8 @@ class GroupWorld:
         self._ids = itertools.count(1)
         self.topics = KnownTopics()
         self.log: list[LogRecord | TransactionMarker] = []
-        self.tickets: dict[Ticket, Waiting] = {}
-        self.happenings: list[Any] = []
+        self.pending_replies: dict[PendingReply, Waiting] = {}
+        self.events: list[Any] = []
         self.shard = self.empty_shard()
         self.shard.loaded(clock.now, clock.now_ms)
 
@@ -194,7 +194,7 @@ class GroupWorld:
 
     def reload(self) -> None:
         """Fail over to another broker, dropping waiting requests."""
-        self.tickets.clear()
+        self.pending_replies.clear()
         self.shard = self.replayed()
 
     def do(self, decide: Callable[..., ShardDecision[Any]], *command: Any) -> Waiting:
@@ -210,7 +210,7 @@ class GroupWorld:
 
     def apply(self, decision: ShardDecision[Any], waiting: Waiting | None = None) -> None:
         waiting = waiting or Waiting()
-        self.happenings += decision.happenings
+        self.events += decision.events
         for record in decision.records:
             producer = decision.producer
             written = LogRecord(
@@ -224,12 +224,12 @@ class GroupWorld:
             )
             self.log.append(written)
             self.shard.replay(written)
-        if isinstance(decision.reply, Ticket):
-            self.tickets[decision.reply] = waiting
+        if isinstance(decision.reply, PendingReply):
+            self.pending_replies[decision.reply] = waiting
         else:
             waiting.replies.append(decision.reply)
         for deferred in decision.deferred_replies:
-            self.tickets.pop(deferred.ticket).replies.append(deferred.reply)
+            self.pending_replies.pop(deferred.pending_reply).replies.append(deferred.reply)
 
     def end_transaction(self, kind: ControlType, producer_id: int) -> None:
         marker = TransactionMarker(kind, producer_id, 0, 0)
@@ -333,22 +333,22 @@ class GroupWorld:
 
 
 @pytest.fixture
-def make_groups(clock: ManualClock) -> Callable[..., GroupWorld]:
-    """Makes a `GroupWorld` with a size limit for a decision's records.
+def make_groups(clock: ManualClock) -> Callable[..., GroupHost]:
+    """Makes a `GroupHost` with a size limit for a decision's records.
 
     Takes `GroupConfig` keywords, with `consumer` as a dictionary. Rebalances begin without a delay.
     """
 
-    def make(room: int = 1_000_000, **fields: Any) -> GroupWorld:
+    def make(room: int = 1_000_000, **fields: Any) -> GroupHost:
         fields["consumer"] = ConsumerGroupConfig(
             **{"assignment_interval_ms": 0, **fields.pop("consumer", {})}
         )
-        return GroupWorld(clock, GroupConfig(**{"initial_rebalance_delay_ms": 0, **fields}), room)
+        return GroupHost(clock, GroupConfig(**{"initial_rebalance_delay_ms": 0, **fields}), room)
 
     return make
 
 
 @pytest.fixture
-def groups(make_groups: Callable[..., GroupWorld]) -> GroupWorld:
+def groups(make_groups: Callable[..., GroupHost]) -> GroupHost:
     """Groups that do not wait for more members before their first rebalance."""
     return make_groups()

@@ -47,11 +47,11 @@ def test_a_wrong_change_of_a_transaction_is_not_written(invariant, is_prepared, 
 @pytest.fixture
 def draft(make_groups):
     """A KIP-848 group whose member `a` still owns all partitions."""
-    world = make_groups()
-    world.set_topics(t=4)
-    world.come("a")
-    world.come("b")
-    return world.shard.consumer.draft("g", Effects())
+    host = make_groups()
+    host.set_topics(t=4)
+    host.come("a")
+    host.come("b")
+    return host.shard.consumer.draft("g", Effects())
 
 
 def test_a_member_gets_no_partition_of_another_member(draft):
@@ -68,9 +68,9 @@ def test_a_target_has_an_epoch_of_its_group(draft, distance):
 
 
 def test_a_stable_generation_gets_no_second_assignment(make_groups):
-    world, out = make_groups(), Effects()
-    world.settle()
-    classic = world.shard.classic
+    host, out = make_groups(), Effects()
+    host.settle()
+    classic = host.shard.classic
     with pytest.raises(ViolatedInvariantError, match="assigned once"):
         classic.rebalancing.distribute_assignments(classic.groups["g"], out, 0.0, 0)
     assert not out.records

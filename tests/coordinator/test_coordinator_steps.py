@@ -10,7 +10,7 @@ from coordinator.decision import FOREVER, LogRecord, ShardDecision, TransactionM
 from kafkawire.records import build_batch
 from kraft.server.broker.coordination.host import REPLIES_AT_ONCE
 from kraft.server.broker.coordination.replaying import REPLAYED_AT_ONCE
-from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeWorld
+from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeContext
 from kraft.server.stepping.budgets import PASS_BUDGET
 from logstore.log import Origin
 from tests.background import running
@@ -70,7 +70,7 @@ def make_runtime(clock: Any, *partitions: Any) -> CoordinatorRuntime[Busy]:
     def fail(failure: BaseException) -> None:
         raise failure
 
-    return CoordinatorRuntime("busy", Busy, RuntimeWorld(clock, lambda: partitions, fail))
+    return CoordinatorRuntime("busy", Busy, RuntimeContext(clock, lambda: partitions, fail))
 
 
 async def test_a_shard_with_much_to_do_lets_others_have_their_turn(make_replica: Any, clock: Any) -> None:

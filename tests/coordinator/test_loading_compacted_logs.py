@@ -22,7 +22,7 @@ from coordinator.transaction.commands import (
 )
 from coordinator.transaction.shard import TransactionShard
 from kafkawire.records import ControlType
-from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeWorld
+from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeContext
 from logstore.config import LogConfig
 
 CONFIG = LogConfig(cleanup_policy="compact", segment_bytes=1000)
@@ -54,8 +54,8 @@ class Coordinator:
         self.leads = True
         self.loaded = Loaded()
         self.failures: list[BaseException] = []
-        world = RuntimeWorld(clock, self._led, self.failures.append, commit_timeout=TIMEOUT)
-        self.runtime: CoordinatorRuntime[Any] = CoordinatorRuntime("test", make_shard, world, self.loaded)
+        context = RuntimeContext(clock, self._led, self.failures.append, commit_timeout=TIMEOUT)
+        self.runtime: CoordinatorRuntime[Any] = CoordinatorRuntime("test", make_shard, context, self.loaded)
 
     def _led(self) -> list[Any]:
         return [self.replica.partition] if self.leads else []

@@ -14,7 +14,7 @@ from coordinator.group.config import GroupConfig
 from coordinator.group.consumer.commands import ConsumerHeartbeat, ConsumerHeartbeatReply
 from coordinator.group.topics import KnownTopic
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.server.broker.coordination.runtime import RuntimeWorld
+from kraft.server.broker.coordination.runtime import RuntimeContext
 from kraft.server.broker.groups.coordinator import GroupCoordinator
 from metadata.image import CONSUMER_OFFSETS
 from tests.background import running
@@ -31,7 +31,7 @@ class Scene:
         ids = itertools.count()
         self.coordinator = GroupCoordinator(
             GroupConfig(initial_rebalance_delay_ms=0),
-            RuntimeWorld(clock, lambda: [replica.partition], _fail),
+            RuntimeContext(clock, lambda: [replica.partition], _fail),
             lambda: 1,
             lambda: f"id{next(ids)}",
         )

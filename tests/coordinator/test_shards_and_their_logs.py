@@ -16,7 +16,7 @@ from coordinator.transaction.formats import encode_key
 from coordinator.transaction.shard import TransactionShard
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import build_batch
-from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeWorld
+from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeContext
 from logstore.log import Origin
 from tests.background import running
 
@@ -42,9 +42,9 @@ async def test_a_load_that_an_election_overtakes_is_dropped(
         replica.lead()
         batch = build_batch([(clock.wall_ms(), encode_key("pay"), None)])
         replica.partition.append(batch, -1, clock.monotonic(), clock.wall_ms(), Origin.COORDINATOR)
-    world = RuntimeWorld(clock, lambda: [each.partition for each in replicas], fail)
+    context = RuntimeContext(clock, lambda: [each.partition for each in replicas], fail)
     runtime = CoordinatorRuntime(
-        "states", lambda _, epoch: TransactionShard(TransactionSettings(), epoch), world
+        "states", lambda _, epoch: TransactionShard(TransactionSettings(), epoch), context
     )
     runtime.reconcile()
     async with running(runtime.run()):
@@ -58,8 +58,8 @@ async def test_a_load_that_an_election_overtakes_is_dropped(
 async def test_a_record_that_cannot_be_replayed_is_not_written(make_replica: Any, clock: Any) -> None:
     replica = make_replica("offsets")
     replica.lead()
-    world = RuntimeWorld(clock, lambda: [replica.partition], fail)
-    runtime = CoordinatorRuntime("offsets", lambda *_: GroupShard(GroupConfig(), str), world)
+    context = RuntimeContext(clock, lambda: [replica.partition], fail)
+    runtime = CoordinatorRuntime("offsets", lambda *_: GroupShard(GroupConfig(), str), context)
     runtime.reconcile()
     commit = CommitOffsets("g", (NewOffset("t", 0, 7),))
     async with running(runtime.run()):

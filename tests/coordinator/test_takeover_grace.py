@@ -16,22 +16,22 @@ SESSION, GRACE = 10, 3
 def test_the_takeover_grace_delays_expiry_until_the_first_heartbeat(
     make_groups: Any, protocol: str, sends_heartbeat: bool
 ) -> None:
-    world = make_groups(takeover_grace=GRACE, consumer={"session_timeout_ms": SESSION * 1000})
-    world.set_topics(t=1)
+    host = make_groups(takeover_grace=GRACE, consumer={"session_timeout_ms": SESSION * 1000})
+    host.set_topics(t=1)
     if protocol == "classic":
-        member, epoch = world.settle(session_timeout_ms=SESSION * 1000)
+        member, epoch = host.settle(session_timeout_ms=SESSION * 1000)
     else:
-        member, epoch = "a", world.come("a").epoch
-    world.pass_time(5)
-    world.reload()
+        member, epoch = "a", host.come("a").epoch
+    host.pass_time(5)
+    host.reload()
     if sends_heartbeat:
-        world.pass_time(1)  # within the grace, so the heartbeat must shorten the deadline
+        host.pass_time(1)  # within the grace, so the heartbeat must shorten the deadline
         if protocol == "classic":
-            assert world.heartbeat(member, epoch) is ErrorCode.NONE
+            assert host.heartbeat(member, epoch) is ErrorCode.NONE
         else:
-            assert world.beat(member, epoch).epoch == epoch
-    groups = getattr(world.shard, protocol).groups
-    world.pass_time((SESSION if sends_heartbeat else SESSION + GRACE) - 0.5)
+            assert host.beat(member, epoch).epoch == epoch
+    groups = getattr(host.shard, protocol).groups
+    host.pass_time((SESSION if sends_heartbeat else SESSION + GRACE) - 0.5)
     assert member in groups["g"].members
-    world.pass_time(1)
+    host.pass_time(1)
     assert not groups["g"].members

@@ -44,10 +44,10 @@ from metadata.levels import CLUSTER_VERSION
 from metadata.machines import on_one_machine
 from metadata.records import FeatureLevelRecord
 from tests.example_counts import scaled
-from tests.metadata.autopilot.world import World
+from tests.metadata.autopilot.cluster import AutopilotCluster
 
 
-class Machines(World):
+class Machines(AutopilotCluster):
     """A broker from 1000 on is a further process of the node with its last digits."""
 
     def registration(
@@ -81,17 +81,17 @@ SIZES = st.lists(st.integers(1, 3), min_size=1, max_size=4)
 @given(SIZES, st.data())
 def test_topics_and_plans_use_each_machine_once(sizes: list[int], data: st.DataObject) -> None:
     brokers = brokers_of(sizes)
-    world = Machines(*brokers, racks={each: f"rack{each % 2}" for each in brokers})
-    world.fence(*data.draw(st.sets(st.sampled_from(brokers), max_size=len(brokers) - 1)))
+    cluster = Machines(*brokers, racks={each: f"rack{each % 2}" for each in brokers})
+    cluster.fence(*data.draw(st.sets(st.sampled_from(brokers), max_size=len(brokers) - 1)))
     factor = data.draw(st.integers(1, len(sizes)))
-    world.topic("t", data.draw(st.integers(1, 8)), factor)
-    world.ask(CreatePartitions((NewPartitions("t", 12),)))
-    placed = [PlacedPartition("t", each, world.partition("t", each).replicas, each) for each in range(12)]
+    cluster.topic("t", data.draw(st.integers(1, 8)), factor)
+    cluster.ask(CreatePartitions((NewPartitions("t", 12),)))
+    placed = [PlacedPartition("t", each, cluster.partition("t", each).replicas, each) for each in range(12)]
     assert all(len({broker % 1000 for broker in each.replicas}) == factor for each in placed)
 
     wanted = data.draw(st.integers(1, len(sizes)))
     goal = PlacementGoal(data.draw(st.sampled_from([None, *Balance])), replication_factor=wanted)
-    racks = {each: world.broker(each).rack for each in brokers}
+    racks = {each: cluster.broker(each).rack for each in brokers}
     for replicas in place_replicas(placed, racks, goal, {each: each % 1000 for each in brokers}):
         assert len({each % 1000 for each in replicas}) == len(replicas) == wanted
 
@@ -103,88 +103,88 @@ TARGETS = st.lists(st.sampled_from(BROKERS), min_size=1, max_size=3, unique=True
 @settings(max_examples=scaled(60), deadline=None)
 @given(st.lists(st.one_of(TARGETS, TARGETS, st.none(), st.sampled_from(BROKERS)), max_size=12))
 def test_no_series_of_reassignments_breaks_the_rule(steps: list[tuple[int, ...] | int | None]) -> None:
-    world = Machines(*BROKERS)
-    world.assigned(1, 2)
+    cluster = Machines(*BROKERS)
+    cluster.assigned(1, 2)
     for step in steps:
         if isinstance(step, int):
-            members = dict.fromkeys((*world.partition("t", 0).isr, step))
-            if step in world.partition("t", 0).replicas:
-                world.alter_isr(world.proposal(tuple(members)))
-        elif step is not None and on_one_machine(world.image.brokers, step):
-            assert world.move(step) is ErrorCode.INVALID_REPLICA_ASSIGNMENT
+            members = dict.fromkeys((*cluster.partition("t", 0).isr, step))
+            if step in cluster.partition("t", 0).replicas:
+                cluster.alter_isr(cluster.proposal(tuple(members)))
+        elif step is not None and on_one_machine(cluster.image.brokers, step):
+            assert cluster.move(step) is ErrorCode.INVALID_REPLICA_ASSIGNMENT
         else:
-            world.move(step)
+            cluster.move(step)
 
 
 def test_leaders_spread_over_the_processes() -> None:
-    world = Machines(*brokers_of([2, 2, 2]))
-    world.topic("t", 12, 3)
-    assert set(world.led().values()) == {2}
-    assert set(world.held().values()) == {6}
+    cluster = Machines(*brokers_of([2, 2, 2]))
+    cluster.topic("t", 12, 3)
+    assert set(cluster.led().values()) == {2}
+    assert set(cluster.held().values()) == {6}
 
 
 def test_more_replicas_than_machines_are_refused() -> None:
-    world = Machines(1, 1001, 2, 1002)
-    result = world.try_topic(NewTopic("t", 1, 3))
+    cluster = Machines(1, 1001, 2, 1002)
+    result = cluster.try_topic(NewTopic("t", 1, 3))
     assert result.error_code is ErrorCode.INVALID_REPLICATION_FACTOR
     assert "the 4 brokers run on only 2 machine(s)" in str(result.error_message)
-    assert "1 and 1001, which share a machine" in str(world.assigned(1, 1001).error_message)
-    assert world.try_topic(NewTopic("default", 1, -1)).replication_factor == 1
+    assert "1 and 1001, which share a machine" in str(cluster.assigned(1, 1001).error_message)
+    assert cluster.try_topic(NewTopic("default", 1, -1)).replication_factor == 1
 
 
 def test_a_machine_counts_once_while_a_replica_moves_between_its_brokers() -> None:
-    world = Machines(1, 1001, 2, 3)
-    world.assigned(1, 2)
-    world.move((1001, 3))
-    world.copy(1001)
-    moving = world.partition("t", 0)
+    cluster = Machines(1, 1001, 2, 3)
+    cluster.assigned(1, 2)
+    cluster.move((1001, 3))
+    cluster.copy(1001)
+    moving = cluster.partition("t", 0)
     assert (set(moving.isr), moving.leader, moving.adding, moving.removing) == ({1001, 2}, 1001, (3,), (2,))
-    world.move(None)
-    assert world.partition("t", 0).replicas == (1001, 2)
+    cluster.move(None)
+    assert cluster.partition("t", 0).replicas == (1001, 2)
 
 
 def test_an_unclean_leader_replaces_the_old_replica_of_its_machine() -> None:
-    world = Machines(1, 1001, 2)
-    world.assigned(1)
-    world.move((1001, 2))
-    world.fence(1)
-    world.ask(ElectLeaders(ElectionType.UNCLEAN))
-    assert world.partition("t", 0).leader == 1001
-    world.move((2,))
-    world.move(None)
-    assert world.partition("t", 0).replicas == (1001,)
+    cluster = Machines(1, 1001, 2)
+    cluster.assigned(1)
+    cluster.move((1001, 2))
+    cluster.fence(1)
+    cluster.ask(ElectLeaders(ElectionType.UNCLEAN))
+    assert cluster.partition("t", 0).leader == 1001
+    cluster.move((2,))
+    cluster.move(None)
+    assert cluster.partition("t", 0).replicas == (1001,)
 
 
 def test_internal_topics_grow_with_the_machines() -> None:
-    world = Machines(1, 1001, 2001, autopilot_enable="false")
-    world.topic("t", 3, 1)
-    assert next_command(world.image, world.image.topics.by_name["t"], TopicShape(3, None)) is None
-    world.start(2)
-    command = next_command(world.image, world.image.topics.by_name["t"], TopicShape(3, None))
+    cluster = Machines(1, 1001, 2001, autopilot_enable="false")
+    cluster.topic("t", 3, 1)
+    assert next_command(cluster.image, cluster.image.topics.by_name["t"], TopicShape(3, None)) is None
+    cluster.start(2)
+    command = next_command(cluster.image, cluster.image.topics.by_name["t"], TopicShape(3, None))
     assert isinstance(command, AlterPartitionReassignments)
     assert {(each.replicas or ())[1:] for each in command.partitions} == {(2,)}
 
 
 def test_the_autopilot_grows_balances_replaces_and_drains_by_machines() -> None:
-    world = Machines(1)
-    world.topic("t", 12)
-    world.start(1001, 2, 1002)
-    world.rest()
-    assert set(world.held().values()) == {3}
-    assert "three machines" in world.plan().obstacles[0].sentence
-    world.start(3, 1003, 4)
-    world.rest()
-    assert world.held().total() == 36
-    world.lose(2, 1002)
-    assert not world.plan().outage
-    world.rest()
-    assert Counter(each % 1000 for each in world.held().elements()) == {1: 12, 3: 12, 4: 12}
-    world.ask(UnregisterBroker(2))
-    world.ask(UnregisterBroker(1002))
-    assert "only 2 machines would be left" in world.refused(SetDrain(4)).message
-    world.ask(SetDrain(1003))
-    world.rest()
-    assert world.held()[3] == 12
+    cluster = Machines(1)
+    cluster.topic("t", 12)
+    cluster.start(1001, 2, 1002)
+    cluster.rest()
+    assert set(cluster.held().values()) == {3}
+    assert "three machines" in cluster.plan().obstacles[0].sentence
+    cluster.start(3, 1003, 4)
+    cluster.rest()
+    assert cluster.held().total() == 36
+    cluster.lose(2, 1002)
+    assert not cluster.plan().outage
+    cluster.rest()
+    assert Counter(each % 1000 for each in cluster.held().elements()) == {1: 12, 3: 12, 4: 12}
+    cluster.ask(UnregisterBroker(2))
+    cluster.ask(UnregisterBroker(1002))
+    assert "only 2 machines would be left" in cluster.refused(SetDrain(4)).message
+    cluster.ask(SetDrain(1003))
+    cluster.rest()
+    assert cluster.held()[3] == 12
 
 
 def test_a_machine_is_no_majority_by_itself() -> None:
@@ -198,26 +198,30 @@ def test_a_machine_is_no_majority_by_itself() -> None:
 
 
 def test_an_id_stays_with_its_machine() -> None:
-    world = Machines(1, 1001, 2)
-    world.fence(1001, 2)
-    alone = replace(world.registration(1001), process_of=None)
-    assert "belongs to a process of node 1" in world.refused(alone).message
-    assert "belongs to another node" in world.refused(replace(world.registration(2), process_of=1)).message
+    cluster = Machines(1, 1001, 2)
+    cluster.fence(1001, 2)
+    alone = replace(cluster.registration(1001), process_of=None)
+    assert "belongs to a process of node 1" in cluster.refused(alone).message
+    assert (
+        "belongs to another node" in cluster.refused(replace(cluster.registration(2), process_of=1)).message
+    )
 
 
 def test_a_process_returns_with_its_node_unless_it_would_double_a_replica() -> None:
-    world = Machines(1, 1001, 2)
-    world.assigned(1, 2)
-    world.ask(UnregisterBroker(1001))
-    world.start(1001)
-    world.ask(UnregisterBroker(2))
-    assert "two replicas on machine 1" in world.refused(replace(world.registration(2), process_of=1)).message
-    world.ask(UnregisterBroker(1001))
-    world.ask(UnregisterBroker(1))
-    assert world.refused(world.registration(1001)).code is ErrorCode.BROKER_ID_NOT_REGISTERED
+    cluster = Machines(1, 1001, 2)
+    cluster.assigned(1, 2)
+    cluster.ask(UnregisterBroker(1001))
+    cluster.start(1001)
+    cluster.ask(UnregisterBroker(2))
+    assert (
+        "two replicas on machine 1" in cluster.refused(replace(cluster.registration(2), process_of=1)).message
+    )
+    cluster.ask(UnregisterBroker(1001))
+    cluster.ask(UnregisterBroker(1))
+    assert cluster.refused(cluster.registration(1001)).code is ErrorCode.BROKER_ID_NOT_REGISTERED
 
 
 def test_machines_need_their_level() -> None:
-    world = Machines(1)
-    world.inherit(FeatureLevelRecord(CLUSTER_VERSION, 5))
-    assert "--processes needs cluster.version 6" in world.refused(world.registration(1001)).message
+    cluster = Machines(1)
+    cluster.inherit(FeatureLevelRecord(CLUSTER_VERSION, 5))
+    assert "--processes needs cluster.version 6" in cluster.refused(cluster.registration(1001)).message

@@ -386,12 +386,12 @@ async def test_a_controller_that_cannot_join_says_why(
 async def test_a_returning_voter_that_cannot_be_reached_holds_up_no_other_change(
     nodes: Nodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    all_seats: list[VoterManager] = []
+    managers: list[VoterManager] = []
     register = VoterManager.register
 
-    def noted(seats: VoterManager, handlers: Handlers) -> None:
-        all_seats.append(seats)
-        register(seats, handlers)
+    def noted(manager: VoterManager, handlers: Handlers) -> None:
+        managers.append(manager)
+        register(manager, handlers)
 
     monkeypatch.setattr(VoterManager, "register", noted)
     await nodes.start(101, STANDALONE)
@@ -404,7 +404,7 @@ async def test_a_returning_voter_that_cannot_be_reached_holds_up_no_other_change
 
     async def is_settled() -> bool:
         """A link to the former address may be open for a moment after the greeting."""
-        rosters = (each.roster() for each in all_seats)
+        rosters = (each.roster() for each in managers)
         return any(each and each.learner(103) and not each.is_changing for each in rosters)
 
     await until(is_settled)

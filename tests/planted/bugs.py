@@ -305,7 +305,7 @@ BUGS = {
         "error.code is ErrorCode.CORRUPT_MESSAGE",
         "False",
         "broker/shares/test_stored_batches.py",
-        "test_with_one_replica_only_the_damaged_tasks_end_as_letters[-2-False-1]",
+        "test_with_one_replica_only_the_damaged_tasks_end_as_dead_letters[-2-False-1]",
     ),
     "setup-remembered-by-name": PlantedEdit(
         "kraft.sdk.queues.prepared_topics:PreparedTopics._may_fetch",

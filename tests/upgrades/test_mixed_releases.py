@@ -16,7 +16,7 @@ from kraft.launch.children import StartError, concurrently
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
 from metadata.levels import FIRST_RELEASES, NEWEST_LEVEL, Level
 from tests.admin.support import CommandOutput, CommandRunner, isolate
-from tests.cluster.conftest import Load, World
+from tests.cluster.conftest import Load, ObservedCluster
 from tests.forked_nodes import forked_cluster
 from tests.upgrades.old_release import BEFORE_QUEUES, OLDEST, PREVIOUS, old_twin, unpacked_wheel
 from tests.waiting import until
@@ -33,7 +33,7 @@ class MixedCluster:
 
     def __init__(self, old: LocalCluster, new: LocalCluster, client: ClusterClient) -> None:
         self.old, self.new = old, new
-        self.world = World(new, client)
+        self.observed = ObservedCluster(new, client)
 
     async def start(self, release: LocalCluster, *node_ids: int) -> None:
         await concurrently([release.processes[each].start(START_TIMEOUT) for each in node_ids])
@@ -48,11 +48,11 @@ class MixedCluster:
         """Wait until all replicas and all voters are in sync."""
 
         async def voters_in_sync() -> bool:
-            quorum = await self.world.admin.quorum()
+            quorum = await self.observed.admin.quorum()
             return [each.log_end_offset for each in quorum.voters] == [quorum.high_watermark] * 3
 
-        await self.world.until(lambda: self.world.all_report_in_sync(self.world.brokers))
-        await self.world.until(voters_in_sync)
+        await self.observed.until(lambda: self.observed.all_report_in_sync(self.observed.brokers))
+        await self.observed.until(voters_in_sync)
 
     async def command(self, line: str, status: int | None = 0) -> CommandOutput:
         bootstrap = self.new.plan.bootstrap
@@ -95,7 +95,7 @@ async def mixed(
     ):
         cluster = MixedCluster(old, new, client)
         yield cluster
-        assert cluster.world.tracebacks() == []
+        assert cluster.observed.tracebacks() == []
 
 
 class Work:
@@ -103,7 +103,7 @@ class Work:
 
     def __init__(self, mixed: MixedCluster, client: kraft.Client, topics: Sequence[str]) -> None:
         self._mixed = mixed
-        self.load = Load(mixed.world, topics[0], PARTITIONS, ProducerOptions(linger=0.05))
+        self.load = Load(mixed.observed, topics[0], PARTITIONS, ProducerOptions(linger=0.05))
         self._inputs, self._copies = (client.topic(each, value=int) for each in topics[1:])
         self._sent = 0
 
@@ -149,7 +149,7 @@ async def test_an_upgrade_a_rollback_and_a_final_upgrade_lose_nothing(mixed: Mix
     old, new = mixed.old, mixed.new
     await mixed.start(old, *old.processes)
     await mixed.until_whole()
-    topics = [await mixed.world.create_topic(count) for count in (PARTITIONS, 1, 1)]
+    topics = [await mixed.observed.create_topic(count) for count in (PARTITIONS, 1, 1)]
     async with kraft.connect(new.plan.bootstrap) as client:
         work = Work(mixed, client, topics)
         await work.copy_one()
@@ -159,10 +159,10 @@ async def test_an_upgrade_a_rollback_and_a_final_upgrade_lose_nothing(mixed: Mix
         await work.replace(new, 3)
         assert await mixed.level() == 0
         assert "upgrade-not-finalized" in (await mixed.command("doctor -o json", status=None)).stdout
-        topics.append(await mixed.world.create_topic(2))
+        topics.append(await mixed.observed.create_topic(2))
 
         await work.replace(old, 2, 103, 1, 101, 3, 102)
-        assert len((await mixed.world.topic(topics[-1])).partitions) == 2
+        assert len((await mixed.observed.topic(topics[-1])).partitions) == 2
 
         # An old controller would accept the level as soon as all brokers support it.
         await work.replace(new, 3, 1, 2)
@@ -186,7 +186,7 @@ async def test_a_new_cluster_with_an_old_voter_waits_for_the_command(mixed: Mixe
     await mixed.until_whole()
     await mixed.stop(103)
     await mixed.start(mixed.new, 103)
-    await mixed.world.create_topic(1)
+    await mixed.observed.create_topic(1)
     await mixed.until_whole()
     assert await mixed.level() == 0
 
@@ -201,7 +201,7 @@ async def test_a_release_without_queues_mixes_and_queues_wait_for_the_final_step
     old, new = mixed.old, mixed.new
     await mixed.start(old, *old.processes)
     await mixed.until_whole()
-    topics = [await mixed.world.create_topic(count) for count in (PARTITIONS, 1, 1)]
+    topics = [await mixed.observed.create_topic(count) for count in (PARTITIONS, 1, 1)]
     async with kraft.connect(new.plan.bootstrap) as client:
         work = Work(mixed, client, topics)
         await work.replace(new, 1, 101, 2)
@@ -229,7 +229,7 @@ async def test_the_previous_release_mixes_and_returns_under_a_running_queue(mixe
     old, new = mixed.old, mixed.new
     await mixed.start(old, *old.processes)
     await mixed.until_whole()
-    topics = [await mixed.world.create_topic(count) for count in (PARTITIONS, 1, 1)]
+    topics = [await mixed.observed.create_topic(count) for count in (PARTITIONS, 1, 1)]
     async with kraft.connect(new.plan.bootstrap) as client:
         work = Work(mixed, client, topics)
         inputs, done = client.topic(topics[1], value=int), []

@@ -27,13 +27,11 @@ def oldest_cell(queue: QueueDetails) -> Styled:
     return bound(">=", age(queue.oldest_ms), queue.oldest_is_partial)
 
 
-def letters_cell(queue: QueueDetails) -> Styled:
+def dead_letters_cell(queue: QueueDetails) -> Styled:
     """The number of dead letters; an upper bound in a topic of several queues."""
-    if (letters := queue.dead_letters) is None:
+    if (dlq := queue.dead_letters) is None:
         return Styled("off", "dim", is_quantity=True) if queue.are_settings_known else count(None)
-    return bound(
-        "<=", count(letters.count, "yellow" * bool(letters.count)), letters.is_shared and bool(letters.count)
-    )
+    return bound("<=", count(dlq.count, "yellow" * bool(dlq.count)), dlq.is_shared and bool(dlq.count))
 
 
 def queue_note(queue: QueueDetails) -> Styled | None:
@@ -43,15 +41,15 @@ def queue_note(queue: QueueDetails) -> Styled | None:
 
 def totals(queue: QueueDetails) -> dict[str, Cell]:
     """The figures of a queue by their labels. A figure that does not apply is left out."""
-    letters = queue.dead_letters
+    dlq = queue.dead_letters
     optional = {
-        "of the last hour": count(letters.recent) if letters and letters.count else None,
+        "of the last hour": count(dlq.recent) if dlq and dlq.count else None,
         "backing off": sum_cell(queue, queue.backing_off) if queue.backing_off else None,
         "awaiting dead letter": sum_cell(queue, queue.awaiting_dead_letter)
         if queue.awaiting_dead_letter
         else None,
         "note": queue_note(queue),
-        "problem": Styled(letters.problem, "red") if letters and letters.problem else None,
+        "problem": Styled(dlq.problem, "red") if dlq and dlq.problem else None,
     }
     return {
         "workers": count(queue.workers),
@@ -60,7 +58,7 @@ def totals(queue: QueueDetails) -> dict[str, Cell]:
         "in flight": sum_cell(queue, queue.in_flight),
         "redeliveries": sum_cell(queue, queue.redeliveries),
         "failed": sum_cell(queue, queue.failed),
-        "dead letters": letters_cell(queue),
+        "dead letters": dead_letters_cell(queue),
         **{label: cell for label, cell in optional.items() if cell is not None},
     }
 
@@ -75,7 +73,7 @@ def list_view(queues: Sequence[QueueDetails]) -> Iterator[Block]:
             oldest_cell(each),
             sum_cell(each, each.in_flight),
             sum_cell(each, each.redeliveries),
-            letters_cell(each),
+            dead_letters_cell(each),
             ",".join(each.topics) or None,
             queue_note(each),
         )
@@ -151,7 +149,7 @@ def plan_view(plan: QueuePlan, *, executed: bool) -> Iterator[Block]:
         yield f"{create} queue {plan.name}, with {tasks} in {counted(len(plan.starts), 'partition')}"
 
 
-def letters_view(page: DeadLetterPage) -> Iterator[Block]:
+def dead_letters_view(page: DeadLetterPage) -> Iterator[Block]:
     """A row for each dead letter."""
     text = RecordLayout(None).value
     rows = (

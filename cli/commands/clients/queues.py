@@ -10,7 +10,7 @@ import typer
 from msgspec.structs import replace
 
 from cli.commands.clients.observing import OBSERVATION, observed
-from cli.commands.clients.queue_views import letters_view, list_view, plan_view, queue_view, replay_view
+from cli.commands.clients.queue_views import dead_letters_view, list_view, plan_view, queue_view, replay_view
 from cli.commands.records.rendering import SCREEN_TEXT
 from cli.commands.records.written import counted_when_interrupted
 from cli.frame.changes import Impact
@@ -78,7 +78,7 @@ _Backoff = Annotated[
 _MaxBackoff = Annotated[
     str | None, typer.Option("--max-backoff", metavar="DURATION", help="The longest pause")
 ]
-_Letters = Annotated[
+_DeadLetterTopic = Annotated[
     str | None,
     typer.Option(
         "--dead-letters",
@@ -155,12 +155,12 @@ async def create(
     deliveries: _Deliveries = None,
     backoff: _Backoff = None,
     max_backoff: _MaxBackoff = None,
-    letters: _Letters = None,
+    dead_letter_topic: _DeadLetterTopic = None,
 ) -> None:
     """Create a queue, which counts its tasks before a worker has run."""
     goal, values = (
         parse_goal(start, SystemClock().wall_ms()),
-        _settings(lock, deliveries, backoff, max_backoff, letters),
+        _settings(lock, deliveries, backoff, max_backoff, dead_letter_topic),
     )
     plan = await changes.plan_queue(session.target, queue, topics, goal, values)
     await _apply(
@@ -182,8 +182,8 @@ async def alter(
     deliveries: _Deliveries = None,
     backoff: _Backoff = None,
     max_backoff: _MaxBackoff = None,
-    letters: _Letters = None,
-    no_letters: Annotated[
+    dead_letter_topic: _DeadLetterTopic = None,
+    no_dead_letters: Annotated[
         bool, typer.Option("--no-dead-letters", help="Drop failed tasks from now on")
     ] = False,
 ) -> None:
@@ -191,9 +191,9 @@ async def alter(
 
     `kraft configs set --group` changes the other keys.
     """
-    values = _settings(lock, deliveries, backoff, max_backoff, letters)
-    if no_letters:
-        if letters is not None:
+    values = _settings(lock, deliveries, backoff, max_backoff, dead_letter_topic)
+    if no_dead_letters:
+        if dead_letter_topic is not None:
             raise invalid("--dead-letters and --no-dead-letters contradict each other", "Pass one of them.")
         values[settings.DEAD_LETTER_TOPIC] = None
     plan = await changes.plan_queue_change(session.target, queue, values)
@@ -218,7 +218,7 @@ async def show_dead_letters(
     max_text = SCREEN_TEXT if session.output is OutputFormat.TABLE else None
     page = await dead_letters.latest_dead_letters(session.target, queue, last, max_text)
     tasks = (f"{each.topic}-{each.partition}@{each.offset}" for each in page.letters)
-    session.show(page, lambda: letters_view(page), tasks)
+    session.show(page, lambda: dead_letters_view(page), tasks)
     session.warn(*page.notes)
 
 
@@ -252,14 +252,14 @@ async def replay(
     if not (topics or session.is_preview):
         await dead_letters.require_one_topic(session.target, queue)
     plan = session.previewed(
-        await dead_letters.plan_letter_replay(
+        await dead_letters.plan_dead_letter_replay(
             session.target, queue, limit=limit, keeps_letters=keep, only=topics or ()
         )
     )
     session.warn(*plan.notes)
     if plan.count and session.proceeds(f"replay {counted(plan.count, 'dead letter')} of queue {queue}"):
         with counted_when_interrupted(session), session.progress("replaying", plan.count) as bar:
-            plan = await dead_letters.apply_letter_replay(session.target, plan, bar.update)
+            plan = await dead_letters.apply_dead_letter_replay(session.target, plan, bar.update)
         session.done(f"replayed {counted(plan.count, 'dead letter')}")
     session.show(plan, lambda: replay_view(plan, executed=not session.is_preview), [queue])
 
@@ -308,14 +308,14 @@ def _settings(
     deliveries: int | None,
     backoff: str | None,
     max_backoff: str | None,
-    letters: str | None,
+    dead_letter_topic: str | None,
 ) -> dict[str, str | None]:
     """The given flags by Kafka's keys."""
     durations = {settings.LOCK_DURATION: lock, settings.BACKOFF: backoff, settings.MAX_BACKOFF: max_backoff}
     given = {
         **{key: None if text is None else parse_duration_ms(text) for key, text in durations.items()},
         settings.DELIVERY_LIMIT: deliveries,
-        settings.DEAD_LETTER_TOPIC: letters,
+        settings.DEAD_LETTER_TOPIC: dead_letter_topic,
     }
     return {key: str(value) for key, value in given.items() if value is not None}
 

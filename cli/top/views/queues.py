@@ -8,7 +8,7 @@ from typing import Final
 
 from textual.strip import Strip
 
-from cli.commands.clients.queue_views import letters_cell, oldest_cell, queue_note, sum_cell, totals
+from cli.commands.clients.queue_views import dead_letters_cell, oldest_cell, queue_note, sum_cell, totals
 from cli.terminal.tables import Cell, Styled, age
 from cli.top.drawing.charts import chart, trend
 from cli.top.drawing.columns import Column, digits, numbers
@@ -49,7 +49,9 @@ class QueuesView(TableView[QueueDetails]):
             Column(
                 "REDELIVERED", lambda each: sum_cell(each, each.redeliveries), lambda each: each.redeliveries
             ),
-            Column("DEAD", letters_cell, lambda each: each.dead_letters.count if each.dead_letters else None),
+            Column(
+                "DEAD", dead_letters_cell, lambda each: each.dead_letters.count if each.dead_letters else None
+            ),
             Column("NOTE", _mark),
             Column("TREND", lambda each: trend(_depths(navigator, each.name), "yellow"), optional=True),
         ]
@@ -132,8 +134,8 @@ def _depths(go: Navigator, name: str) -> list[int]:
 def _actions(go: Navigator, queue: QueueDetails) -> Iterator[KeyAction]:
     name = literal(queue.name)
     yield KeyAction("w", "workers", lambda: go.push(MembersView(go, queue.name)))
-    if (letters := queue.dead_letters) is not None:
-        topic, own = letters.name, shlex.quote(f"header={GROUP_HEADER}={queue.name}") * letters.is_shared
+    if (dlq := queue.dead_letters) is not None:
+        topic, own = dlq.name, shlex.quote(f"header={GROUP_HEADER}={queue.name}") * dlq.is_shared
         yield KeyAction("d", "dead letters", lambda: go.push(MessagesView(go, topic, own)))
         yield KeyAction("r", "replay", lambda: go.run(draft("queues replay", name)))
     yield KeyAction("e", "edit", lambda: go.propose(draft("queues alter", name), _SETTINGS_ADVICE))

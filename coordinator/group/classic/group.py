@@ -7,12 +7,12 @@ from typing import Final
 
 import msgspec
 
-from coordinator.decision import Ticket
+from coordinator.decision import PendingReply
 from coordinator.group.classic.memory import HeldBytes, member_bytes
 from coordinator.group.classic.subscriptions import CONSUMER_PROTOCOL_TYPE, subscribed_topics
 from coordinator.group.commands import NO_MEMBER, JoinedMember, JoinGroup, MemberIdentity, Protocol
+from coordinator.group.events import Departure, Expiry, MemberEvent
 from coordinator.group.formats import GroupValue, MemberValue
-from coordinator.group.happenings import Departure, Expiry, MemberHappening
 from kafkawire.errors import ErrorCode, KafkaError
 
 
@@ -122,8 +122,8 @@ class ClassicGroup(msgspec.Struct):
     members: dict[str, ClassicGroupMember] = msgspec.field(default_factory=dict)
     static: dict[str, str] = msgspec.field(default_factory=dict)
     pending: set[str] = msgspec.field(default_factory=set)
-    joining: dict[str, Ticket] = msgspec.field(default_factory=dict)
-    syncing: dict[str, Ticket] = msgspec.field(default_factory=dict)
+    joining: dict[str, PendingReply] = msgspec.field(default_factory=dict)
+    syncing: dict[str, PendingReply] = msgspec.field(default_factory=dict)
     unsynced: set[str] = msgspec.field(default_factory=set)
     offered: Counter[str] = msgspec.field(default_factory=Counter)
     """The number of members that offer each protocol."""
@@ -270,13 +270,11 @@ class ClassicGroup(msgspec.Struct):
             for each in self.members.values()
         )
 
-    def departure(
-        self, member_id: str, reason: Departure | Expiry, client_reason: str = ""
-    ) -> MemberHappening:
+    def departure(self, member_id: str, reason: Departure | Expiry, client_reason: str = "") -> MemberEvent:
         """Describe the removal of a member, or of a pending member."""
         if member_id in self.members:
-            return MemberHappening.of(self.group_id, self.members[member_id], reason, client_reason)
-        return MemberHappening(self.group_id, reason, member_id, client_reason=client_reason)
+            return MemberEvent.of(self.group_id, self.members[member_id], reason, client_reason)
+        return MemberEvent(self.group_id, reason, member_id, client_reason=client_reason)
 
     def check_member(self, member_id: str, instance_id: str | None) -> ClassicGroupMember:
         """Raise UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID if another member has the instance id."""

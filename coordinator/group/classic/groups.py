@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import assert_never
 
-from coordinator.decision import LogRecord, ShardDecision, Ticket, size_of
+from coordinator.decision import LogRecord, PendingReply, ShardDecision, size_of
 from coordinator.group.classic.group import (
     DEAD,
     ClassicGroup,
@@ -35,8 +35,8 @@ from coordinator.group.commands import (
     SyncReply,
 )
 from coordinator.group.config import GroupConfig
+from coordinator.group.events import Departure, Expiry, JoinReason, MemberEvent
 from coordinator.group.formats import encode_group, encode_group_key
-from coordinator.group.happenings import Departure, Expiry, JoinReason, MemberHappening
 from coordinator.group.outcome import Effects
 from kafkawire.errors import ErrorCode, KafkaError
 
@@ -182,7 +182,7 @@ class ClassicGroups:
 
     def _join_new(
         self, group: ClassicGroup, command: JoinGroup, out: Effects, now: float, now_ms: int
-    ) -> JoinReply | Ticket:
+    ) -> JoinReply | PendingReply:
         self.put(group)
         instance_id = command.instance_id
         member_id = f"{(instance_id or command.client_id)[:_CLIENT_ID_KEPT]}-{self._new_id()}"
@@ -198,7 +198,7 @@ class ClassicGroups:
 
     def _join_known(
         self, group: ClassicGroup, command: JoinGroup, out: Effects, now: float, now_ms: int
-    ) -> JoinReply | Ticket:
+    ) -> JoinReply | PendingReply:
         if command.member_id in group.pending:
             if command.instance_id is not None:
                 raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
@@ -225,7 +225,7 @@ class ClassicGroups:
 
     def _add(
         self, group: ClassicGroup, command: JoinGroup, member_id: str, out: Effects, now: float, now_ms: int
-    ) -> Ticket:
+    ) -> PendingReply:
         if not group.members:
             group.protocol_type = command.protocol_type
         member = ClassicGroupMember(
@@ -239,14 +239,14 @@ class ClassicGroups:
             is_new=True,
         )
         group.add(member)
-        ticket = group.joining[member_id] = Ticket()
+        pending_reply = group.joining[member_id] = PendingReply()
         self.rebalancing.timers.drop((group.group_id, member_id))
         self.rebalancing.expect_join(group, member, now)
         self.rebalancing.note_newcomer(group)
-        arrival = MemberHappening.of(group.group_id, member, JoinReason.NEW, command.reason)
+        arrival = MemberEvent.of(group.group_id, member, JoinReason.NEW, command.reason)
         out.note(arrival)
         self.rebalancing.on_members_changed(group, arrival.cause, out, now, now_ms)
-        return ticket
+        return pending_reply
 
     def _join_again(
         self,
@@ -256,7 +256,7 @@ class ClassicGroups:
         out: Effects,
         now: float,
         now_ms: int,
-    ) -> Ticket:
+    ) -> PendingReply:
         waiting = group.joining.pop(member.member_id, None)
         if waiting is not None:
             # The client has retried, and does not read the first reply.
@@ -264,13 +264,13 @@ class ClassicGroups:
         did = "joined again" if member.matches(command.protocols) else "changed its subscription"
         reason = f"{member.member_id} {did}" + (f": {command.reason}" if command.reason else "")
         group.change(member, command)
-        ticket = group.joining[member.member_id] = Ticket()
+        pending_reply = group.joining[member.member_id] = PendingReply()
         self.rebalancing.on_members_changed(group, reason, out, now, now_ms)
-        return ticket
+        return pending_reply
 
     def _replace(
         self, group: ClassicGroup, command: JoinGroup, member_id: str, out: Effects, now: float, now_ms: int
-    ) -> JoinReply | Ticket:
+    ) -> JoinReply | PendingReply:
         """Replace a static member that rejoins without its id, and fence the old member (KIP-345)."""
         assert command.instance_id is not None
         member = group.members[group.static[command.instance_id]]
@@ -280,7 +280,7 @@ class ClassicGroups:
         group.rename(member, member_id)
         group.change(member, command)
         self.rebalancing.renew_session(group, member, now)
-        arrival = MemberHappening.of(group.group_id, member, JoinReason.STATIC, command.reason)
+        arrival = MemberEvent.of(group.group_id, member, JoinReason.STATIC, command.reason)
         out.note(arrival)
         same = isinstance(group.state, Stable) and group.elected_protocol() == group.protocol
         if same and self._fits(group):
@@ -291,9 +291,9 @@ class ClassicGroups:
                 return self.rebalancing.joined(group, member, listed, skip=leads)
             # A client that cannot skip the assignment must not learn that it leads, or it would reassign.
             return self.rebalancing.joined(group, member, leader=old_leader)
-        ticket = group.joining[member_id] = Ticket()
+        pending_reply = group.joining[member_id] = PendingReply()
         self.rebalancing.on_members_changed(group, arrival.cause, out, now, now_ms)
-        return ticket
+        return pending_reply
 
     # -- SyncGroup, Heartbeat, LeaveGroup ---------------------------------------------------------
 
@@ -314,10 +314,10 @@ class ClassicGroups:
             case PreparingRebalance():
                 raise KafkaError(ErrorCode.REBALANCE_IN_PROGRESS)
             case CompletingRebalance():
-                ticket = self._await_assignment(group, member, out)
+                pending_reply = self._await_assignment(group, member, out)
                 if member.member_id == group.leader:
                     self._assign(group, command, out, now, now_ms)
-                return out.decision(ticket)
+                return out.decision(pending_reply)
             case Stable():
                 self.rebalancing.note_synced(group, member)
                 self.rebalancing.renew_session(group, member, now)
@@ -325,13 +325,15 @@ class ClassicGroups:
             case _:
                 assert_never(group.state)
 
-    def _await_assignment(self, group: ClassicGroup, member: ClassicGroupMember, out: Effects) -> Ticket:
+    def _await_assignment(
+        self, group: ClassicGroup, member: ClassicGroupMember, out: Effects
+    ) -> PendingReply:
         waiting = group.syncing.pop(member.member_id, None)
         if waiting is not None:
             out.reply_to(waiting, SyncReply(ErrorCode.REBALANCE_IN_PROGRESS))
-        ticket = group.syncing[member.member_id] = Ticket()
+        pending_reply = group.syncing[member.member_id] = PendingReply()
         self.rebalancing.note_synced(group, member)
-        return ticket
+        return pending_reply
 
     def _assign(self, group: ClassicGroup, command: SyncGroup, out: Effects, now: float, now_ms: int) -> None:
         for each in group.members.values():

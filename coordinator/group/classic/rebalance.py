@@ -27,14 +27,14 @@ from coordinator.group.classic.group import (
 )
 from coordinator.group.commands import JoinReply, SyncReply
 from coordinator.group.config import GroupConfig
-from coordinator.group.formats import encode_group, encode_group_key
-from coordinator.group.happenings import (
+from coordinator.group.events import (
     CLASSIC,
     Expiry,
     GroupAssigned,
-    MemberHappening,
+    MemberEvent,
     RebalanceBegan,
 )
+from coordinator.group.formats import encode_group, encode_group_key
 from coordinator.group.outcome import Effects
 from coordinator.group.timers import Timers
 from kafkawire.errors import ErrorCode
@@ -80,9 +80,7 @@ class Rebalancing:
             seconds = group.rebalance_timeout if member is None else member.session_timeout_ms / 1000
             self.timers.put((group_id, member_id), now + max(seconds, SHORTEST_WAIT))
 
-    def evict(
-        self, group: ClassicGroup, gone: MemberHappening, out: Effects, now: float, now_ms: int
-    ) -> None:
+    def evict(self, group: ClassicGroup, gone: MemberEvent, out: Effects, now: float, now_ms: int) -> None:
         """Remove a member and rebalance, or remove a pending member that has not rejoined with its id."""
         if gone.member_id not in group.pending:
             self._remove_member(group, gone, out)
@@ -94,7 +92,7 @@ class Rebalancing:
         if isinstance(group.state, PreparingRebalance):
             self.complete_if_all_joined(group, out, now, now_ms)
 
-    def _remove_member(self, group: ClassicGroup, gone: MemberHappening, out: Effects) -> None:
+    def _remove_member(self, group: ClassicGroup, gone: MemberEvent, out: Effects) -> None:
         out.note(gone)
         self.fail_waiting_requests(group, gone.member_id, ErrorCode.UNKNOWN_MEMBER_ID, out)
         group.remove(gone.member_id)
@@ -202,10 +200,11 @@ class Rebalancing:
             return
         listed = group.joined_members()
         for member in group.members.values():
-            ticket = group.joining.get(member.member_id)
-            if ticket is not None:
+            pending_reply = group.joining.get(member.member_id)
+            if pending_reply is not None:
                 out.reply_to(
-                    ticket, self.joined(group, member, listed if member.member_id == group.leader else ())
+                    pending_reply,
+                    self.joined(group, member, listed if member.member_id == group.leader else ()),
                 )
             member.is_new = False
             self.renew_session(group, member, now)
@@ -239,9 +238,9 @@ class Rebalancing:
         """Fail the waiting SyncGroup requests."""
         for member in group.members.values():
             group.assign(member, b"")
-            ticket = group.syncing.pop(member.member_id, None)
-            if ticket is not None:
-                out.reply_to(ticket, SyncReply(error))
+            pending_reply = group.syncing.pop(member.member_id, None)
+            if pending_reply is not None:
+                out.reply_to(pending_reply, SyncReply(error))
                 self.renew_session(group, member, now)
 
     def distribute_assignments(self, group: ClassicGroup, out: Effects, now: float, now_ms: int) -> None:
@@ -253,9 +252,9 @@ class Rebalancing:
         out.note(
             GroupAssigned(group.group_id, CLASSIC, group.generation, len(group.members), group.protocol or "")
         )
-        for member_id, ticket in group.syncing.items():
+        for member_id, pending_reply in group.syncing.items():
             member = group.members[member_id]
-            out.reply_to(ticket, self.synced(group, member))
+            out.reply_to(pending_reply, self.synced(group, member))
             self.renew_session(group, member, now)
         group.syncing.clear()
 

@@ -26,7 +26,7 @@ from coordinator.group.consumer.formats import encode
 from coordinator.group.consumer.group import ConsumerGroup
 from coordinator.group.consumer.members import PartitionSet
 from coordinator.group.consumer.records import TargetChange
-from coordinator.group.happenings import GroupAssigned
+from coordinator.group.events import GroupAssigned
 from coordinator.group.outcome import Effects
 from coordinator.group.timers import Timers
 from coordinator.group.topics import KnownTopics
@@ -107,7 +107,7 @@ class BackgroundAssignments:
             except StopIteration:
                 continue
             self._rounds[group_id] = steps
-            if step is not None and any(isinstance(each, GroupAssigned) for each in step.happenings):
+            if step is not None and any(isinstance(each, GroupAssigned) for each in step.events):
                 self._assigned_at[group_id] = now
             yield step
 

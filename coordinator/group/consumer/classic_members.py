@@ -37,7 +37,7 @@ from coordinator.group.consumer.members import (
     by_topic,
 )
 from coordinator.group.consumer.timeouts import Wait
-from coordinator.group.happenings import Departure, MemberHappening
+from coordinator.group.events import Departure, MemberEvent
 from coordinator.group.outcome import Effects
 from coordinator.group.topics import KnownTopics
 from kafkawire.consumer_protocol import (
@@ -188,7 +188,7 @@ class ClassicMembers:
         """
         group = self._groups.groups[command.group_id]
         out = Effects()
-        gone: dict[str, MemberHappening] = {}
+        gone: dict[str, MemberEvent] = {}
         results = []
         for identity in command.members:
             try:
@@ -197,7 +197,7 @@ class ClassicMembers:
                 results.append((identity, error.code))
             else:
                 reason = Departure.REMOVED if identity.member_id == UNKNOWN_MEMBER else Departure.LEFT
-                gone[member.member_id] = MemberHappening.of(group.group_id, member, reason, command.reason)
+                gone[member.member_id] = MemberEvent.of(group.group_id, member, reason, command.reason)
                 results.append((identity, ErrorCode.NONE))
         if gone:
             self._groups.evict(self._groups.draft(command.group_id, out), list(gone.values()), now, now_ms)

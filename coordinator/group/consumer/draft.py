@@ -24,7 +24,7 @@ from coordinator.group.consumer.records import (
     TargetChange,
     TargetEpochChange,
 )
-from coordinator.group.happenings import CONSUMER, GroupAssigned, JoinReason, MemberHappening, RebalanceBegan
+from coordinator.group.events import CONSUMER, GroupAssigned, JoinReason, MemberEvent, RebalanceBegan
 from coordinator.group.outcome import Effects
 from coordinator.group.topics import KnownTopics, TopicFilter
 from coordinator.work import at_once
@@ -73,7 +73,7 @@ class Draft:
             reason = JoinReason.AGAIN
         else:
             reason = JoinReason.STATIC if (member.instance_id or "") in before.static else JoinReason.NEW
-        self.out.note(MemberHappening.of(self.group_id, member, reason, client_reason))
+        self.out.note(MemberEvent.of(self.group_id, member, reason, client_reason))
 
     # -- members ----------------------------------------------------------------------------------
 
@@ -220,7 +220,7 @@ class Draft:
         self.write(TargetEpochChange(self.group_id, epoch))
         self.out.note(GroupAssigned(self.group_id, CONSUMER, epoch, members, assignor))
 
-    def evict(self, gone: Sequence[MemberHappening], now_ms: int) -> None:
+    def evict(self, gone: Sequence[MemberEvent], now_ms: int) -> None:
         """Remove members, and start a new epoch."""
         for each in gone:
             self.remove(each.member_id)

@@ -38,7 +38,7 @@ from coordinator.group.consumer.members import (
 )
 from coordinator.group.consumer.records import EpochChange
 from coordinator.group.consumer.timeouts import Due, Timeouts, Wait
-from coordinator.group.happenings import Departure, Expiry, MemberHappening
+from coordinator.group.events import Departure, Expiry, MemberEvent
 from coordinator.group.outcome import Effects
 from coordinator.group.parts import first_part, tombstone_size
 from coordinator.group.topics import KnownTopics
@@ -55,7 +55,7 @@ REMOVAL_BACKOFF = 5.0
 """Seconds before a removal that did not fit into a batch is retried."""
 
 
-class ConsumerGroupWorld(msgspec.Struct, frozen=True):
+class ConsumerGroupContext(msgspec.Struct, frozen=True):
     """The dependencies of KIP-848 groups: settings, unique ids, the known topics, and per-group timing."""
 
     config: ConsumerGroupConfig
@@ -73,19 +73,19 @@ class ConsumerGroups:
 
     def __init__(
         self,
-        world: ConsumerGroupWorld,
-        on_evicted: Callable[[Draft, Sequence[MemberHappening], float, int], None],
+        context: ConsumerGroupContext,
+        on_evicted: Callable[[Draft, Sequence[MemberEvent], float, int], None],
         room: Callable[[], int],
     ) -> None:
-        self.config = world.config
-        self.topics = world.topics
+        self.config = context.config
+        self.topics = context.topics
         self.groups: dict[str, ConsumerGroup] = {}
         self.timeouts = Timeouts()
         self.background = BackgroundAssignments(
-            self.groups, self.topics, self.config.assignors[0], world.timing
+            self.groups, self.topics, self.config.assignors[0], context.timing
         )
-        self._new_id = world.new_id
-        self._timing = world.timing
+        self._new_id = context.new_id
+        self._timing = context.timing
         self._on_evicted = on_evicted
         self._room = room
         self._late: dict[str, list[Due]] = {}
@@ -178,11 +178,11 @@ class ConsumerGroups:
                 )
                 yield out.decision(None)
 
-    def _expiry(self, due: Due) -> MemberHappening:
+    def _expiry(self, due: Due) -> MemberEvent:
         group = self.groups[due.group_id]
         away = group.progress_of(due.member_id).epoch == LEAVING_TEMPORARILY
         reason = Expiry.RETURN if away else Expiry[due.wait.name]
-        return MemberHappening.of(due.group_id, group.members[due.member_id], reason)
+        return MemberEvent.of(due.group_id, group.members[due.member_id], reason)
 
     def _is_late(self, due: Due) -> bool:
         group = self.groups.get(due.group_id)
@@ -200,9 +200,9 @@ class ConsumerGroups:
             else:
                 self.timeouts.expect(*due, now + member.rebalance_timeout_ms / 1000)
 
-    def evict(self, draft: Draft, gone: Sequence[MemberHappening], now: float, now_ms: int) -> None:
+    def evict(self, draft: Draft, gone: Sequence[MemberEvent], now: float, now_ms: int) -> None:
         """Remove members."""
-        draft.out.happenings += gone
+        draft.out.events += gone
         self._on_evicted(draft, gone, now, now_ms)
         if size_of(draft.out.records) > self._room():
             return  # the records will be refused, so the members stay and need their timers
@@ -306,9 +306,9 @@ class ConsumerGroups:
             away = progress.moved(LEAVING_TEMPORARILY, progress.state, progress.assigned)
             draft.put_progress(member.member_id, away)
             self.timeouts.cancel(draft.group_id, member.member_id, Wait.REVOKE)
-            draft.out.note(MemberHappening.of(draft.group_id, member, Departure.AWAY))
+            draft.out.note(MemberEvent.of(draft.group_id, member, Departure.AWAY))
         else:
-            self.evict(draft, [MemberHappening.of(draft.group_id, member, Departure.LEFT)], now, now_ms)
+            self.evict(draft, [MemberEvent.of(draft.group_id, member, Departure.LEFT)], now, now_ms)
         return ConsumerHeartbeatReply(member.member_id, command.epoch)
 
     # -- offsets ----------------------------------------------------------------------------------

@@ -24,7 +24,7 @@ from coordinator.group.consumer.commands import ConsumerHeartbeat, ConsumerHeart
 from coordinator.group.consumer.config import MigrationPolicy
 from coordinator.group.consumer.draft import FIRST_EPOCH, Draft
 from coordinator.group.consumer.group import ConsumerGroup
-from coordinator.group.consumer.groups import ConsumerGroups, ConsumerGroupWorld
+from coordinator.group.consumer.groups import ConsumerGroupContext, ConsumerGroups
 from coordinator.group.consumer.heartbeats import check_heartbeat, leaves
 from coordinator.group.consumer.members import (
     JOINING,
@@ -38,8 +38,8 @@ from coordinator.group.consumer.records import (
     ProgressChange,
     TargetChange,
 )
+from coordinator.group.events import CLASSIC, CONSUMER, GroupConverted, MemberEvent
 from coordinator.group.formats import encode_group_key
-from coordinator.group.happenings import CLASSIC, CONSUMER, GroupConverted, MemberHappening
 from coordinator.group.outcome import Effects
 from coordinator.group.topics import KnownTopics
 from kafkawire.consumer_protocol import (
@@ -55,11 +55,11 @@ from kafkawire.errors import ErrorCode, KafkaError
 class Migration:
     """Holds a shard's KIP-848 groups, and converts between them and its classic groups."""
 
-    def __init__(self, classic: ClassicGroups, world: ConsumerGroupWorld) -> None:
-        self.consumer = ConsumerGroups(world, self._evicted, classic.room)
-        self.members = ClassicMembers(self.consumer, world.new_id, self._replaced)
+    def __init__(self, classic: ClassicGroups, context: ConsumerGroupContext) -> None:
+        self.consumer = ConsumerGroups(context, self._evicted, classic.room)
+        self.members = ClassicMembers(self.consumer, context.new_id, self._replaced)
         self._classic = classic
-        self._policy = world.config.migration_policy
+        self._policy = context.config.migration_policy
 
     # -- routing ----------------------------------------------------------------------------------
 
@@ -192,7 +192,7 @@ class Migration:
 
     # -- to classic -------------------------------------------------------------------------------
 
-    def _evicted(self, draft: Draft, departures: Sequence[MemberHappening], now: float, now_ms: int) -> None:
+    def _evicted(self, draft: Draft, departures: Sequence[MemberEvent], now: float, now_ms: int) -> None:
         """See `ConsumerGroups`."""
         group, gone = draft.group, {each.member_id for each in departures}
         if 0 < len(group.members) - len(gone) <= group.classic_count:

@@ -10,7 +10,7 @@ import msgspec
 from coordinator.decision import LogRecord, ShardDecision
 from coordinator.group.commands import ListedGroup
 from coordinator.group.consumer.members import JOINING, LEAVING
-from coordinator.group.happenings import SHARE, Departure, Expiry, MemberHappening, RebalanceBegan
+from coordinator.group.events import SHARE, Departure, Expiry, MemberEvent, RebalanceBegan
 from coordinator.group.outcome import Effects
 from coordinator.group.share import formats, stored_topics
 from coordinator.group.share.commands import (
@@ -157,10 +157,10 @@ class ShareGroups:
         out.records.append(
             formats.epoch_record(group_id, epoch, self._topics.hash_of(set[str]().union(*others)))
         )
-        happening = MemberHappening.of(group_id, group.members[member_id], reason)
-        out.note(happening)
+        event = MemberEvent.of(group_id, group.members[member_id], reason)
+        out.note(event)
         if others:
-            out.note(RebalanceBegan(group_id, SHARE, epoch, happening.cause))
+            out.note(RebalanceBegan(group_id, SHARE, epoch, event.cause))
         else:
             out.records.append(formats.target_epoch_record(group_id, epoch, 0))
         self._sessions.drop((group_id, member_id))

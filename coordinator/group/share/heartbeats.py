@@ -11,8 +11,8 @@ from __future__ import annotations
 from typing import Final
 
 from coordinator.group.consumer.members import JOINING, LEAVING, PartitionSet
+from coordinator.group.events import SHARE, GroupAssigned, JoinReason, MemberEvent, RebalanceBegan
 from coordinator.group.formats import storable
-from coordinator.group.happenings import SHARE, GroupAssigned, JoinReason, MemberHappening, RebalanceBegan
 from coordinator.group.outcome import Effects
 from coordinator.group.share import assignor, formats
 from coordinator.group.share.commands import ShareHeartbeat, ShareHeartbeatReply
@@ -117,9 +117,7 @@ class Beat:
             self.out.records.append(formats.member_record(group.group_id, member))
         is_new = member.member_id not in group.members
         if self._command.epoch == JOINING:
-            joined = MemberHappening.of(
-                group.group_id, member, JoinReason.NEW if is_new else JoinReason.AGAIN
-            )
+            joined = MemberEvent.of(group.group_id, member, JoinReason.NEW if is_new else JoinReason.AGAIN)
             self.out.note(joined)
             if is_new:
                 return joined.cause

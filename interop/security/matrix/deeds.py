@@ -18,7 +18,7 @@ class Deed(NamedTuple):
 
 
 _DEEDS = "security/access/test_deeds.py::"
-_SPONSOR = f"{_DEEDS}test_a_letter_waits_for_each_right_of_its_sponsor"
+_SPONSOR = f"{_DEEDS}test_a_dead_letter_waits_for_each_right_of_its_sponsor"
 _MATRIX = "interop/test_permission_matrix.py::test_the_answers_are_apache_kafkas"
 _WORKER = "admin/commands/access/test_least_permissions.py::test_each_denial_of_a_worker_names_the_next_grant"
 _OWN_LOGIN = "admin/commands/access/test_few_permissions.py::test_a_denial_names_the_permission_and_its_grant"
@@ -35,7 +35,7 @@ DEEDS = (
         "broker",
         "holds back retention for a waiting letter",
         "the sponsor needs ALTER_CONFIGS on the task's topic",
-        f"{_DEEDS}test_a_letter_holds_retention_only_by_the_right_to_change_it",
+        f"{_DEEDS}test_a_dead_letter_holds_retention_only_by_the_right_to_change_it",
     ),
     Deed("broker", "creates a topic that Metadata names", "the client needs CREATE", _MATRIX),
     Deed(
@@ -54,7 +54,7 @@ DEEDS = (
         "SDK",
         "`replay()` sends a letter that a client wrote",
         "goes only to a topic that [the caller names](../sdk/failures.md#dead-letters)",
-        f"{_DEEDS}test_a_made_up_letter_does_not_steer_a_replay",
+        f"{_DEEDS}test_a_made_up_dead_letter_does_not_steer_a_replay",
     ),
     Deed(
         "SDK",
@@ -79,7 +79,7 @@ DEEDS = (
         "`kraft queues replay` sends tasks again",
         "goes only to topics of the queue, which the preview lists",
         "admin/queues/test_queue_commands.py::"
-        "test_a_replay_reads_bare_letters_from_the_topic_and_removes_no_letter_that_it_has_not_sent",
+        "test_a_replay_reads_bare_dead_letters_from_the_topic_and_removes_only_what_it_has_sent",
     ),
     Deed(
         "command",

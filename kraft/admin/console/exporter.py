@@ -122,8 +122,8 @@ def _of_topic(topic: CachedTopic, measures: TopicMeasures) -> Iterator[_Series]:
 def _of_queue(queue: QueueDetails) -> Iterator[_Series]:
     named = {"queue": queue.name}
     yield "kraft_queue_workers", named, queue.workers
-    if (letters := queue.dead_letters) is not None:
-        yield "kraft_queue_dead_letters", {**named, "topic": letters.name}, letters.count
+    if (dead_letter_topic := queue.dead_letters) is not None:
+        yield "kraft_queue_dead_letters", {**named, "topic": dead_letter_topic.name}, dead_letter_topic.count
     for each in queue.partitions:
         labels = {**named, "topic": each.topic, "partition": str(each.partition)}
         yield "kraft_queue_start_offset", labels, each.start_offset

@@ -42,17 +42,17 @@ def dead_letter(
     return EncodedRecord(topic, record.raw_value, record.raw_key, headers)
 
 
-def original_record(letter: ConsumerRecord[K, V], target: str | None) -> EncodedRecord:
+def original_record(dead_letter: ConsumerRecord[K, V], target: str | None) -> EncodedRecord:
     """Restore the failed record for the `target` topic, or else for the partition in which it failed."""
-    headers = _own_headers(letter)
+    headers = _own_headers(dead_letter)
     if target is not None:
-        return EncodedRecord(target, letter.raw_value, letter.raw_key, headers)
+        return EncodedRecord(target, dead_letter.raw_value, dead_letter.raw_key, headers)
     # A reader drops the record's own headers of both kinds. A broker drops only those of its own kind.
-    prefix = _OF_QUEUES if letter.header(_OF_QUEUES + "topic") else _PREFIX
-    topic, partition = letter.header(prefix + "topic"), letter.header(prefix + "partition")
+    prefix = _OF_QUEUES if dead_letter.header(_OF_QUEUES + "topic") else _PREFIX
+    topic, partition = dead_letter.header(prefix + "topic"), dead_letter.header(prefix + "partition")
     if not topic or not topic.isascii() or not partition or not partition.isdigit():
-        raise UsageError(f"Cannot replay {letter!r}: its headers name no origin. Pass a topic as to=.")
-    return EncodedRecord(topic.decode(), letter.raw_value, letter.raw_key, headers, int(partition))
+        raise UsageError(f"Cannot replay {dead_letter!r}: its headers name no origin. Pass a topic as to=.")
+    return EncodedRecord(topic.decode(), dead_letter.raw_value, dead_letter.raw_key, headers, int(partition))
 
 
 def _own_headers(record: ConsumerRecord[K, V]) -> HeaderList:

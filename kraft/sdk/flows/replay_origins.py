@@ -1,7 +1,7 @@
 """Decides to which topics `replay` may send dead letters.
 
-Whoever may write a dead letter topic chooses the headers of its letters. With ACLs, the headers alone must
-therefore not lead a replay, which has the operator's rights, into a topic.
+Whoever may write a dead letter topic chooses the headers of its dead letters. With ACLs, the headers alone
+must therefore not lead a replay, which has the operator's rights, into a topic.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _OF_QUEUE = "dlq."
 
 
 class ReplayOrigins:
-    """The topics to which the letters of `topic` may return. `given` are those that the caller has named."""
+    """The topics to which the dead letters of `topic` may return. The caller has named those in `given`."""
 
     def __init__(self, runtime: ClientRuntime, topic: str, given: Collection[str] | None) -> None:
         self._runtime = runtime
@@ -37,7 +37,7 @@ class ReplayOrigins:
         self._verdicts: dict[str, bool] = {}
 
     async def admits(self, origin: str) -> bool:
-        """Whether a letter returns to `origin`, or is skipped. Raises UsageError if the caller must say."""
+        """Whether a dead letter may return to `origin`. Raises UsageError if the caller must say."""
         if origin not in self._verdicts:
             if self._given is None:
                 await self._check(origin)

@@ -69,7 +69,7 @@ from kraft.server.broker.replication.replica_copies import CopyServer
 from kraft.server.broker.shares.context import ShareContext
 from kraft.server.broker.shares.shares import Shares
 from kraft.server.broker.transactions.producer_ids import ProducerIds
-from kraft.server.broker.transactions.wiring import Transactions, TransactionWorld
+from kraft.server.broker.transactions.wiring import TransactionContext, Transactions
 from kraft.server.security.access_control import AccessControl
 from kraft.server.stepping.turns import Turns
 from kraft.server.system.loop_watch import LoopWatch
@@ -197,10 +197,12 @@ class _Liveness(msgspec.Struct, frozen=True):
     full_disks: FullDisks
 
 
-def _liveness(base: BrokerBase, fetch_server: FetchServer, nudge: Callable[[], None]) -> _Liveness:
+def _liveness(base: BrokerBase, fetch_server: FetchServer, heartbeat_now: Callable[[], None]) -> _Liveness:
     node_id, configuration = base.identity.node_id, base.configuration
     session_timeout = configuration.seconds("broker.session.timeout.ms")
-    full_disks = FullDisks(base.directories, base.identity.log_dirs, base.replicas, configuration, nudge)
+    full_disks = FullDisks(
+        base.directories, base.identity.log_dirs, base.replicas, configuration, heartbeat_now
+    )
     sources = HeartbeatSources(
         metadata_offset=lambda: base.metadata.image.offset,
         limps=lambda: base.stalls.in_cooldown(base.clock.monotonic()),
@@ -250,7 +252,7 @@ def _coordination(
         on_pending_states=on_pending_states,
     )
     producer_ids = ProducerIds(node_id, base.controller)
-    world = TransactionWorld(
+    context = TransactionContext(
         node_id,
         base.configuration,
         base.clock,
@@ -264,7 +266,7 @@ def _coordination(
     )
     growth = InternalTopicGrowth(node_id, base.configuration, base.metadata, base.controller)
     topics = InternalTopics(base.configuration, base.metadata, base.controller)
-    return _Coordination(groups, Transactions(world), producer_ids, growth, topics)
+    return _Coordination(groups, Transactions(context), producer_ids, growth, topics)
 
 
 def _shares(
@@ -345,7 +347,7 @@ class BrokerServer:
     ) -> None:
         turns, make_peer = Turns(clock.monotonic), network.make_peer
         # The controller counts a link as broken until the next heartbeat, and its grace time is short.
-        links = ControllerLinks(identity.node_id, network.controllers, make_peer, self._nudge)
+        links = ControllerLinks(identity.node_id, network.controllers, make_peer, self._heartbeat_now)
         session_timeout = configuration.seconds("broker.session.timeout.ms")
         outbox = PendingWork(self._outbox_filled, directories.log_truncated, directories.cut_records.keep)
         base = self._base = BrokerBase(
@@ -363,7 +365,7 @@ class BrokerServer:
         )
         self._replication = _replication(base, self._publish, self._roles_changed)
         self._maintenance = _maintenance(base, self._replication.followers, self._find_spared)
-        self._liveness = _liveness(base, self._replication.fetch_server, self._nudge)
+        self._liveness = _liveness(base, self._replication.fetch_server, self._heartbeat_now)
         self._directory_watch = _directory_watch(base, self._replication.changes, self.lifecycle)
         self._coordination = _coordination(base, self._liveness.isolation, self._share_states_pending)
         self._feed = MetadataFeed(links.peers, self, self._leader_changed, links.follow)
@@ -539,13 +541,13 @@ class BrokerServer:
     def _leader_changed(self, leader_id: int | None) -> None:
         self.controller.note_leader(leader_id)
         if leader_id is not None:
-            self.lifecycle.nudge()
+            self.lifecycle.heartbeat_now()
 
     def _controller_replied(self, leader_id: int) -> None:
         self._feed.prefer(leader_id)
 
-    def _nudge(self) -> None:
-        self.lifecycle.nudge()
+    def _heartbeat_now(self) -> None:
+        self.lifecycle.heartbeat_now()
 
     async def _find_spared(self) -> SparedRecords:
         return await self.context.shares.leader.resume_dead_letters()
@@ -564,7 +566,7 @@ class BrokerServer:
 
     def _stalled(self, seconds: float) -> None:
         Events("broker").warning("disk.stalled", seconds=round(seconds, 2))
-        self.lifecycle.nudge()
+        self.lifecycle.heartbeat_now()
 
     def _tick(self) -> None:
         now = self._base.clock.monotonic()

@@ -21,7 +21,7 @@ from metadata.machines import machines_of
 STRANDED: Final = "controller.stranded"
 """The notification by which a standby tells the active controller the id of a broker that looks for it."""
 TELL_EVERY: Final = 0.25
-PATIENCE: Final = 1.0
+SEARCH_TIMEOUT: Final = 1.0
 """Seconds for which a broker may look for the active controller. A broker dials again sooner."""
 FORGET_AFTER: Final = 2.0
 
@@ -80,7 +80,7 @@ class StrandedBrokers:
         stranded = sorted(
             each
             for (standby, each), (first, last) in searches.items()
-            if standby == link.peer_id and last - first >= PATIENCE
+            if standby == link.peer_id and last - first >= SEARCH_TIMEOUT
         )
         brokers = self._service.image.brokers
         are_most = len(machines_of(brokers, stranded)) > len(machines_of(brokers, linked))

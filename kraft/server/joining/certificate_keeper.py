@@ -29,7 +29,7 @@ _T = TypeVar("_T")
 CHECK_INTERVAL: Final = 2.0
 LOAD_SECONDS: Final = 3 * WATCH_INTERVAL
 """Time in which all processes of a node load changed files."""
-PATIENCE: Final = 10.0
+STALL_TIMEOUT: Final = 10.0
 """Seconds without service after which a node asks for a later authority. Also precedes `rollover.waiting`."""
 _FAILURES: Final = (JoinError, CertificateFolderError, OSError)
 
@@ -120,7 +120,7 @@ class CertificateKeeper:
             self._served_at = self._clock.monotonic()
         ahead, self._ahead = self._ahead, None
         asked = set() if ahead is None else {ahead}
-        if own.is_due or self._clock.monotonic() - self._served_at >= PATIENCE:
+        if own.is_due or self._clock.monotonic() - self._served_at >= STALL_TIMEOUT:
             asked.update(self._members.others())
         elif own.version.steps:
             asked.update(set(self._members.others()) - self._level)
@@ -129,7 +129,7 @@ class CertificateKeeper:
     def _note_wait(self, obstacle: str | None) -> None:
         if obstacle is None:
             self._free_at = self._clock.monotonic()
-        is_long = self._clock.monotonic() - self._free_at >= PATIENCE
+        is_long = self._clock.monotonic() - self._free_at >= STALL_TIMEOUT
         if self._is_new("wait", obstacle if is_long else None):
             self._events.warning("rollover.waiting", reason=obstacle)
 

@@ -122,13 +122,13 @@ class QuorumConfig(msgspec.Struct, frozen=True):
         continues without a majority.
         """
         usual = replace(cls(node_id, voters), **limits)
-        patience = min(usual.check_quorum_timeout, majority_timeout, election_timeout)
+        check_quorum = min(usual.check_quorum_timeout, majority_timeout, election_timeout)
         return replace(
             usual,
             election_timeout_min=election_timeout,
             election_timeout_max=2 * election_timeout,
-            heartbeat_interval=min(usual.heartbeat_interval, election_timeout / 4, patience / 2),
-            check_quorum_timeout=patience,
+            heartbeat_interval=min(usual.heartbeat_interval, election_timeout / 4, check_quorum / 2),
+            check_quorum_timeout=check_quorum,
         )
 
     @property

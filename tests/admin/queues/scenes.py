@@ -37,9 +37,11 @@ async def fill_tasks(target: Target, topic: str, count: int = 6, replicas: int =
         await produce_records(target, topic, [each])
 
 
-async def create_queue(target: Target, name: str, topic: str, letters: str | None = None) -> None:
+async def create_queue(target: Target, name: str, topic: str, dead_letter_topic: str | None = None) -> None:
     """Create a queue that starts at the topic's beginning."""
-    settings = {LOCK_DURATION: "60000"} | ({DEAD_LETTER_TOPIC: letters} if letters else {})
+    settings = {LOCK_DURATION: "60000"} | (
+        {DEAD_LETTER_TOPIC: dead_letter_topic} if dead_letter_topic else {}
+    )
     await apply_queue_plan(target, await plan_queue(target, name, [topic], ToTime(EARLIEST), settings))
 
 

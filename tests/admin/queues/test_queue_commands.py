@@ -46,7 +46,7 @@ async def reported(cli: CommandRunner, command: str, queue: str) -> Any:
     return await until(whole)
 
 
-def letter(queue: str, topic: str, offset: int, value: bytes | None = None) -> RecordDraft:
+def dead_letter(queue: str, topic: str, offset: int, value: bytes | None = None) -> RecordDraft:
     """A dead letter as Apache Kafka writes it: by default without key and value."""
     marks = {"group": queue, "topic": topic, "partition": 0, "offset": offset}
     headers = tuple((f"__dlq.errors.{name}", str(text).encode()) for name, text in marks.items())
@@ -136,24 +136,24 @@ async def test_dead_letters_are_shown_and_move_back_once(cli, target, queue):
 
 
 @only_kraft
-async def test_a_replay_reads_bare_letters_from_the_topic_and_removes_no_letter_that_it_has_not_sent(
+async def test_a_replay_reads_bare_dead_letters_from_the_topic_and_removes_only_what_it_has_sent(
     cli, target, queue
 ):
-    letters, other = f"dlq.{queue}", f"{queue}-other"
+    dead_letter_topic, other = f"dlq.{queue}", f"{queue}-other"
     await fill_tasks(target, queue)
     await fill_tasks(target, other, 1)
-    await create_queue(target, queue, queue, letters)
+    await create_queue(target, queue, queue, dead_letter_topic)
     await commit_offsets(target, other, {(queue, 0): 0})
     await cli.run("topics truncate --before-offset 1 --execute", queue)
     drafts = [
-        letter(queue, queue, 3),
-        letter(queue, queue, 4),
-        letter(other, queue, 2, b"of another queue"),
-        letter(queue, queue, 0),
-        letter(queue, other, 0, b"for a topic that the queue does not read"),
-        letter(queue, queue, 0, b"copied"),
+        dead_letter(queue, queue, 3),
+        dead_letter(queue, queue, 4),
+        dead_letter(other, queue, 2, b"of another queue"),
+        dead_letter(queue, queue, 0),
+        dead_letter(queue, other, 0, b"for a topic that the queue does not read"),
+        dead_letter(queue, queue, 0, b"copied"),
     ]
-    await produce_records(target, letters, drafts)
+    await produce_records(target, dead_letter_topic, drafts)
 
     first = await cli.run_json("queues replay --limit 1 --execute", queue)
     assert (first["count"], first["removed"]) == (1, 1)
@@ -166,7 +166,7 @@ async def test_a_replay_reads_bare_letters_from_the_topic_and_removes_no_letter_
         "1 other group",
     ]
     assert [value for _, value, _ in (await stored(target, queue))[5:]] == ["task-3", "task-4", "copied"]
-    assert len(await stored(target, letters)) == 4
+    assert len(await stored(target, dead_letter_topic)) == 4
     assert len(await stored(target, other)) == 1
 
 
@@ -239,17 +239,22 @@ async def test_the_figures_need_describe_on_the_group_and_its_topics(secured, na
 
 @pytest.mark.cluster
 async def test_with_acls_the_user_names_the_topics_of_a_replay(secured, name):
-    letters, added, cli = f"dlq.{name}", f"{name}-added", CommandRunner()
+    dead_letter_topic, added, cli = f"dlq.{name}", f"{name}-added", CommandRunner()
     async with secured.target() as admin:
         for topic in (name, added):
             await fill_tasks(admin, topic, 1)
-        await create_queue(admin, name, name, letters)
+        await create_queue(admin, name, name, dead_letter_topic)
         await alter_share_offsets(admin, name, {(added, 0): 0})
-        await produce_records(admin, letters, [letter(name, each, 0, b"again") for each in (name, added)])
+        await produce_records(
+            admin, dead_letter_topic, [dead_letter(name, each, 0, b"again") for each in (name, added)]
+        )
         line = (name, *secured.flags("admin"))
         assert (await cli.run_json("queues replay", *line))["destinations"] == {name: 1, added: 1}
         assert "--topic" in (await cli.run("queues replay --execute", *line, status=2)).stderr
-        assert "has no topic" in (await cli.run("queues replay --topic", letters, *line, status=2)).stderr
+        assert (
+            "has no topic"
+            in (await cli.run("queues replay --topic", dead_letter_topic, *line, status=2)).stderr
+        )
         await cli.run("queues replay --execute --topic", name, *line)
         assert [len(await stored(admin, each)) for each in (name, added)] == [2, 1]
         await apply_group_deletion(admin, await plan_group_deletion(admin, [name]))

@@ -50,8 +50,10 @@ def test_a_start_offset_that_may_trail_gives_neither_an_age_nor_a_stuck_task() -
 
 
 def test_each_trouble_has_one_finding() -> None:
-    def found(shares: GroupDetails, letters: DeadLetterTopic | None = None) -> list[tuple[str, str]]:
-        findings = apply_rules(evidence(groups=[shares], queues=[queue_of(shares, {}, letters)]))
+    def found(
+        shares: GroupDetails, dead_letter_topic: DeadLetterTopic | None = None
+    ) -> list[tuple[str, str]]:
+        findings = apply_rules(evidence(groups=[shares], queues=[queue_of(shares, {}, dead_letter_topic)]))
         assert all(each.command.endswith(" -- '-a b'") for each in findings)
         return [(each.rule, each.severity) for each in findings]
 

@@ -60,7 +60,7 @@ async def test_nodes_and_console_serve_the_same_series_once(target, kraft_plan, 
 
 @only_kraft
 async def test_the_api_shows_and_replays_only_what_the_user_may(target, queue):
-    security, letters = Security(), f"dlq.{queue}"
+    security, dead_letter_topic = Security(), f"dlq.{queue}"
     async with (
         busy_queue(target, queue),
         console_of(target, writable=True, authenticator=security, authorizer=security) as api,
@@ -75,13 +75,17 @@ async def test_the_api_shows_and_replays_only_what_the_user_may(target, queue):
             return (await api.get(f"queues/{queue}"))["queue"]["depth"] == 5
 
         await until(is_listed)
-        for denied in (f"DESCRIBE on TOPIC {letters}", f"DESCRIBE_CONFIGS on GROUP {queue}"):
+        for denied in (f"DESCRIBE on TOPIC {dead_letter_topic}", f"DESCRIBE_CONFIGS on GROUP {queue}"):
             security.denied = {denied}
-            assert letters not in f"{await api.get('queues')} {await api.get(f'queues/{queue}')}"
+            assert dead_letter_topic not in f"{await api.get('queues')} {await api.get(f'queues/{queue}')}"
         security.denied = {f"DESCRIBE on TOPIC {queue}", "DESCRIBE on TOPIC *"}
         assert queue not in str(await api.get("queues"))
         await api.get(f"queues/{queue}", 403)
-        for denied in (f"WRITE on TOPIC {queue}", f"READ on TOPIC {letters}", f"DELETE on TOPIC {letters}"):
+        for denied in (
+            f"WRITE on TOPIC {queue}",
+            f"READ on TOPIC {dead_letter_topic}",
+            f"DELETE on TOPIC {dead_letter_topic}",
+        ):
             security.denied = {denied, "DELETE on CLUSTER kafka-cluster"}
             await api.post(f"queues/{queue}/replay", 403)
         security.denied = set()

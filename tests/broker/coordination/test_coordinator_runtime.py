@@ -15,9 +15,9 @@ from kraft.server.broker.coordination.runtime import (
     CoordinatorRuntime,
     DeferredReply,
     LogRecord,
-    RuntimeWorld,
+    PendingReply,
+    RuntimeContext,
     ShardDecision,
-    Ticket,
     TransactionMarker,
     TransactionOwner,
 )
@@ -36,7 +36,7 @@ class Counters:
         self.open: dict[int, list[LogRecord]] = {}
         self.markers: list[TransactionMarker] = []
         self.deadline = FOREVER
-        self.parked: list[Ticket] = []
+        self.parked: list[PendingReply] = []
         self.seen: list[LogRecord] = []
         self.was_loaded = False
         self.resumptions = 0
@@ -76,14 +76,16 @@ class Counters:
         return ShardDecision((LogRecord(name, b"%d" % value),), value)
 
     def park(self) -> ShardDecision[str]:
-        ticket = Ticket()
-        self.parked.append(ticket)
-        return ShardDecision((), ticket)
+        pending_reply = PendingReply()
+        self.parked.append(pending_reply)
+        return ShardDecision((), pending_reply)
 
     def call(self, name: bytes) -> ShardDecision[int]:
         """Count, and answer all parked requests."""
         decision = self.count(name)
-        replies = tuple(DeferredReply(ticket, f"called by {name.decode()}") for ticket in self.parked)
+        replies = tuple(
+            DeferredReply(pending_reply, f"called by {name.decode()}") for pending_reply in self.parked
+        )
         self.parked = []
         return ShardDecision(decision.records, decision.reply, replies)
 
@@ -129,9 +131,9 @@ class Scene:
         self.followed = Observer()
         self.failures: list[BaseException] = []
         self.leads = True
-        self.world = RuntimeWorld(clock, self._led, self.failures.append, commit_timeout=5.0)
+        self.context = RuntimeContext(clock, self._led, self.failures.append, commit_timeout=5.0)
         self.runtime: CoordinatorRuntime[Counters] = CoordinatorRuntime(
-            "counters", Counters, self.world, self.followed
+            "counters", Counters, self.context, self.followed
         )
 
     def _led(self) -> list[Any]:

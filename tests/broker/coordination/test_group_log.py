@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.group.happenings import Expiry, JoinReason, MemberHappening
+from coordinator.group.events import Expiry, JoinReason, MemberEvent
 from kraft.server.broker.groups.group_log import (
     LINES_OF_A_KIND,
     LINES_OF_ALL_GROUPS,
@@ -25,8 +25,8 @@ def log(clock: Any, caplog: pytest.LogCaptureFixture) -> GroupLog:
     return GroupLog(clock)
 
 
-def joins(count: int, group_id: str = "g") -> list[MemberHappening]:
-    return [MemberHappening(group_id, JoinReason.NEW, f"m{number}") for number in range(count)]
+def joins(count: int, group_id: str = "g") -> list[MemberEvent]:
+    return [MemberEvent(group_id, JoinReason.NEW, f"m{number}") for number in range(count)]
 
 
 def omitted(caplog: Any) -> list[dict[str, Any]]:
@@ -36,7 +36,7 @@ def omitted(caplog: Any) -> list[dict[str, Any]]:
 async def test_a_flood_of_joins_hides_no_expiry_and_no_other_group(
     log: GroupLog, clock: Any, caplog: Any
 ) -> None:
-    log.write([*joins(1000), MemberHappening("g", Expiry.HEARTBEAT, "late"), *joins(1, "other")])
+    log.write([*joins(1000), MemberEvent("g", Expiry.HEARTBEAT, "late"), *joins(1, "other")])
     assert Counter(caplog.messages) == {"member.joined": LINES_OF_A_KIND + 1, "member.expired": 1}
     clock.advance(PERIOD)
     log.write(joins(1))
@@ -60,6 +60,6 @@ async def test_omitted_lines_are_counted_though_nothing_else_happens(
 
 async def test_the_texts_of_clients_are_cut(log: GroupLog, caplog: Any) -> None:
     long = "x" * 30_000
-    log.write([MemberHappening(long, JoinReason.NEW, long, long, long, "/::1", long)])
+    log.write([MemberEvent(long, JoinReason.NEW, long, long, long, "/::1", long)])
     (record,) = caplog.records
     assert max(map(len, record.kraft_fields.values())) == LONGEST_TEXT

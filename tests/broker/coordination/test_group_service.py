@@ -23,7 +23,7 @@ from coordinator.group.commands import (
 )
 from coordinator.group.config import GroupConfig
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.server.broker.coordination.runtime import RuntimeWorld
+from kraft.server.broker.coordination.runtime import RuntimeContext
 from kraft.server.broker.groups.coordinator import GroupCoordinator
 from logstore.config import LogConfig
 from metadata.delta import MetadataDelta
@@ -42,7 +42,7 @@ class Scene:
         ids = itertools.count()
         self.coordinator = GroupCoordinator(
             GroupConfig(initial_rebalance_delay_ms=0),
-            RuntimeWorld(clock, lambda: [replica.partition], _fail),
+            RuntimeContext(clock, lambda: [replica.partition], _fail),
             lambda: 1,
             lambda: f"id{next(ids)}",
         )
@@ -177,9 +177,9 @@ async def test_offsets_go_with_a_topic_that_is_deleted_while_they_load(
 
 async def test_the_shards_of_a_broker_share_the_memory_for_members(make_replica: Any, clock: Any) -> None:
     replicas = [make_replica(CONSUMER_OFFSETS, index=index) for index in range(2)]
-    world = RuntimeWorld(clock, lambda: [each.partition for each in replicas], _fail)
+    context = RuntimeContext(clock, lambda: [each.partition for each in replicas], _fail)
     config = GroupConfig(initial_rebalance_delay_ms=0, max_member_bytes=300_000)
-    runtime = GroupCoordinator(config, world, lambda: 2, lambda: "id").runtime
+    runtime = GroupCoordinator(config, context, lambda: 2, lambda: "id").runtime
     for replica in replicas:
         replica.lead()
     runtime.reconcile()

@@ -10,7 +10,7 @@ import pytest
 
 from coordinator.group.config import GroupConfig
 from kafkawire.protocol.groups.join_group import JoinGroupRequest
-from kraft.server.broker.coordination.runtime import RuntimeWorld
+from kraft.server.broker.coordination.runtime import RuntimeContext
 from kraft.server.broker.groups.coordinator import GroupCoordinator
 from kraft.server.broker.handlers.groups.join_group import JoinGroupHandler
 from kraft.server.broker.network.session import ClientSession
@@ -20,8 +20,8 @@ async def test_one_static_member_gets_its_id_in_each_pass(make_replica: Any, clo
     replica = make_replica("offsets")
     replica.lead()
     ids = list("abcde")
-    world = RuntimeWorld(clock, lambda: [replica.partition], pytest.fail)
-    groups = GroupCoordinator(GroupConfig(), world, lambda: 1, ids.pop)
+    context = RuntimeContext(clock, lambda: [replica.partition], pytest.fail)
+    groups = GroupCoordinator(GroupConfig(), context, lambda: 1, ids.pop)
     groups.runtime.reconcile()
     handler = JoinGroupHandler(SimpleNamespace(groups=groups))
     request: Any = SimpleNamespace(

@@ -20,7 +20,7 @@ from coordinator.transaction.marker_queue import Marker
 from coordinator.transaction.states import TransactionStatus
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType
-from kraft.server.broker.coordination.runtime import RuntimeWorld
+from kraft.server.broker.coordination.runtime import RuntimeContext
 from kraft.server.broker.transactions.coordinator import TransactionCoordinator
 from metadata.image import TRANSACTION_STATE
 from tests.waiting import until
@@ -37,9 +37,9 @@ class Node:
         self.failures: list[BaseException] = []
         self.leads = True
         self._ids = iter(range(100, 200))
-        world = RuntimeWorld(clock, self._led, self.failures.append, commit_timeout=5.0)
+        context = RuntimeContext(clock, self._led, self.failures.append, commit_timeout=5.0)
         self.coordinator = TransactionCoordinator(
-            TransactionSettings(), world, lambda: 1, self._next_id, lambda _: 7, self._send, self._caught_up
+            TransactionSettings(), context, lambda: 1, self._next_id, lambda _: 7, self._send, self._caught_up
         )
 
     def _led(self) -> list[Any]:

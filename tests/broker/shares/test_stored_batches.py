@@ -80,12 +80,12 @@ class Queue:
             self.core.write_succeeded(self.now)
         return [(at, count) for first, last, count in acquisition.ranges for at in range(first, last + 1)]
 
-    def letters(self, *offsets: int) -> dict[int, bytes | None]:
-        """The value of each letter that can be written now; None if the letter says `record.missing`."""
+    def dead_letters(self, *offsets: int) -> dict[int, bytes | None]:
+        """The value of each dead letter that can be written now; None stands for `record.missing`."""
         dead = [DeadRecord(offset, 1, is_rejected=True) for offset in offsets]
-        letters = run(DeadLetterReader(self.replica, "g", dead, copies=True, read_committed=True).read())
-        assert all((MISSING in each.headers) == (each.value is None) for each in letters)
-        return {each.offset: each.value for each in letters}
+        dead_letters = run(DeadLetterReader(self.replica, "g", dead, copies=True, read_committed=True).read())
+        assert all((MISSING in each.headers) == (each.value is None) for each in dead_letters)
+        return {each.offset: each.value for each in dead_letters}
 
 
 def test_bytes_that_were_read_before_a_compaction_keep_their_aborted_transactions() -> None:
@@ -104,17 +104,19 @@ def test_bytes_that_were_read_before_a_compaction_keep_their_aborted_transaction
     assert queue.fetch(1) == [(3, 1)]
 
 
-def test_a_letter_never_has_an_aborted_record() -> None:
+def test_a_dead_letter_never_has_an_aborted_record() -> None:
     queue = Queue()
     queue.transact(b"aborted", ControlType.ABORT)
     queue.send(b"task")
-    assert queue.letters(0, 1, 2) == {0: None, 1: None, 2: b"task"}
+    assert queue.dead_letters(0, 1, 2) == {0: None, 1: None, 2: b"task"}
 
 
 @pytest.mark.parametrize("size", [1, WINDOW])
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize("byte", [17, 23, 26, BATCH_OVERHEAD - 1, -2])
-def test_with_one_replica_only_the_damaged_tasks_end_as_letters(size: int, restarts: bool, byte: int) -> None:
+def test_with_one_replica_only_the_damaged_tasks_end_as_dead_letters(
+    size: int, restarts: bool, byte: int
+) -> None:
     queue = Queue()
     for values in ([b"a"], [bytes(size)] * 3, [b"between"], [bytes(size)] * 2, [b"b"], [b"c"]):
         queue.send(*values)
@@ -127,15 +129,15 @@ def test_with_one_replica_only_the_damaged_tasks_end_as_letters(size: int, resta
     hidden = {each for each in range(9) if not is_readable(queue, each)}
     assert set(dead) == {1, 2, 3, 5, 6} | hidden
     assert sorted(delivered) == [(each, 1) for each in range(9) if each not in dead]
-    assert queue.letters(*dead) == dict.fromkeys(dead)
+    assert queue.dead_letters(*dead) == dict.fromkeys(dead)
 
 
 def is_readable(queue: Queue, offset: int) -> bool:
     """A damaged header can hide the next batches from every reader."""
-    return queue.letters(offset)[offset] is not None
+    return queue.dead_letters(offset)[offset] is not None
 
 
-def test_with_other_replicas_a_damaged_task_and_its_letter_await_the_repair() -> None:
+def test_with_other_replicas_a_damaged_task_and_its_dead_letter_await_the_repair() -> None:
     queue = Queue((1, 2))
     for value in (b"a", b"damaged", b"b"):
         queue.send(value)
@@ -144,10 +146,10 @@ def test_with_other_replicas_a_damaged_task_and_its_letter_await_the_repair() ->
     for _ in range(2 * queue.settings.delivery_count_limit):
         queue.now += REPAIR_PAUSE
         assert queue.fetch() == []
-    assert queue.letters(0, 1, 2) == {0: b"a", 2: b"b"}
+    assert queue.dead_letters(0, 1, 2) == {0: b"a", 2: b"b"}
     queue.flip(place)
     queue.now += REPAIR_PAUSE
-    assert (queue.fetch(), queue.letters(1)) == ([(1, 1)], {1: b"damaged"})
+    assert (queue.fetch(), queue.dead_letters(1)) == ([(1, 1)], {1: b"damaged"})
 
 
 def test_with_one_replica_tasks_outlast_a_disk_whose_reads_fail_for_a_while() -> None:
@@ -160,7 +162,7 @@ def test_with_one_replica_tasks_outlast_a_disk_whose_reads_fail_for_a_while() ->
         queue.now += REPAIR_PAUSE
         assert queue.fetch() == []
     assert not list(queue.core.dead_records())
-    assert queue.letters(0) == {}
+    assert queue.dead_letters(0) == {}
     storage.fail_reads(0)
     queue.now += REPAIR_PAUSE
     assert queue.fetch() == [(0, 1), (1, 1), (2, 1)]

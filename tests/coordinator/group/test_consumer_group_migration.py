@@ -24,10 +24,10 @@ def subscription(owned: tuple[int, ...] = (), topics: tuple[str, ...] = ("t",)) 
 
 
 @pytest.fixture
-def world(make_groups: Any) -> Any:
-    world = make_groups()
-    world.set_topics(t=4)
-    return world
+def host(make_groups: Any) -> Any:
+    host = make_groups()
+    host.set_topics(t=4)
+    return host
 
 
 def offer(owned: tuple[int, ...] = ()) -> dict[str, bytes]:
@@ -38,152 +38,152 @@ def numbers(assignment: bytes) -> tuple[int, ...]:
     return tuple(number for _, partitions in read_assignment(assignment).owned for number in partitions)
 
 
-def settle_classic(world: Any, **fields: Any) -> tuple[str, int]:
+def settle_classic(host: Any, **fields: Any) -> tuple[str, int]:
     """A classic group of one consumer that has all partitions."""
-    member_id, joining = world.enter(protocols=offer(), **fields)
+    member_id, joining = host.enter(protocols=offer(), **fields)
     generation = joining.reply.generation
-    world.sync(member_id, generation, assignments={member_id: write_assignment((("t", ALL),), 1)})
+    host.sync(member_id, generation, assignments={member_id: write_assignment((("t", ALL),), 1)})
     return member_id, generation
 
 
-def kinds(world: Any) -> tuple[bool, bool]:
+def kinds(host: Any) -> tuple[bool, bool]:
     """Whether a classic group and a KIP-848 group exist, now and after a failover."""
-    copy = world.replayed()
-    for shard in (world.shard, copy):
+    copy = host.replayed()
+    for shard in (host.shard, copy):
         found = "g" in shard.classic.groups, shard.consumer.has("g")
-    assert found == ("g" in world.shard.classic.groups, world.shard.consumer.has("g"))
+    assert found == ("g" in host.shard.classic.groups, host.shard.consumer.has("g"))
     return found
 
 
-def rejoin(world: Any, member_id: str, owned: tuple[int, ...]) -> tuple[int, tuple[int, ...]]:
+def rejoin(host: Any, member_id: str, owned: tuple[int, ...]) -> tuple[int, tuple[int, ...]]:
     """A classic member of a KIP-848 group joins and syncs; returns its generation and partitions."""
-    joined = world.join(member_id, protocols=offer(owned)).reply
+    joined = host.join(member_id, protocols=offer(owned)).reply
     assert (joined.error, joined.leader, joined.members) == (ErrorCode.NONE, "", ())
-    synced = world.sync(member_id, joined.generation, protocol_type="consumer").reply
+    synced = host.sync(member_id, joined.generation, protocol_type="consumer").reply
     assert synced.error is ErrorCode.NONE
     return joined.generation, numbers(synced.assignment)
 
 
-def test_a_classic_group_is_upgraded_and_downgraded_under_its_members(world: Any) -> None:
-    old, generation = settle_classic(world)
-    new = world.come("new")
-    assert kinds(world) == (False, True)
+def test_a_classic_group_is_upgraded_and_downgraded_under_its_members(host: Any) -> None:
+    old, generation = settle_classic(host)
+    new = host.come("new")
+    assert kinds(host) == (False, True)
     assert (new.epoch, new.assignment) == (generation + 1, frozenset())
     # The classic member is asked to rejoin, revokes half its partitions, and rejoins without them.
-    assert world.heartbeat(old, generation) is ErrorCode.REBALANCE_IN_PROGRESS
-    assert rejoin(world, old, ALL) == (generation, (0, 1))
-    assert world.heartbeat(old, generation) is ErrorCode.REBALANCE_IN_PROGRESS
-    assert world.beat("new", new.epoch).assignment is None, "not given up yet"
-    assert rejoin(world, old, (0, 1)) == (generation + 1, (0, 1))
-    assert world.heartbeat(old, generation + 1) is ErrorCode.NONE
-    assert len(world.beat("new", new.epoch).assignment) == 2
-    assert world.shard.consumer.groups["g"].state == "Stable"
-    assert world.commit(member_id=old, generation=generation + 1) is ErrorCode.NONE
-    assert world.commit(member_id=old, generation=generation) is ErrorCode.NONE, "the partition was its own"
+    assert host.heartbeat(old, generation) is ErrorCode.REBALANCE_IN_PROGRESS
+    assert rejoin(host, old, ALL) == (generation, (0, 1))
+    assert host.heartbeat(old, generation) is ErrorCode.REBALANCE_IN_PROGRESS
+    assert host.beat("new", new.epoch).assignment is None, "not given up yet"
+    assert rejoin(host, old, (0, 1)) == (generation + 1, (0, 1))
+    assert host.heartbeat(old, generation + 1) is ErrorCode.NONE
+    assert len(host.beat("new", new.epoch).assignment) == 2
+    assert host.shard.consumer.groups["g"].state == "Stable"
+    assert host.commit(member_id=old, generation=generation + 1) is ErrorCode.NONE
+    assert host.commit(member_id=old, generation=generation) is ErrorCode.NONE, "the partition was its own"
     for partition, other in ((3, generation), (0, generation + 2)):
-        refused = world.commit(partition=partition, member_id=old, generation=other)
+        refused = host.commit(partition=partition, member_id=old, generation=other)
         assert refused is ErrorCode.ILLEGAL_GENERATION
     # The last KIP-848 member leaves, so the group becomes classic again and rebalances.
-    world.beat("new", -1)
-    assert kinds(world) == (True, False)
-    group = world.shard.classic.groups["g"]
-    assert world.heartbeat(old, group.generation) is ErrorCode.REBALANCE_IN_PROGRESS
-    again = world.join(old, protocols=offer((0, 1))).reply
+    host.beat("new", -1)
+    assert kinds(host) == (True, False)
+    group = host.shard.classic.groups["g"]
+    assert host.heartbeat(old, group.generation) is ErrorCode.REBALANCE_IN_PROGRESS
+    again = host.join(old, protocols=offer((0, 1))).reply
     assert (again.error, again.leader) == (ErrorCode.NONE, old)
     assert again.generation > generation + 1
-    assert world.committed() == 1
+    assert host.committed() == 1
 
 
-def test_a_group_that_is_rebalancing_is_upgraded(world: Any) -> None:
-    first, generation = settle_classic(world)
-    second, joining = world.enter(protocols=offer())
+def test_a_group_that_is_rebalancing_is_upgraded(host: Any) -> None:
+    first, generation = settle_classic(host)
+    second, joining = host.enter(protocols=offer())
     assert joining.open
-    world.come("new")
+    host.come("new")
     assert joining.reply.error is ErrorCode.REBALANCE_IN_PROGRESS
-    assert rejoin(world, second, ()) == (generation + 1, ())
-    assert rejoin(world, first, ALL) == (generation, (0, 1))
-    assert set(world.shard.consumer.groups["g"].members) == {first, second, "new"}
+    assert rejoin(host, second, ()) == (generation + 1, ())
+    assert rejoin(host, first, ALL) == (generation, (0, 1))
+    assert set(host.shard.consumer.groups["g"].members) == {first, second, "new"}
 
 
-def test_a_classic_member_is_lost_by_each_of_its_times(world: Any) -> None:
-    old, generation = settle_classic(world)
-    world.come("new")
-    world.pass_time(9)
-    world.beat("new", 2)
-    world.pass_time(2)
-    assert set(world.shard.consumer.groups["g"].members) == {"new"}, "it sent no heartbeat"
-    late, _ = first_join(world)
+def test_a_classic_member_is_lost_by_each_of_its_times(host: Any) -> None:
+    old, generation = settle_classic(host)
+    host.come("new")
+    host.pass_time(9)
+    host.beat("new", 2)
+    host.pass_time(2)
+    assert set(host.shard.consumer.groups["g"].members) == {"new"}, "it sent no heartbeat"
+    late, _ = first_join(host)
     for _ in range(13):
-        world.pass_time(5)
-        world.beat("new", world.shard.consumer.groups["g"].progress_of("new").epoch, owned=[])
-        world.heartbeat(late, world.shard.consumer.groups["g"].progress_of(late).epoch)
-    assert late not in world.shard.consumer.groups["g"].members, "it did not sync"
-    assert world.heartbeat(old, generation) is ErrorCode.UNKNOWN_MEMBER_ID
+        host.pass_time(5)
+        host.beat("new", host.shard.consumer.groups["g"].progress_of("new").epoch, owned=[])
+        host.heartbeat(late, host.shard.consumer.groups["g"].progress_of(late).epoch)
+    assert late not in host.shard.consumer.groups["g"].members, "it did not sync"
+    assert host.heartbeat(old, generation) is ErrorCode.UNKNOWN_MEMBER_ID
 
 
-def first_join(world: Any) -> tuple[str, int]:
-    asked = world.join(protocols=offer()).reply
+def first_join(host: Any) -> tuple[str, int]:
+    asked = host.join(protocols=offer()).reply
     assert asked.error is ErrorCode.MEMBER_ID_REQUIRED
-    return asked.member_id, world.join(asked.member_id, protocols=offer()).reply.generation
+    return asked.member_id, host.join(asked.member_id, protocols=offer()).reply.generation
 
 
-def test_refusals_for_classic_members(world: Any) -> None:
-    world.come("new")
+def test_refusals_for_classic_members(host: Any) -> None:
+    host.come("new")
     join = {"protocols": offer()}
-    assert world.join(protocol_type="connect", **join).reply.error is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
-    assert world.join(session_timeout_ms=1, **join).reply is ErrorCode.INVALID_SESSION_TIMEOUT
-    bad = world.join("x", protocols={"range": b"\x00"}).reply.error
+    assert host.join(protocol_type="connect", **join).reply.error is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
+    assert host.join(session_timeout_ms=1, **join).reply is ErrorCode.INVALID_SESSION_TIMEOUT
+    bad = host.join("x", protocols={"range": b"\x00"}).reply.error
     assert bad is ErrorCode.INCONSISTENT_GROUP_PROTOCOL, "what it subscribes to does not parse"
-    member, generation = first_join(world)
-    assert world.join("y", protocols={"other": subscription()}).reply.error is (
+    member, generation = first_join(host)
+    assert host.join("y", protocols={"other": subscription()}).reply.error is (
         ErrorCode.INCONSISTENT_GROUP_PROTOCOL
     )
-    assert world.sync(member, generation + 1).reply is ErrorCode.ILLEGAL_GENERATION
-    assert world.sync(member, generation, protocol="other").reply is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
-    assert world.sync("new", 1).reply is ErrorCode.UNKNOWN_MEMBER_ID, "it is none of these"
-    assert world.heartbeat("new", 1) is ErrorCode.UNKNOWN_MEMBER_ID
-    assert world.heartbeat(member, generation + 1) is ErrorCode.ILLEGAL_GENERATION
-    assert world.heartbeat("nobody", 1) is ErrorCode.UNKNOWN_MEMBER_ID
-    world.come("newer")
-    assert world.sync(member, generation).reply is ErrorCode.REBALANCE_IN_PROGRESS
-    left = world.leave((member, None), (member, None), ("nobody", None))
+    assert host.sync(member, generation + 1).reply is ErrorCode.ILLEGAL_GENERATION
+    assert host.sync(member, generation, protocol="other").reply is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
+    assert host.sync("new", 1).reply is ErrorCode.UNKNOWN_MEMBER_ID, "it is none of these"
+    assert host.heartbeat("new", 1) is ErrorCode.UNKNOWN_MEMBER_ID
+    assert host.heartbeat(member, generation + 1) is ErrorCode.ILLEGAL_GENERATION
+    assert host.heartbeat("nobody", 1) is ErrorCode.UNKNOWN_MEMBER_ID
+    host.come("newer")
+    assert host.sync(member, generation).reply is ErrorCode.REBALANCE_IN_PROGRESS
+    left = host.leave((member, None), (member, None), ("nobody", None))
     assert [code for _, code in left.members] == [
         ErrorCode.NONE,
         ErrorCode.NONE,
         ErrorCode.UNKNOWN_MEMBER_ID,
     ]
-    assert set(world.shard.consumer.groups["g"].members) == {"new", "newer"}
+    assert set(host.shard.consumer.groups["g"].members) == {"new", "newer"}
 
 
-def test_a_static_member_changes_its_protocol_and_back(world: Any) -> None:
-    world.come("a", instance_id="one")
-    joined = world.join(instance_id="one", protocols=offer()).reply
-    assert kinds(world) == (True, False), "the last of the new protocol was replaced"
-    synced = world.sync(joined.member_id, joined.generation).reply
+def test_a_static_member_changes_its_protocol_and_back(host: Any) -> None:
+    host.come("a", instance_id="one")
+    joined = host.join(instance_id="one", protocols=offer()).reply
+    assert kinds(host) == (True, False), "the last of the new protocol was replaced"
+    synced = host.sync(joined.member_id, joined.generation).reply
     assert numbers(synced.assignment) == ALL
-    back = world.come("b", instance_id="one")
-    assert kinds(world) == (False, True)
+    back = host.come("b", instance_id="one")
+    assert kinds(host) == (False, True)
     assert len(back.assignment) == 4
-    assert world.heartbeat(joined.member_id, joined.generation, "one") is ErrorCode.FENCED_INSTANCE_ID
+    assert host.heartbeat(joined.member_id, joined.generation, "one") is ErrorCode.FENCED_INSTANCE_ID
 
 
 @pytest.mark.parametrize("policy", [MigrationPolicy.DISABLED, MigrationPolicy.DOWNGRADE])
 def test_no_upgrade_where_that_is_forbidden(make_groups: Any, policy: MigrationPolicy) -> None:
-    world = make_groups(consumer={"migration_policy": policy})
-    world.set_topics(t=4)
-    old, generation = settle_classic(world)
-    assert world.come("new") is ErrorCode.GROUP_ID_NOT_FOUND
-    assert world.heartbeat(old, generation) is ErrorCode.NONE
+    host = make_groups(consumer={"migration_policy": policy})
+    host.set_topics(t=4)
+    old, generation = settle_classic(host)
+    assert host.come("new") is ErrorCode.GROUP_ID_NOT_FOUND
+    assert host.heartbeat(old, generation) is ErrorCode.NONE
 
 
 def test_no_downgrade_where_that_is_forbidden(make_groups: Any) -> None:
-    world = make_groups(consumer={"migration_policy": MigrationPolicy.UPGRADE})
-    world.set_topics(t=4)
-    old, generation = settle_classic(world)
-    world.come("new")
-    world.beat("new", -1)
-    assert kinds(world) == (False, True)
-    assert rejoin(world, old, ALL) == (generation + 2, ALL)
+    host = make_groups(consumer={"migration_policy": MigrationPolicy.UPGRADE})
+    host.set_topics(t=4)
+    old, generation = settle_classic(host)
+    host.come("new")
+    host.beat("new", -1)
+    assert kinds(host) == (False, True)
+    assert rejoin(host, old, ALL) == (generation + 2, ALL)
 
 
 @pytest.mark.parametrize(
@@ -197,25 +197,25 @@ def test_no_downgrade_where_that_is_forbidden(make_groups: Any) -> None:
     ids=["subscription", "assignment", "user data", "no consumers"],
 )
 def test_a_group_that_cannot_be_upgraded_stays(
-    world: Any, protocols: dict[str, bytes], protocol_type: str, assignment: bytes
+    host: Any, protocols: dict[str, bytes], protocol_type: str, assignment: bytes
 ) -> None:
-    member_id, joining = world.enter(protocols=protocols, protocol_type=protocol_type)
+    member_id, joining = host.enter(protocols=protocols, protocol_type=protocol_type)
     generation = joining.reply.generation
-    world.sync(member_id, generation, assignments={member_id: assignment})
-    assert world.come("new") is ErrorCode.GROUP_ID_NOT_FOUND
-    assert kinds(world) == (True, False)
-    assert world.heartbeat(member_id, generation) is ErrorCode.NONE
+    host.sync(member_id, generation, assignments={member_id: assignment})
+    assert host.come("new") is ErrorCode.GROUP_ID_NOT_FOUND
+    assert kinds(host) == (True, False)
+    assert host.heartbeat(member_id, generation) is ErrorCode.NONE
 
 
 def test_a_group_too_large_for_a_batch_is_not_upgraded(make_groups: Any) -> None:
-    world = make_groups(room=500)
-    world.set_topics(t=4)
-    first, generation = settle_classic(world)
-    second, joining = world.enter(protocols=offer())
-    assert world.come("new" * 50) is ErrorCode.GROUP_MAX_SIZE_REACHED
+    host = make_groups(room=500)
+    host.set_topics(t=4)
+    first, generation = settle_classic(host)
+    second, joining = host.enter(protocols=offer())
+    assert host.come("new" * 50) is ErrorCode.GROUP_MAX_SIZE_REACHED
     assert joining.open, "it still waits"
-    assert world.heartbeat(first, generation) is ErrorCode.REBALANCE_IN_PROGRESS
-    assert second in world.shard.classic.groups["g"].members
+    assert host.heartbeat(first, generation) is ErrorCode.REBALANCE_IN_PROGRESS
+    assert second in host.shard.classic.groups["g"].members
 
 
 def test_a_downgrade_that_fits_into_no_batch_changes_nothing(make_groups: Any) -> None:
@@ -223,53 +223,53 @@ def test_a_downgrade_that_fits_into_no_batch_changes_nothing(make_groups: Any) -
     command = JoinGroup("g", "", "one", "app", "/h", 10_000, 60_000, "consumer", protocols)
     downgraded = []
     for room in range(400, 1400, 50):
-        world = make_groups(room=room)
-        world.set_topics(t=4)
-        world.come("a", instance_id="one")
-        decision = world.shard.join(command, world.clock.now, world.clock.now_ms)
-        downgraded.append("g" in world.shard.classic.groups)
+        host = make_groups(room=room)
+        host.set_topics(t=4)
+        host.come("a", instance_id="one")
+        decision = host.shard.join(command, host.clock.now, host.clock.now_ms)
+        downgraded.append("g" in host.shard.classic.groups)
         assert not downgraded[-1] or size_of(decision.records) <= room
     assert set(downgraded) == {False, True}
 
 
-def test_groups_without_members_change_either_way(world: Any) -> None:
-    member, _ = settle_classic(world)
-    world.leave((member, None))
-    world.commit(offset=7)
-    world.come("new")
-    assert kinds(world) == (False, True)
-    world.beat("new", -1)
-    assert kinds(world) == (False, True)
-    settle_classic(world)
-    assert kinds(world) == (True, False)
-    assert world.committed() == 7
+def test_groups_without_members_change_either_way(host: Any) -> None:
+    member, _ = settle_classic(host)
+    host.leave((member, None))
+    host.commit(offset=7)
+    host.come("new")
+    assert kinds(host) == (False, True)
+    host.beat("new", -1)
+    assert kinds(host) == (False, True)
+    settle_classic(host)
+    assert kinds(host) == (True, False)
+    assert host.committed() == 7
 
 
-def test_offsets_outlive_a_group_that_nobody_came_back_to(world: Any) -> None:
-    world.come("new")
-    world.commit(member_id="new", generation=2)
-    world.beat("new", -1)
-    world.join(protocols=offer())  # gets a member id but never rejoins
-    world.reload()
-    assert world.committed() == 1
-    assert world.do(world.shard.commit, CommitOffsets("g", ())).reply == ()
-    assert world.do(world.shard.delete, "g").reply is True
-    assert world.committed() == -1
+def test_offsets_outlive_a_group_that_nobody_came_back_to(host: Any) -> None:
+    host.come("new")
+    host.commit(member_id="new", generation=2)
+    host.beat("new", -1)
+    host.join(protocols=offer())  # gets a member id but never rejoins
+    host.reload()
+    assert host.committed() == 1
+    assert host.do(host.shard.commit, CommitOffsets("g", ())).reply == ()
+    assert host.do(host.shard.delete, "g").reply is True
+    assert host.committed() == -1
 
 
 @pytest.mark.parametrize("instance_id", [None, "one"])
 def test_no_classic_member_joins_where_migration_is_disabled(
     make_groups: Any, instance_id: str | None
 ) -> None:
-    world = make_groups(consumer={"migration_policy": MigrationPolicy.DISABLED})
-    world.come("new")
-    refused = world.join(protocols=offer(), instance_id=instance_id).reply
+    host = make_groups(consumer={"migration_policy": MigrationPolicy.DISABLED})
+    host.come("new")
+    refused = host.join(protocols=offer(), instance_id=instance_id).reply
     assert (refused.error, refused.member_id) == (ErrorCode.INCONSISTENT_GROUP_PROTOCOL, "")
-    world.beat("new", -1)
-    assert world.join(protocols=offer(), instance_id="two").reply.error is ErrorCode.NONE
+    host.beat("new", -1)
+    assert host.join(protocols=offer(), instance_id="two").reply.error is ErrorCode.NONE
 
 
-def test_a_refused_classic_member_is_not_named(world: Any) -> None:
-    world.come("new")
-    refused = world.join("x", protocol_type="connect", protocols=offer()).reply
+def test_a_refused_classic_member_is_not_named(host: Any) -> None:
+    host.come("new")
+    refused = host.join("x", protocol_type="connect", protocols=offer()).reply
     assert (refused.error, refused.member_id) == (ErrorCode.INCONSISTENT_GROUP_PROTOCOL, "")

@@ -63,7 +63,7 @@ class Client:
 
 
 class ConsumerGroupModel(RuleBasedStateMachine):
-    """`world` has the coordinator; every client is in `clients` until it has left for good."""
+    """`host` has the coordinator; every client is in `clients` until it has left for good."""
 
     make_groups: Any
     clients: Bundle[Client] = Bundle("clients")
@@ -71,16 +71,16 @@ class ConsumerGroupModel(RuleBasedStateMachine):
     @initialize(assignor=st.sampled_from(["uniform", "range"]), interval_ms=st.sampled_from([0, 1000]))
     def begin(self, assignor: str, interval_ms: int) -> None:
         consumer = {"assignors": (assignor,), "assignment_interval_ms": interval_ms}
-        self.world = type(self).make_groups(consumer=consumer)
+        self.host = type(self).make_groups(consumer=consumer)
         self.owner_in_epoch: dict[tuple[Any, int], str] = {}
         self.partitions = {"t": 3, "u": 2}
-        self.world.set_topics(**self.partitions)
+        self.host.set_topics(**self.partitions)
         self.epoch = 0
         self.count = 0
         self.alive: list[Client] = []
 
     def group(self) -> ConsumerGroup | None:
-        found: ConsumerGroup | None = self.world.shard.consumer.groups.get("g")
+        found: ConsumerGroup | None = self.host.shard.consumer.groups.get("g")
         return found
 
     def send(self, client: Client, *, full: bool = True, missed: bool = False) -> None:
@@ -107,19 +107,19 @@ class ConsumerGroupModel(RuleBasedStateMachine):
 
     def beat(self, client: Client, fields: dict[str, Any], owned: PartitionSet | None) -> Any:
         if owned is not None:
-            names = {self.world.shard.consumer.topics.name_of(each): each for each, _ in owned}
+            names = {self.host.shard.consumer.topics.name_of(each): each for each, _ in owned}
             fields["owned"] = [
                 (name, number) for name, at in names.items() for each, number in owned if each == at
             ]
-        return self.world.beat(client.member_id, client.epoch, **fields)
+        return self.host.beat(client.member_id, client.epoch, **fields)
 
     def finish_assigning(self) -> None:
         """Run the rounds that were asked for, while no session ages."""
-        rounds = self.world.shard.consumer.background
+        rounds = self.host.shard.consumer.background
         while "g" in rounds:
-            now = max(rounds.next_deadline(), self.world.clock.now)
-            for decision in filter(None, rounds.tick(now, self.world.clock.now_ms)):
-                self.world.apply(decision)
+            now = max(rounds.next_deadline(), self.host.clock.now)
+            for decision in filter(None, rounds.tick(now, self.host.clock.now_ms)):
+                self.host.apply(decision)
 
     def members(self) -> set[str]:
         group = self.group()
@@ -179,34 +179,34 @@ class ConsumerGroupModel(RuleBasedStateMachine):
 
     @rule(client=clients, epoch=st.integers(1, 30))
     def lie(self, client: Client, epoch: int) -> None:
-        before = self.world.log[:]
+        before = self.host.log[:]
         group = self.group()
         progress = None if group is None else group.progress.get(client.member_id)
         if progress is None or epoch in (progress.epoch, progress.previous_epoch):
             return
-        reply = self.world.beat(client.member_id, epoch)
+        reply = self.host.beat(client.member_id, epoch)
         assert reply is ErrorCode.FENCED_MEMBER_EPOCH
-        assert self.world.log == before
+        assert self.host.log == before
 
     @rule(seconds=st.sampled_from([1.0, 10.0, 21.0, 46.0]))
     def wait(self, seconds: float) -> None:
-        self.world.pass_time(seconds, step=1.0)
+        self.host.pass_time(seconds, step=1.0)
 
     @rule(name=st.sampled_from(["t", "u", "v", "vv"]))
     def grow(self, name: str) -> None:
         self.partitions[name] = self.partitions.get(name, 0) + 1
-        self.world.set_topics(**{name: self.partitions[name]})
+        self.host.set_topics(**{name: self.partitions[name]})
 
     @rule(steps=st.integers(1, 30))
     def assign_a_little(self, steps: int) -> None:
-        self.world.clock.advance(background.DELAY)
-        for decision in islice(self.world.shard.tick(self.world.clock.now, self.world.clock.now_ms), steps):
+        self.host.clock.advance(background.DELAY)
+        for decision in islice(self.host.shard.tick(self.host.clock.now, self.host.clock.now_ms), steps):
             if decision is not None:
-                self.world.apply(decision)
+                self.host.apply(decision)
 
     @rule()
     def move_coordinator(self) -> None:
-        self.world.reload()
+        self.host.reload()
 
     @rule()
     def converge(self) -> None:
@@ -229,7 +229,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
             assert client.owned == group.targets[member_id], member_id
         wanted = {
             (topic.topic_id, number)
-            for topic in self.world.topics.existing(group.subscribed())
+            for topic in self.host.topics.existing(group.subscribed())
             for number in range(topic.partitions)
         }
         assert set(group.owners) == wanted
@@ -264,7 +264,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
         if group is None or work.STEP_COST == TINY_STEPS:  # an expression may wait to be matched
             return
         for member_id, progress in group.progress.items():
-            names = {self.world.topics.name_of(topic_id) for topic_id, _ in progress.assigned}
+            names = {self.host.topics.name_of(topic_id) for topic_id, _ in progress.assigned}
             assert names <= group.topics_of(group.members[member_id])
 
     @invariant()
@@ -297,7 +297,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
 
     @invariant()
     def another_coordinator_would_know_the_same(self) -> None:
-        group, copy = self.group(), self.world.replayed().consumer.groups.get("g")
+        group, copy = self.group(), self.host.replayed().consumer.groups.get("g")
         if group is None:
             assert copy is None
             return
@@ -309,7 +309,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
     @invariant()
     def nobody_waits_without_an_end(self) -> None:
         if self.members():
-            assert self.world.shard.consumer.timeouts.timers.earliest < float("inf")
+            assert self.host.shard.consumer.timeouts.timers.earliest < float("inf")
 
 
 @pytest.mark.parametrize(("step_cost", "examples"), [(work.STEP_COST, 100), (TINY_STEPS, 50)])

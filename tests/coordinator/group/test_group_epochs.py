@@ -25,149 +25,149 @@ CLASSIC = {"protocols": {"range": write_subscription(Subscription(1, ("t",)))}, 
 
 
 @pytest.fixture
-def world(make_groups: Any) -> Any:
-    world = make_groups()
-    world.set_topics(t=4, u=2)
-    return world
+def host(make_groups: Any) -> Any:
+    host = make_groups()
+    host.set_topics(t=4, u=2)
+    return host
 
 
 @pytest.fixture
 def paced(make_groups: Any) -> Any:
     """Groups that are assigned at most once a second."""
-    world = make_groups(consumer={"assignment_interval_ms": 1000})
-    world.set_topics(t=4, u=2)
-    return world
+    host = make_groups(consumer={"assignment_interval_ms": 1000})
+    host.set_topics(t=4, u=2)
+    return host
 
 
-def group(world: Any) -> Any:
-    return world.shard.consumer.groups["g"]
+def group(host: Any) -> Any:
+    return host.shard.consumer.groups["g"]
 
 
-def named(world: Any, assignment: Any) -> list[tuple[str, int]]:
-    return sorted((world.topics.name_of(topic), number) for topic, number in assignment)
+def named(host: Any, assignment: Any) -> list[tuple[str, int]]:
+    return sorted((host.topics.name_of(topic), number) for topic, number in assignment)
 
 
 # -- epochs ---------------------------------------------------------------------------------------
 
 
-def test_the_first_assignment_has_epoch_2(world: Any) -> None:
-    assert world.come("a").epoch == 2
-    assert world.replayed().consumer.groups["g"].epoch == 2
+def test_the_first_assignment_has_epoch_2(host: Any) -> None:
+    assert host.come("a").epoch == 2
+    assert host.replayed().consumer.groups["g"].epoch == 2
 
 
-def test_a_stored_group_with_an_assignment_in_epoch_1_goes_on(world: Any) -> None:
-    owned = frozenset((world.topics.id_of("t"), number) for number in range(4))
+def test_a_stored_group_with_an_assignment_in_epoch_1_goes_on(host: Any) -> None:
+    owned = frozenset((host.topics.id_of("t"), number) for number in range(4))
     for change in (
         MemberChange("g", "a", ConsumerMember("a", topics=("t",), rebalance_timeout_ms=30_000)),
-        EpochChange("g", GroupEpoch(1, world.topics.hash_of(["t"]))),
+        EpochChange("g", GroupEpoch(1, host.topics.hash_of(["t"]))),
         TargetChange("g", "a", owned),
         TargetEpochChange("g", 1),
         ProgressChange("g", "a", CurrentAssignment(1, assigned=owned)),
     ):
-        world.log.append(LogRecord(*encode(change), world.clock.now_ms, len(world.log)))
-    world.reload()
-    reply = world.beat("a", 1, owned=ALL)
-    assert (reply.epoch, reply.assignment, group(world).state, len(world.log)) == (1, None, "Stable", 5)
-    assert world.come("b").epoch == 2
+        host.log.append(LogRecord(*encode(change), host.clock.now_ms, len(host.log)))
+    host.reload()
+    reply = host.beat("a", 1, owned=ALL)
+    assert (reply.epoch, reply.assignment, group(host).state, len(host.log)) == (1, None, "Stable", 5)
+    assert host.come("b").epoch == 2
 
 
 def test_a_member_that_upgrades_a_group_before_its_first_generation_gets_epoch_2(make_groups: Any) -> None:
-    world = make_groups(initial_rebalance_delay_ms=3000)
-    world.set_topics(t=4)
-    waiting = world.join(**CLASSIC)
-    assert world.come("new").epoch == 2
-    assert world.join(waiting.reply.member_id, **CLASSIC).reply.generation == 2
+    host = make_groups(initial_rebalance_delay_ms=3000)
+    host.set_topics(t=4)
+    waiting = host.join(**CLASSIC)
+    assert host.come("new").epoch == 2
+    assert host.join(waiting.reply.member_id, **CLASSIC).reply.generation == 2
 
 
 def test_a_static_member_that_upgrades_a_group_without_an_assignment_gets_one(make_groups: Any) -> None:
-    world = make_groups(initial_rebalance_delay_ms=3000)
-    world.set_topics(t=4)
-    world.join(**CLASSIC, instance_id="static")
-    assert named(world, world.come("new", instance_id="static").assignment) == ALL
+    host = make_groups(initial_rebalance_delay_ms=3000)
+    host.set_topics(t=4)
+    host.join(**CLASSIC, instance_id="static")
+    assert named(host, host.come("new", instance_id="static").assignment) == ALL
 
 
-def test_an_empty_group_needs_no_assignment(world: Any) -> None:
-    world.come("a")
-    world.beat("a", -1)
-    assert group(world).target_epoch == group(world).epoch
+def test_an_empty_group_needs_no_assignment(host: Any) -> None:
+    host.come("a")
+    host.beat("a", -1)
+    assert group(host).target_epoch == group(host).epoch
 
 
-def test_a_member_keeps_its_epoch_from_one_revocation_to_the_next(world: Any) -> None:
-    epoch = world.come("a").epoch
-    world.come("b")
-    kept = named(world, world.beat("a", epoch, owned=ALL).assignment)
-    world.come("c")
-    world.come("d")
-    reply = world.beat("a", epoch, owned=kept)
+def test_a_member_keeps_its_epoch_from_one_revocation_to_the_next(host: Any) -> None:
+    epoch = host.come("a").epoch
+    host.come("b")
+    kept = named(host, host.beat("a", epoch, owned=ALL).assignment)
+    host.come("c")
+    host.come("d")
+    reply = host.beat("a", epoch, owned=kept)
     assert (reply.epoch, len(reply.assignment)) == (epoch, 1)
 
 
 @pytest.mark.parametrize("state", ["revoking", "waiting"])
-def test_a_fenced_member_joins_again_in_any_state(world: Any, state: str) -> None:
-    epoch = world.come("a").epoch
-    world.come("b")
-    world.beat("a", epoch, owned=ALL)
-    reply = world.come("a" if state == "revoking" else "b")
+def test_a_fenced_member_joins_again_in_any_state(host: Any, state: str) -> None:
+    epoch = host.come("a").epoch
+    host.come("b")
+    host.beat("a", epoch, owned=ALL)
+    reply = host.come("a" if state == "revoking" else "b")
     assert (reply.epoch, len(reply.assignment)) == (epoch + 1, 2 if state == "revoking" else 0)
 
 
-def test_removing_an_expression_begins_an_epoch(world: Any) -> None:
-    epoch = world.come("a", regex="t").epoch
-    assert world.beat("a", epoch, regex="").epoch == epoch + 1
+def test_removing_an_expression_begins_an_epoch(host: Any) -> None:
+    epoch = host.come("a", regex="t").epoch
+    assert host.beat("a", epoch, regex="").epoch == epoch + 1
 
 
 # -- static members -------------------------------------------------------------------------------
 
 
-def test_the_assignor_changes_with_the_majority_of_returning_static_members(world: Any) -> None:
+def test_the_assignor_changes_with_the_majority_of_returning_static_members(host: Any) -> None:
     for name in "abc":
-        epoch = world.come(name, instance_id=name, assignor="uniform").epoch
+        epoch = host.come(name, instance_id=name, assignor="uniform").epoch
     for name in "abc":
-        world.beat(name, -2, instance_id=name)
-    epochs = [world.come(name * 2, instance_id=name, assignor="range").epoch for name in "abc"]
+        host.beat(name, -2, instance_id=name)
+    epochs = [host.come(name * 2, instance_id=name, assignor="range").epoch for name in "abc"]
     assert epochs == [epoch, epoch + 1, epoch + 1]
-    assert [named(world, group(world).targets[each]) for each in ("bb", "cc")] == [[("t", 2)], [("t", 3)]]
+    assert [named(host, group(host).targets[each]) for each in ("bb", "cc")] == [[("t", 2)], [("t", 3)]]
 
 
-def test_asking_for_the_default_assignor_begins_no_epoch(world: Any) -> None:
-    epoch = world.come("a").epoch
-    assert world.beat("a", epoch, assignor="uniform").epoch == epoch
+def test_asking_for_the_default_assignor_begins_no_epoch(host: Any) -> None:
+    epoch = host.come("a").epoch
+    assert host.beat("a", epoch, assignor="uniform").epoch == epoch
 
 
 @pytest.mark.parametrize("protocol", ["consumer", "classic"])
 def test_a_static_member_returns_to_a_full_group(make_groups: Any, protocol: str) -> None:
-    world = make_groups(consumer={"max_size": 2})
-    world.set_topics(t=4)
-    world.come("a")
-    epoch = world.come("b", instance_id="one").epoch
-    assert world.come("c", instance_id="two") is ErrorCode.GROUP_MAX_SIZE_REACHED
-    assert world.come("c", instance_id="one") is ErrorCode.UNRELEASED_INSTANCE_ID
-    world.beat("b", -2, instance_id="one")
+    host = make_groups(consumer={"max_size": 2})
+    host.set_topics(t=4)
+    host.come("a")
+    epoch = host.come("b", instance_id="one").epoch
+    assert host.come("c", instance_id="two") is ErrorCode.GROUP_MAX_SIZE_REACHED
+    assert host.come("c", instance_id="one") is ErrorCode.UNRELEASED_INSTANCE_ID
+    host.beat("b", -2, instance_id="one")
     if protocol == "consumer":
-        assert world.come("c", instance_id="one").epoch == epoch
+        assert host.come("c", instance_id="one").epoch == epoch
     else:
-        assert world.join(instance_id="one", **CLASSIC).reply.generation == epoch
+        assert host.join(instance_id="one", **CLASSIC).reply.generation == epoch
 
 
 def test_a_static_member_returns_to_a_full_classic_group(make_groups: Any) -> None:
-    world = make_groups(max_size=1)
-    first = world.join(instance_id="one").reply
-    world.sync(first.member_id, first.generation)
-    assert world.join(instance_id="two").reply is ErrorCode.GROUP_MAX_SIZE_REACHED
-    assert world.join(instance_id="one").reply.generation == first.generation
+    host = make_groups(max_size=1)
+    first = host.join(instance_id="one").reply
+    host.sync(first.member_id, first.generation)
+    assert host.join(instance_id="two").reply is ErrorCode.GROUP_MAX_SIZE_REACHED
+    assert host.join(instance_id="one").reply.generation == first.generation
 
 
-def test_a_member_that_changes_its_instance_id_frees_the_old_id(world: Any) -> None:
-    world.come("a", instance_id="one")
-    world.come("a", instance_id="two")
-    assert group(world).static == world.replayed().consumer.groups["g"].static == {"two": "a"}
+def test_a_member_that_changes_its_instance_id_frees_the_old_id(host: Any) -> None:
+    host.come("a", instance_id="one")
+    host.come("a", instance_id="two")
+    assert group(host).static == host.replayed().consumer.groups["g"].static == {"two": "a"}
 
 
-def test_no_partition_is_left_over_when_a_member_takes_the_place_of_a_static_member(world: Any) -> None:
-    world.come("a", instance_id="one")
-    world.come("b", instance_id="two")
-    world.beat("b", -2, instance_id="two")
-    assert named(world, world.come("a", instance_id="two").assignment) == ALL
+def test_no_partition_is_left_over_when_a_member_takes_the_place_of_a_static_member(host: Any) -> None:
+    host.come("a", instance_id="one")
+    host.come("b", instance_id="two")
+    host.beat("b", -2, instance_id="two")
+    assert named(host, host.come("a", instance_id="two").assignment) == ALL
 
 
 # -- the assignment interval ----------------------------------------------------------------------
@@ -211,12 +211,12 @@ def test_a_member_revokes_an_unsubscribed_topic_before_the_next_assignment(paced
     assert named(paced, group(paced).owners) == ALL
 
 
-def test_a_revoking_member_also_revokes_an_unsubscribed_topic(world: Any) -> None:
-    epoch = world.come("a").epoch
-    world.come("b")
-    world.beat("a", epoch, owned=ALL)
-    assert world.beat("a", epoch, topics=(), owned=ALL).assignment == frozenset()
-    assert named(world, group(world).progress["a"].revoking) == ALL
+def test_a_revoking_member_also_revokes_an_unsubscribed_topic(host: Any) -> None:
+    epoch = host.come("a").epoch
+    host.come("b")
+    host.beat("a", epoch, owned=ALL)
+    assert host.beat("a", epoch, topics=(), owned=ALL).assignment == frozenset()
+    assert named(host, group(host).progress["a"].revoking) == ALL
 
 
 def test_classic_members_rejoin_only_for_a_new_assignment(paced: Any) -> None:
@@ -243,22 +243,22 @@ def test_a_downgrade_with_an_outdated_assignment_rebalances(paced: Any) -> None:
 # -- loading --------------------------------------------------------------------------------------
 
 
-def test_a_load_that_misses_a_compacted_revocation_ends_with_the_right_owners(world: Any) -> None:
-    epoch = world.come("a").epoch
-    later = world.come("b").epoch
-    kept = named(world, world.beat("a", epoch, owned=ALL).assignment)
-    world.beat("a", epoch, owned=kept)
-    revocation = world.log[-1]
+def test_a_load_that_misses_a_compacted_revocation_ends_with_the_right_owners(host: Any) -> None:
+    epoch = host.come("a").epoch
+    later = host.come("b").epoch
+    kept = named(host, host.beat("a", epoch, owned=ALL).assignment)
+    host.beat("a", epoch, owned=kept)
+    revocation = host.log[-1]
     assert isinstance(decode(revocation.key, revocation.value), ProgressChange)
-    world.beat("b", later, owned=[])
-    world.come("c", ("u",))
-    world.beat("a", later, owned=kept)
-    world.log.remove(revocation)
-    assert world.replayed().consumer.groups["g"].owners == group(world).owners
+    host.beat("b", later, owned=[])
+    host.come("c", ("u",))
+    host.beat("a", later, owned=kept)
+    host.log.remove(revocation)
+    assert host.replayed().consumer.groups["g"].owners == group(host).owners
 
 
-def test_a_load_that_meets_offsets_before_their_group_makes_no_classic_group(world: Any) -> None:
-    world.commit(member_id="a", generation=world.come("a").epoch)
-    world.log.insert(0, world.log.pop())
-    world.reload()
-    assert (list(world.shard.classic.groups), list(group(world).members), world.committed()) == ([], ["a"], 1)
+def test_a_load_that_meets_offsets_before_their_group_makes_no_classic_group(host: Any) -> None:
+    host.commit(member_id="a", generation=host.come("a").epoch)
+    host.log.insert(0, host.log.pop())
+    host.reload()
+    assert (list(host.shard.classic.groups), list(group(host).members), host.committed()) == ([], ["a"], 1)

@@ -46,12 +46,12 @@ class GroupModel(RuleBasedStateMachine):
 
     @initialize(delay=st.sampled_from([0, 3000]))
     def begin(self, delay: int) -> None:
-        self.world = type(self).make_groups(initial_rebalance_delay_ms=delay)
+        self.host = type(self).make_groups(initial_rebalance_delay_ms=delay)
         self.generation = 0
         self.expected: dict[int, int] = {}
 
     def group(self) -> ClassicGroup | None:
-        found: ClassicGroup | None = self.world.shard.classic.groups.get("g")
+        found: ClassicGroup | None = self.host.shard.classic.groups.get("g")
         return found
 
     def supported_by_all(self) -> set[str] | None:
@@ -67,7 +67,7 @@ class GroupModel(RuleBasedStateMachine):
     @rule(target=members, protocols=PROTOCOLS)
     def appear(self, protocols: dict[str, bytes]) -> Any:
         supported = self.supported_by_all()
-        reply = self.world.join(protocols=protocols).reply
+        reply = self.host.join(protocols=protocols).reply
         if supported is not None and supported.isdisjoint(protocols):
             assert reply is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
             return multiple()
@@ -77,7 +77,7 @@ class GroupModel(RuleBasedStateMachine):
     @rule(target=members, instance=st.sampled_from(["one", "two"]), protocols=PROTOCOLS, skips=st.booleans())
     def appear_static(self, instance: str, protocols: dict[str, bytes], skips: bool) -> Any:
         supported = self.supported_by_all()
-        waiting = self.world.join(instance_id=instance, protocols=protocols, skips_assignment=skips)
+        waiting = self.host.join(instance_id=instance, protocols=protocols, skips_assignment=skips)
         if supported is not None and supported.isdisjoint(protocols):
             assert waiting.reply is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
             return multiple()
@@ -90,7 +90,7 @@ class GroupModel(RuleBasedStateMachine):
         group = self.group()
         member = group.members.get(member_id) if group else None
         instance_id = member.instance_id if member else None
-        self.world.join(member_id, protocols=protocols, instance_id=instance_id)
+        self.host.join(member_id, protocols=protocols, instance_id=instance_id)
 
     @rule(member_id=members, off=st.sampled_from([0, 0, 0, 1]))
     def sync(self, member_id: str, off: int) -> None:
@@ -98,7 +98,7 @@ class GroupModel(RuleBasedStateMachine):
         if group is None:
             return
         assignments = {each: each.encode() for each in group.members}
-        waiting = self.world.sync(member_id, group.generation - off, assignments=assignments)
+        waiting = self.host.sync(member_id, group.generation - off, assignments=assignments)
         if off and member_id in group.members:
             assert waiting.reply in (ErrorCode.ILLEGAL_GENERATION, ErrorCode.FENCED_INSTANCE_ID)
         if not waiting.open and getattr(waiting.reply, "error", None) is ErrorCode.NONE:
@@ -107,7 +107,7 @@ class GroupModel(RuleBasedStateMachine):
     @rule(member_id=members)
     def heartbeat(self, member_id: str) -> None:
         group = self.group()
-        code = self.world.heartbeat(member_id, group.generation if group else 1)
+        code = self.host.heartbeat(member_id, group.generation if group else 1)
         if group is None or member_id not in group.members:
             assert code is ErrorCode.UNKNOWN_MEMBER_ID
         elif isinstance(group.state, PreparingRebalance):
@@ -117,7 +117,7 @@ class GroupModel(RuleBasedStateMachine):
 
     @rule(member_id=members)
     def leave(self, member_id: str) -> None:
-        self.world.leave((member_id, None))
+        self.host.leave((member_id, None))
         group = self.group()
         assert group is None or member_id not in group.members
 
@@ -125,7 +125,7 @@ class GroupModel(RuleBasedStateMachine):
     def commit(self, member_id: str, partition: int, offset: int, off: int) -> None:
         group = self.group()
         generation = group.generation + off if group else 1
-        code = self.world.commit(
+        code = self.host.commit(
             partition=partition, offset=offset, member_id=member_id, generation=generation
         )
         if code is ErrorCode.NONE:
@@ -137,18 +137,18 @@ class GroupModel(RuleBasedStateMachine):
     @rule(partition=st.integers(0, 2), offset=st.integers(0, 99))
     def commit_from_outside(self, partition: int, offset: int) -> None:
         group = self.group()
-        code = self.world.commit(partition=partition, offset=offset)
+        code = self.host.commit(partition=partition, offset=offset)
         assert (code is ErrorCode.NONE) == (group is None or isinstance(group.state, Empty))
         if code is ErrorCode.NONE:
             self.expected[partition] = offset
 
     @rule(seconds=st.sampled_from([0.5, 3.0, 9.0, 20.0, 70.0]))
     def wait(self, seconds: float) -> None:
-        self.world.pass_time(seconds, step=1.0)
+        self.host.pass_time(seconds, step=1.0)
 
     @rule()
     def move_coordinator(self) -> None:
-        self.world.reload()
+        self.host.reload()
         self.generation = 0
 
     @precondition(lambda self: self.group() is not None)
@@ -157,7 +157,7 @@ class GroupModel(RuleBasedStateMachine):
         group = self.group()
         assert group is not None
         empty = isinstance(group.state, Empty) and not group.pending
-        reply = self.world.do(self.world.shard.delete, "g").reply
+        reply = self.host.do(self.host.shard.delete, "g").reply
         if empty:
             assert reply is True
             self.expected.clear()
@@ -170,7 +170,7 @@ class GroupModel(RuleBasedStateMachine):
     @invariant()
     def committed_offsets_are_found(self) -> None:
         for partition in range(3):
-            assert self.world.committed(partition=partition) == self.expected.get(partition, -1)
+            assert self.host.committed(partition=partition) == self.expected.get(partition, -1)
 
     @invariant()
     def the_group_makes_sense(self) -> None:
@@ -214,18 +214,18 @@ class GroupModel(RuleBasedStateMachine):
     def every_ticket_is_somebodys(self) -> None:
         group = self.group()
         held = {*group.joining.values(), *group.syncing.values()} if group else set()
-        assert set(self.world.tickets) == held
+        assert set(self.host.pending_replies) == held
 
     @invariant()
     def nobody_waits_without_an_end(self) -> None:
         group = self.group()
         if group is not None and (group.members or group.pending):
-            assert self.world.shard.classic.rebalancing.timers.earliest < float("inf")
+            assert self.host.shard.classic.rebalancing.timers.earliest < float("inf")
 
     @invariant()
     def another_coordinator_would_know_the_same(self) -> None:
-        other = self.world.replayed()
-        assert dict(other.offsets.of("g")) == dict(self.world.shard.offsets.of("g"))
+        other = self.host.replayed()
+        assert dict(other.offsets.of("g")) == dict(self.host.shard.offsets.of("g"))
         group, copy = self.group(), other.classic.groups.get("g")
         if group is not None and isinstance(group.state, Stable):
             assert copy is not None

@@ -29,8 +29,8 @@ def allocated_by(action: Callable[[], object]) -> int:
         tracemalloc.stop()
 
 
-def targets(world: Any) -> list[Any]:
-    group = world.shard.consumer.groups["g"]
+def targets(host: Any) -> list[Any]:
+    group = host.shard.consumer.groups["g"]
     assert group.target_epoch == group.epoch
     return [each for member_id in group.members for each in group.targets[member_id]]
 
@@ -53,19 +53,19 @@ def test_joining_and_leaving_cost_the_same_in_a_larger_group(groups: Any) -> Non
 
 
 def test_a_target_need_not_fit_into_one_batch(make_groups: Any) -> None:
-    world = make_groups(room=10_000, consumer={"assignors": ("range",)})
+    host = make_groups(room=10_000, consumer={"assignors": ("range",)})
     topics = {f"t{number}": 40 for number in range(50)}
-    world.set_topics(**topics)
+    host.set_topics(**topics)
     for number in range(40):
-        written = len(world.log)
-        reply = world.come(f"m{number}", tuple(topics))
-        assert size_of(world.log[written:]) <= world.room
+        written = len(host.log)
+        reply = host.come(f"m{number}", tuple(topics))
+        assert size_of(host.log[written:]) <= host.room
     assert (reply.epoch, reply.interval_ms) == (1, 500)
-    world.clock.advance(0.5)
-    for decision in filter(None, world.shard.tick(world.clock.now, world.clock.now_ms)):
-        assert size_of(decision.records) <= world.room
-        world.apply(decision)
-    reply = world.beat("m39", 1)
+    host.clock.advance(0.5)
+    for decision in filter(None, host.shard.tick(host.clock.now, host.clock.now_ms)):
+        assert size_of(decision.records) <= host.room
+        host.apply(decision)
+    reply = host.beat("m39", 1)
     assert (len(reply.assignment), reply.interval_ms) == (50, 5000)
 
 
@@ -114,33 +114,33 @@ LONG_SUBSCRIPTION = write_subscription(Subscription(1, tuple(f"t{number}" for nu
 """Parsing takes several times its bytes."""
 
 
-def join_with_long_subscription(world: Any) -> Any:
-    return world.join(protocols={"long": LONG_SUBSCRIPTION, "short": b""}, requires_member_id=False).reply
+def join_with_long_subscription(host: Any) -> Any:
+    return host.join(protocols={"long": LONG_SUBSCRIPTION, "short": b""}, requires_member_id=False).reply
 
 
 @pytest.mark.parametrize("kind", ["classic", "consumer"])
 def test_a_join_does_not_parse_subscriptions_that_cannot_be_stored(make_groups: Any, kind: str) -> None:
-    world = make_groups(room=10_000)
+    host = make_groups(room=10_000)
     if kind == "consumer":
-        world.come("new")
-    assert allocated_by(lambda: join_with_long_subscription(world)) < len(LONG_SUBSCRIPTION)
+        host.come("new")
+    assert allocated_by(lambda: join_with_long_subscription(host)) < len(LONG_SUBSCRIPTION)
 
 
 def test_an_upgrade_does_not_parse_subscriptions_that_cannot_be_stored(make_groups: Any) -> None:
-    world = make_groups(room=10_000)
-    join_with_long_subscription(world)
-    assert allocated_by(lambda: world.come("new")) < len(LONG_SUBSCRIPTION)
-    assert world.come("new") is ErrorCode.GROUP_MAX_SIZE_REACHED
+    host = make_groups(room=10_000)
+    join_with_long_subscription(host)
+    assert allocated_by(lambda: host.come("new")) < len(LONG_SUBSCRIPTION)
+    assert host.come("new") is ErrorCode.GROUP_MAX_SIZE_REACHED
 
 
 def test_a_downgrade_does_not_parse_subscriptions_that_cannot_be_stored(make_groups: Any) -> None:
-    world = make_groups(room=100_000)
-    world.come("new")
+    host = make_groups(room=100_000)
+    host.come("new")
     subscription = write_subscription(Subscription(1, ("t",), (("t", tuple(range(15_000))),)))
     for _ in range(2):
-        world.join(protocols={"range": subscription}, requires_member_id=False)
-    assert allocated_by(lambda: world.beat("new", -1)) < len(subscription)
-    assert len(world.shard.consumer.groups["g"].members) == 2
+        host.join(protocols={"range": subscription}, requires_member_id=False)
+    assert allocated_by(lambda: host.beat("new", -1)) < len(subscription)
+    assert len(host.shard.consumer.groups["g"].members) == 2
 
 
 @pytest.mark.parametrize("cause", ["leave", "timeout"])
@@ -203,26 +203,26 @@ def test_a_large_target_is_encoded_and_replayed_in_different_steps(groups: Any) 
 
 def test_a_member_that_leaves_after_any_step_gets_no_target(make_groups: Any) -> None:
     for steps in range(1, 12):
-        world = make_groups()
-        world.set_topics(t=3000)
-        world.come("a")
-        world.clock.advance(0.5)
-        for decision in filter(None, islice(world.shard.tick(world.clock.now, world.clock.now_ms), steps)):
-            world.apply(decision)
-        world.beat("a", -1)
-        world.pass_time(1)
-        assert not world.shard.consumer.groups["g"].targets
+        host = make_groups()
+        host.set_topics(t=3000)
+        host.come("a")
+        host.clock.advance(0.5)
+        for decision in filter(None, islice(host.shard.tick(host.clock.now, host.clock.now_ms), steps)):
+            host.apply(decision)
+        host.beat("a", -1)
+        host.pass_time(1)
+        assert not host.shard.consumer.groups["g"].targets
 
 
-def own_many_topics(world: Any) -> tuple[tuple[str, ...], int]:
+def own_many_topics(host: Any) -> tuple[tuple[str, ...], int]:
     """Let member a own many topics, and prepare the next epoch. Returns the topics and the member's epoch."""
     topics = tuple(f"t{number}" for number in range(2000))
-    world.set_topics(**dict.fromkeys(topics, 1))
-    world.come("a", topics)
-    world.pass_time(0.5)
-    epoch = world.beat("a", 1).epoch
-    world.come("b", ("other",))
-    world.pass_time(0.5)
+    host.set_topics(**dict.fromkeys(topics, 1))
+    host.come("a", topics)
+    host.pass_time(0.5)
+    epoch = host.beat("a", 1).epoch
+    host.come("b", ("other",))
+    host.pass_time(0.5)
     return topics, epoch
 
 

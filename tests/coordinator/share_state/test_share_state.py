@@ -275,7 +275,7 @@ def test_a_deleted_topic_loses_its_state():
 
 
 @pytest.mark.parametrize("updates", [0, 500])
-def test_a_shard_knows_the_oldest_record_that_awaits_a_letter(updates):
+def test_a_shard_knows_the_oldest_record_that_awaits_a_dead_letter(updates):
     coordinator = Coordinator(updates_per_snapshot=updates)
     for name in (A, B, C):
         coordinator.reset(name, 0)

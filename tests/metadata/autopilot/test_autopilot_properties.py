@@ -1,4 +1,4 @@
-"""Any cluster comes to rest, and no round lowers its safety. `World` checks the safety at each change."""
+"""Any cluster comes to rest, and no round lowers its safety. `AutopilotCluster` checks each change."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from metadata.controller.commands.autopilot_commands import SetDrain
 from metadata.image import IDLE_AUTOPILOT
 from metadata.records import MoveReason
 from tests.example_counts import scaled
-from tests.metadata.autopilot.world import GIB, World
+from tests.metadata.autopilot.cluster import GIB, AutopilotCluster
 
 racks = st.sampled_from([None, "a", "b", "c"])
 sizes = st.sampled_from([0, 0, 1000, GIB // 4, GIB, 5 * GIB])
@@ -30,73 +30,73 @@ events = st.tuples(
 
 
 @st.composite
-def worlds(draw: st.DrawFn) -> World:
-    world = World()
+def clusters(draw: st.DrawFn) -> AutopilotCluster:
+    cluster = AutopilotCluster()
     for rack in draw(st.lists(racks, min_size=1, max_size=5)):
-        add_broker(world, rack)
+        add_broker(cluster, rack)
     for number, (of_partitions, replicas, min_isr) in enumerate(
         draw(st.lists(topics, min_size=1, max_size=4))
     ):
         configs = {} if min_isr == "1" else {"min_insync_replicas": min_isr}
-        world.topic(f"t{number}", len(of_partitions), min(replicas, len(world.epochs)), **configs)
-        world.sizes[f"t{number}"] = dict(enumerate(of_partitions))
+        cluster.topic(f"t{number}", len(of_partitions), min(replicas, len(cluster.epochs)), **configs)
+        cluster.sizes[f"t{number}"] = dict(enumerate(of_partitions))
     if draw(st.booleans()):
-        world.capacities = {each: draw(st.sampled_from([4, 12, 40])) * GIB for each in range(1, 9)}
-    return world
+        cluster.capacities = {each: draw(st.sampled_from([4, 12, 40])) * GIB for each in range(1, 9)}
+    return cluster
 
 
-def add_broker(world: World, rack: str | None) -> None:
-    broker_id = len(world.epochs) + 1
-    world.start(broker_id, racks={broker_id: rack} if rack else None)
+def add_broker(cluster: AutopilotCluster, rack: str | None) -> None:
+    broker_id = len(cluster.epochs) + 1
+    cluster.start(broker_id, racks={broker_id: rack} if rack else None)
 
 
-def happen(world: World, kind: str, number: int, rack: str | None) -> None:
-    broker_id = number % len(world.epochs) + 1
+def happen(cluster: AutopilotCluster, kind: str, number: int, rack: str | None) -> None:
+    broker_id = number % len(cluster.epochs) + 1
     match kind:
         case "add":
-            add_broker(world, rack)
+            add_broker(cluster, rack)
         case "lose":
-            world.lose(broker_id)
+            cluster.lose(broker_id)
         case "fence":
-            world.fence(broker_id)
+            cluster.fence(broker_id)
         case "return":
-            world.lost.discard(broker_id)
-            world.heartbeat(broker_id)
+            cluster.lost.discard(broker_id)
+            cluster.heartbeat(broker_id)
         case "drain" | "undo":
             with contextlib.suppress(KafkaError):
-                world.ask(SetDrain(broker_id, kind == "drain"))
+                cluster.ask(SetDrain(broker_id, kind == "drain"))
         case "round":
-            world.steer()
+            cluster.steer()
         case "copy":
-            world.copy(broker_id)
+            cluster.copy(broker_id)
         case "failover":
-            world.take_over()
+            cluster.take_over()
 
 
 @settings(max_examples=scaled(100))
-@given(worlds(), st.lists(events, max_size=12))
-def test_any_history_comes_to_rest_and_harms_no_partition(world: World, history: list) -> None:
+@given(clusters(), st.lists(events, max_size=12))
+def test_any_history_comes_to_rest_and_harms_no_partition(cluster: AutopilotCluster, history: list) -> None:
     for event in history:
-        happen(world, *event)
-    world.rest()
-    assert not world.plan().acts
-    for broker_id in world.epochs:
-        happen(world, "return", broker_id - 1, None)
-    world.rest()
-    state = world.image.autopilot
+        happen(cluster, *event)
+    cluster.rest()
+    assert not cluster.plan().acts
+    for broker_id in cluster.epochs:
+        happen(cluster, "return", broker_id - 1, None)
+    cluster.rest()
+    state = cluster.image.autopilot
     assert (state.moves, state.lowered, state.rate) == ((), (), 0)
 
 
 @settings(max_examples=scaled(50))
-@given(worlds(), st.lists(racks, min_size=1, max_size=3))
-def test_balancing_never_crowds_a_rack(world: World, added: list) -> None:
+@given(clusters(), st.lists(racks, min_size=1, max_size=3))
+def test_balancing_never_crowds_a_rack(cluster: AutopilotCluster, added: list) -> None:
     for rack in added:
-        add_broker(world, rack)
+        add_broker(cluster, rack)
 
     def pairs(replicas: tuple[int, ...]) -> int:
-        by_rack = Counter(world.broker(each).rack or each for each in replicas)
+        by_rack = Counter(cluster.broker(each).rack or each for each in replicas)
         return sum(count * (count - 1) for count in by_rack.values())
 
-    for move in world.rest():
+    for move in cluster.rest():
         assert move.reason is MoveReason.GROW or pairs(move.target) <= pairs(move.before)
-    assert world.image.autopilot == IDLE_AUTOPILOT
+    assert cluster.image.autopilot == IDLE_AUTOPILOT

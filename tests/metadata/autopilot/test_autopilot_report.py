@@ -5,17 +5,17 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from metadata.autopilot.report import describe
-from tests.metadata.autopilot.world import GIB, World, finish
+from tests.metadata.autopilot.cluster import GIB, AutopilotCluster, finish
 
 
 def test_a_size_is_unknown_until_its_broker_reports() -> None:
-    world = World(1)
-    world.topic("orders", 1, size=GIB)
-    world.start(2, 3)
-    reported = world.status()
+    cluster = AutopilotCluster(1)
+    cluster.topic("orders", 1, size=GIB)
+    cluster.start(2, 3)
+    reported = cluster.status()
     assert [each.is_size_known for each in reported.nodes] == [True, True, True]
     assert [each.is_size_known for each in reported.planned] == [True]
 
-    silent = finish(describe(replace(world.situation(), sizes={}), {}, 1, {}))
+    silent = finish(describe(replace(cluster.situation(), sizes={}), {}, 1, {}))
     assert [each.is_size_known for each in silent.nodes] == [False, True, True]  # two have no replica
     assert [each.is_size_known for each in silent.planned] == [False]

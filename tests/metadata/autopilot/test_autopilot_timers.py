@@ -6,7 +6,7 @@ from uuid import UUID
 
 from metadata.autopilot.memory import AutopilotMemory
 from metadata.roster import ALIVE_WITHIN, Roster, RosterEntry
-from tests.metadata.autopilot.world import World
+from tests.metadata.autopilot.cluster import AutopilotCluster
 
 
 def roster(term_age: float, *, is_third_up: bool = False) -> Roster:
@@ -19,7 +19,7 @@ def roster(term_age: float, *, is_third_up: bool = False) -> Roster:
 
 
 def test_short_terms_add_up_to_a_lost_voter_and_a_steady_learner() -> None:
-    memory, settings = AutopilotMemory(), World(1).situation().settings
+    memory, settings = AutopilotMemory(), AutopilotCluster(1).situation().settings
     for began in range(0, 901, 3):
         memory.note_leadership(began, has_leader=True, is_active=True)
         assert not memory.standing(roster(0), settings, began).lost_controllers
@@ -31,9 +31,9 @@ def test_short_terms_add_up_to_a_lost_voter_and_a_steady_learner() -> None:
 
 
 def test_the_time_without_an_active_controller_does_not_count() -> None:
-    world, memory = World(1, 2), AutopilotMemory()
-    world.fence(2)
-    memory.observe(world.image, 0.0)
+    cluster, memory = AutopilotCluster(1, 2), AutopilotMemory()
+    cluster.fence(2)
+    memory.observe(cluster.image, 0.0)
     memory.note_leadership(100, has_leader=False, is_active=False)
     memory.note_leadership(2000, has_leader=False, is_active=False)
     memory.note_leadership(5000, has_leader=True, is_active=True)
@@ -41,10 +41,10 @@ def test_the_time_without_an_active_controller_does_not_count() -> None:
 
 
 def test_a_standby_begins_again_after_what_may_have_been_an_outage() -> None:
-    world, memory = World(1, 2, 3), AutopilotMemory()
+    cluster, memory = AutopilotCluster(1, 2, 3), AutopilotMemory()
     memory.note_leadership(0, has_leader=True, is_active=False)
-    world.fence(2, 3)
-    memory.observe(world.image, 0.0)
-    world.heartbeat(3)
-    memory.observe(world.image, 5000.0)
+    cluster.fence(2, 3)
+    memory.observe(cluster.image, 0.0)
+    cluster.heartbeat(3)
+    memory.observe(cluster.image, 5000.0)
     assert memory.down_for(2, 5010) == 10

@@ -16,39 +16,39 @@ from metadata.autopilot.votes import next_vote_change, quorum_size
 from metadata.controller.commands.autopilot_commands import SetDrain
 from metadata.roster import Roster, RosterEntry
 from tests.example_counts import scaled
-from tests.metadata.autopilot.world import GIB, World, finish
+from tests.metadata.autopilot.cluster import GIB, AutopilotCluster, finish
 
 
-def seat(world: World, voters: list[int]) -> None:
+def seat(cluster: AutopilotCluster, voters: list[int]) -> None:
     """Make `voters` the voters, and all other live nodes learners."""
 
     def entry(node_id: int) -> RosterEntry:
-        is_up = world.image.is_active(node_id)
+        is_up = cluster.image.is_active(node_id)
         return RosterEntry(node_id, UUID(int=node_id), "", 0, 0.0 if is_up else 1000.0, is_up)
 
-    learners = [each.broker_id for each in world.image.active_brokers() if each.broker_id not in voters]
-    world.roster = Roster(voters[0], tuple(map(entry, voters)), tuple(map(entry, learners)))
+    learners = [each.broker_id for each in cluster.image.active_brokers() if each.broker_id not in voters]
+    cluster.roster = Roster(voters[0], tuple(map(entry, voters)), tuple(map(entry, learners)))
 
 
-def settle(world: World, voters: list[int]) -> list[int]:
+def settle(cluster: AutopilotCluster, voters: list[int]) -> list[int]:
     """Change `voters` until the autopilot rests. Returns the promoted ids, and the demoted ids negated."""
     changes: list[int] = []
-    seat(world, voters)
-    while (change := world.plan().vote) is not None:
+    seat(cluster, voters)
+    while (change := cluster.plan().vote) is not None:
         assert len(changes) < 20
         changes.append(change.node_id if change.promotes else -change.node_id)
         (voters.append if change.promotes else voters.remove)(change.node_id)
-        assert 2 * sum(map(world.image.is_active, voters)) > len(voters)
-        seat(world, voters)
+        assert 2 * sum(map(cluster.image.is_active, voters)) > len(voters)
+        seat(cluster, voters)
     return changes
 
 
 @settings(max_examples=scaled(40))
 @given(st.lists(st.sampled_from("abc"), min_size=1, max_size=8), st.integers(1, 7))
 def test_any_quorum_ends_with_the_right_size_in_the_most_racks(racks: list[str], first: int) -> None:
-    world = World(*range(1, len(racks) + 1), racks=dict(enumerate(racks, 1)))
+    cluster = AutopilotCluster(*range(1, len(racks) + 1), racks=dict(enumerate(racks, 1)))
     voters = list(range(1, min(first, len(racks)) + 1))
-    settle(world, voters)
+    settle(cluster, voters)
     assert len(voters) == quorum_size(len(racks))
     assert len({racks[each - 1] for each in voters}) == min(len(voters), len(set(racks)))
 
@@ -57,68 +57,68 @@ def test_any_quorum_ends_with_the_right_size_in_the_most_racks(racks: list[str],
     ("nodes", "seats", "changes"), [(4, 3, [-3, 4]), (5, 5, [-3, -5]), (6, 5, [-3, 6]), (3, 3, [])]
 )
 def test_a_lost_voter_goes_before_its_successor_comes(nodes: int, seats: int, changes: list[int]) -> None:
-    world = World(*range(1, nodes + 1))
-    world.lose(3)
-    assert settle(world, list(range(1, seats + 1))) == changes
+    cluster = AutopilotCluster(*range(1, nodes + 1))
+    cluster.lose(3)
+    assert settle(cluster, list(range(1, seats + 1))) == changes
 
 
 @pytest.mark.parametrize("brokers", [(1, 2, 3, 4), (11,)], ids=["combined", "dedicated"])
 def test_two_voters_stay_two_if_the_successor_of_the_third_dies(brokers: tuple[int, ...]) -> None:
-    world = World(*brokers)
-    world.lose(*brokers[2:3])
-    world.fence(*brokers[3:])
-    world.roster = Roster(1, tuple(RosterEntry(each, UUID(int=each), "", 0) for each in (1, 2)))
-    assert next_vote_change(world.situation()) is None
+    cluster = AutopilotCluster(*brokers)
+    cluster.lose(*brokers[2:3])
+    cluster.fence(*brokers[3:])
+    cluster.roster = Roster(1, tuple(RosterEntry(each, UUID(int=each), "", 0) for each in (1, 2)))
+    assert next_vote_change(cluster.situation()) is None
 
 
 def test_a_drain_takes_three_voters_to_one() -> None:
-    world = World(1, 2, 3)
-    world.ask(SetDrain(3))
-    assert settle(world, [1, 2, 3]) == [-3, -2]
+    cluster = AutopilotCluster(1, 2, 3)
+    cluster.ask(SetDrain(3))
+    assert settle(cluster, [1, 2, 3]) == [-3, -2]
 
 
 @pytest.mark.parametrize("enabled", ["true", "false"])
 def test_a_drained_voter_goes_after_its_successor_has_come(enabled: str) -> None:
-    world = World(1, 2, 3, 4, autopilot_enable=enabled)
-    world.ask(SetDrain(1))
-    assert settle(world, [1, 2, 3]) == [4, -1]
+    cluster = AutopilotCluster(1, 2, 3, 4, autopilot_enable=enabled)
+    cluster.ask(SetDrain(1))
+    assert settle(cluster, [1, 2, 3]) == [4, -1]
 
 
 def test_a_drained_voter_stays_where_it_is_needed() -> None:
-    world = World(1, 2, 3)
-    world.fence(3)
-    world.ask(SetDrain(1))
-    assert settle(world, [1, 2, 3]) == []
-    assert [each.kind for each in world.plan().obstacles] == [ObstacleKind.NO_MAJORITY]
-    world.roster = replace(world.roster, is_dynamic=False)
-    assert [each.kind for each in world.plan().obstacles] == [ObstacleKind.FIXED_QUORUM]
+    cluster = AutopilotCluster(1, 2, 3)
+    cluster.fence(3)
+    cluster.ask(SetDrain(1))
+    assert settle(cluster, [1, 2, 3]) == []
+    assert [each.kind for each in cluster.plan().obstacles] == [ObstacleKind.NO_MAJORITY]
+    cluster.roster = replace(cluster.roster, is_dynamic=False)
+    assert [each.kind for each in cluster.plan().obstacles] == [ObstacleKind.FIXED_QUORUM]
 
 
 def test_a_learner_that_an_operator_has_removed_gets_no_vote() -> None:
-    world = World(1, 2, 3)
-    seat(world, [1])
-    second, third = world.roster.learners
-    world.roster = replace(world.roster, learners=(second, replace(third, was_removed=True)))
-    assert world.plan().vote is None
+    cluster = AutopilotCluster(1, 2, 3)
+    seat(cluster, [1])
+    second, third = cluster.roster.learners
+    cluster.roster = replace(cluster.roster, learners=(second, replace(third, was_removed=True)))
+    assert cluster.plan().vote is None
 
 
 def test_a_lost_voter_does_not_count_while_it_lingers_as_a_learner() -> None:
-    world = World(1, 2, 3, 4, 5)
-    world.fence(5)
-    seat(world, [1, 2, 3, 4, 5])
-    *voters, dead = world.roster.voters
-    world.roster = Roster(1, tuple(voters), (dead,))
-    situation = world.situation()
-    standing = AutopilotMemory().standing(world.roster, situation.settings, 0.0)
+    cluster = AutopilotCluster(1, 2, 3, 4, 5)
+    cluster.fence(5)
+    seat(cluster, [1, 2, 3, 4, 5])
+    *voters, dead = cluster.roster.voters
+    cluster.roster = Roster(1, tuple(voters), (dead,))
+    situation = cluster.situation()
+    standing = AutopilotMemory().standing(cluster.roster, situation.settings, 0.0)
     change = finish(decide(replace(situation, standing=standing)))[0].vote
     assert (change.node_id, change.promotes) == (4, False)
 
 
 def test_a_broker_is_lost_after_its_time_outside_an_outage() -> None:
-    world, memory = World(1, 2), AutopilotMemory()
-    world.fence(2)
-    memory.observe(world.image, 0.0)
-    situation = world.situation()
+    cluster, memory = AutopilotCluster(1, 2), AutopilotMemory()
+    cluster.fence(2)
+    memory.observe(cluster.image, 0.0)
+    situation = cluster.situation()
     survey = finish(decide(situation))[1]
 
     def at(now: float) -> tuple[frozenset[int], frozenset[int]]:
@@ -133,16 +133,16 @@ def test_a_broker_is_lost_after_its_time_outside_an_outage() -> None:
 
 
 def test_the_rate_doubles_while_a_move_gets_no_nearer() -> None:
-    world, memory = World(1), AutopilotMemory()
-    world.topic("t", 1, size=GIB)
-    world.start(2, 3)
-    world.steer()
+    cluster, memory = AutopilotCluster(1), AutopilotMemory()
+    cluster.topic("t", 1, size=GIB)
+    cluster.start(2, 3)
+    cluster.steer()
     hastes = []
     for number, copied in enumerate([0, 100, 100, 100, 200]):
-        sizes = {1: world.sizes, 2: {"t": {0: copied}}, 3: {}}
-        survey = finish(decide(replace(world.situation(), sizes=sizes)))[1]
+        sizes = {1: cluster.sizes, 2: {"t": {0: copied}}, 3: {}}
+        survey = finish(decide(replace(cluster.situation(), sizes=sizes)))[1]
         memory.note_survey(survey, number * PROGRESS_INTERVAL, has_outage=False)
         hastes.append(memory.haste)
-    world.copy()
-    memory.note_survey(finish(decide(world.situation()))[1], 1000.0, has_outage=False)
+    cluster.copy()
+    memory.note_survey(finish(decide(cluster.situation()))[1], 1000.0, has_outage=False)
     assert [*hastes, memory.haste] == [1, 1, 2, 4, 4, 1]

@@ -18,7 +18,7 @@ from metadata.records import (
     RegisterBrokerRecord,
 )
 from metadata.replay import replay
-from tests.metadata.autopilot.world import World
+from tests.metadata.autopilot.cluster import AutopilotCluster
 
 
 def broken(image: MetadataImage, *records: MetadataRecord) -> list[str]:
@@ -28,11 +28,11 @@ def broken(image: MetadataImage, *records: MetadataRecord) -> list[str]:
 @pytest.fixture
 def image() -> MetadataImage:
     """Two partitions on the brokers 1 to 4: 1 leads, 2 is in sync, 3 lags, and 4 is fenced."""
-    world = World(1, 2, 3, 4)
-    world.topic("t", 2, 4)
-    world.fence(4)
-    records = change(world.image, replicas=(1, 2, 3, 4), isr=(1, 2), leader=1)
-    return replay(world.image, records, world.image.next_offset)
+    cluster = AutopilotCluster(1, 2, 3, 4)
+    cluster.topic("t", 2, 4)
+    cluster.fence(4)
+    records = change(cluster.image, replicas=(1, 2, 3, 4), isr=(1, 2), leader=1)
+    return replay(cluster.image, records, cluster.image.next_offset)
 
 
 def change(image: MetadataImage, **fields: Any) -> list[MetadataRecord]:

@@ -113,11 +113,11 @@ def test_a_failover_loses_no_task_no_acceptance_and_no_dead_letter(tmp_path: Pat
                 wires[other], "dlq.a", [other, 5 - other], errors_deadletterqueue_group_enable="true"
             )
 
-            def letters() -> list[Any]:
+            def dead_letters() -> list[Any]:
                 assert {value for value, _ in settle(consumer, {})} <= {b"later"}
                 return Wire.records_of(wires[other].fetch_one("dlq.a", 0))
 
-            assert eventually(letters)[0].value == b"rejected"
+            assert eventually(dead_letters)[0].value == b"rejected"
 
 
 def await_retention(wire: Wire, broker: int, witness: str) -> None:
@@ -127,7 +127,9 @@ def await_retention(wire: Wire, broker: int, witness: str) -> None:
     eventually(lambda: wire.fetch_one(witness, 1, max_wait_ms=20).log_start_offset == 1)
 
 
-def test_a_follower_spares_a_dead_record_and_writes_its_letter_without_any_worker(tmp_path: Path) -> None:
+def test_a_follower_spares_a_dead_record_and_writes_its_dead_letter_without_any_worker(
+    tmp_path: Path,
+) -> None:
     settings = {
         "share.coordinator.state.topic.num.partitions": "3",
         "offsets.topic.num.partitions": "1",
@@ -157,8 +159,8 @@ def test_a_follower_spares_a_dead_record_and_writes_its_letter_without_any_worke
         await_retention(wires[2], 2, "after-the-key")
         cluster.processes[3].kill_now()
         create_topic(wires[2], "dlq.a", [2], errors_deadletterqueue_group_enable="true")
-        letters = eventually(lambda: Wire.records_of(wires[2].fetch_one("dlq.a", 0, max_wait_ms=100)))
-        assert letters[0].value == b"rejected"
+        dead_letters = eventually(lambda: Wire.records_of(wires[2].fetch_one("dlq.a", 0, max_wait_ms=100)))
+        assert dead_letters[0].value == b"rejected"
 
 
 def test_a_failed_directory_ends_a_waiting_fetch_and_loses_no_task(tmp_path: Path) -> None:

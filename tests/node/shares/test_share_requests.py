@@ -87,7 +87,7 @@ def waiting(member: Member, **fields: Any) -> int:
     return number
 
 
-def letters_in(admin: Wire, topic: str, count: int) -> list[Any]:
+def dead_letters_in(admin: Wire, topic: str, count: int) -> list[Any]:
     def read() -> list[Any] | None:
         found = admin.read(topic, max_wait_ms=100)
         return found if len(found) >= count else None
@@ -349,9 +349,9 @@ def test_a_dead_letter_waits_for_its_topic_and_outlasts_retention(
     eventually(lambda: admin.fetch_one(witness.topic, 1, max_wait_ms=20).log_start_offset == 1)
     assert (queue.stored()[0], len(warnings())) == (0, 1)
     create_topic(admin, "dlq.late", **ENABLED)
-    (letter,) = letters_in(admin, "dlq.late", 1)
-    assert (letter.key, letter.value) == (b"key", b"bad")
-    assert letter.headers == [
+    (dead_letter,) = dead_letters_in(admin, "dlq.late", 1)
+    assert (dead_letter.key, dead_letter.value) == (b"key", b"bad")
+    assert dead_letter.headers == [
         ("trace", b"7"),
         ("__dlq.errors.topic", queue.topic.encode()),
         ("__dlq.errors.partition", b"0"),
@@ -363,7 +363,7 @@ def test_a_dead_letter_waits_for_its_topic_and_outlasts_retention(
     eventually(lambda: queue.stored() == (2, 0))
 
 
-def test_20771_a_letter_that_is_too_large_holds_back_no_other(connect: Connect) -> None:
+def test_20771_a_dead_letter_that_is_too_large_holds_back_no_other(connect: Connect) -> None:
     keys = {
         "errors_deadletterqueue_topic_name": "dlq.small",
         "errors_deadletterqueue_copy_record_enable": "true",
@@ -375,13 +375,13 @@ def test_20771_a_letter_that_is_too_large_holds_back_no_other(connect: Connect) 
     member = Member(connect(), queue)
     member.acquire()
     assert member.acknowledge((0, 2, REJECT)) is ErrorCode.NONE
-    assert [len(each.value) for each in letters_in(admin, "dlq.small", 2)] == [5, 100_000]
+    assert [len(each.value) for each in dead_letters_in(admin, "dlq.small", 2)] == [5, 100_000]
     eventually(lambda: queue.stored() == (0, 1))
     configure(admin, "dlq.small", TOPIC, max_message_bytes="10000")
-    assert letters_in(admin, "dlq.small", 3)[2].value == bytes(2000)
+    assert dead_letters_in(admin, "dlq.small", 3)[2].value == bytes(2000)
 
 
-def test_a_task_that_kills_its_workers_and_a_deleted_record_get_letters(connect: Connect) -> None:
+def test_a_task_that_kills_its_workers_and_a_deleted_record_get_dead_letters(connect: Connect) -> None:
     keys = {"errors_deadletterqueue_topic_name": "dlq.poison", "share_delivery_count_limit": "2"}
     queue = Queue(admin := connect(), **keys).start_at(0)
     create_topic(admin, "dlq.poison", **ENABLED)
@@ -390,14 +390,17 @@ def test_a_task_that_kills_its_workers_and_a_deleted_record_get_letters(connect:
         member = Member(connect(), queue)
         assert member.acquire() == [expected]
         member.wire.close()
-    (letter,) = letters_in(admin, "dlq.poison", 1)
-    assert (letter.value, letter.headers[-1][1]) == (None, b"Offset delivery count exceeded the threshold.")
+    (dead_letter,) = dead_letters_in(admin, "dlq.poison", 1)
+    assert (dead_letter.value, dead_letter.headers[-1][1]) == (
+        None,
+        b"Offset delivery count exceeded the threshold.",
+    )
     member = Member(connect(), queue)
     assert member.acquire() == [(1, 1, 2)]
     topics = [{"name": queue.topic, "partitions": [{"offset": 2}]}]
     admin.call(ApiKey.DELETE_RECORDS, 2, topics=topics, timeout_ms=30_000)
     assert member.acknowledge((1, 1, REJECT)) is ErrorCode.NONE
-    assert letters_in(admin, "dlq.poison", 2)[1].headers[-1] == ("__dlq.errors.record.missing", b"true")
+    assert dead_letters_in(admin, "dlq.poison", 2)[1].headers[-1] == ("__dlq.errors.record.missing", b"true")
 
 
 def test_a_throttled_fetch_acquires_nothing_and_its_acknowledgements_count(
@@ -441,7 +444,9 @@ def test_a_topic_that_is_made_again_shares_nothing_with_the_old_one(connect: Con
     assert Member(connect(), queue).acquire() == [(0, 1, 1)]
 
 
-def with_waiting_letter(connect: Connect, log: Path, topic: str) -> tuple[Queue, Callable[[str], object]]:
+def with_waiting_dead_letter(
+    connect: Connect, log: Path, topic: str
+) -> tuple[Queue, Callable[[str], object]]:
     """A queue whose only record is rejected, and a function that waits for a reason in the node's log."""
     queue = Queue(connect(), errors_deadletterqueue_topic_name=topic).start_at(0)
     queue.send(b"bad")
@@ -457,8 +462,10 @@ def with_waiting_letter(connect: Connect, log: Path, topic: str) -> tuple[Queue,
     return queue, lambda reason: eventually(lambda: is_logged(reason))
 
 
-def test_a_letter_waits_through_each_mistake_of_its_topic(connect: Connect, node: tuple[Any, Path]) -> None:
-    queue, await_reason = with_waiting_letter(connect, node[1], "misnamed")
+def test_a_dead_letter_waits_through_each_mistake_of_its_topic(
+    connect: Connect, node: tuple[Any, Path]
+) -> None:
+    queue, await_reason = with_waiting_dead_letter(connect, node[1], "misnamed")
     await_reason("the name must start with dlq.")
     create_topic(queue.admin, "dlq.closed")
     configure(queue.admin, queue.group, errors_deadletterqueue_topic_name="dlq.closed")
@@ -470,11 +477,13 @@ def test_a_letter_waits_through_each_mistake_of_its_topic(connect: Connect, node
         eventually(lambda: queue.stored() == (1, 0))
     finally:
         configure(queue.admin, "", BROKER, errors_deadletterqueue_auto_create_topics_enable="false")
-    assert letters_in(queue.admin, "dlq.closed", 1)[0].headers[0][1] == queue.topic.encode()
+    assert dead_letters_in(queue.admin, "dlq.closed", 1)[0].headers[0][1] == queue.topic.encode()
 
 
-def test_only_the_groups_own_key_drops_a_waiting_letter(connect: Connect, node: tuple[Any, Path]) -> None:
-    queue, await_reason = with_waiting_letter(connect, node[1], "dlq.never")
+def test_only_the_groups_own_key_drops_a_waiting_dead_letter(
+    connect: Connect, node: tuple[Any, Path]
+) -> None:
+    queue, await_reason = with_waiting_dead_letter(connect, node[1], "dlq.never")
     await_reason("create dlq.never")
     set_share_version(queue.admin, 1)
     try:

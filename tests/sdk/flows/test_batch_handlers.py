@@ -31,8 +31,8 @@ async def test_only_the_failing_records_become_dead_letters(k, orders, name) -> 
     async with orders.read(group=name, retries=1, backoff=0, dead_letter=f"{name}.failed") as records:
         await records.handle_batches(insert, until_end=True)
     assert inserted == [0, 1, 3, 4, 6, 7, 8, 10, 11]
-    letters = await stored(k.topic(f"{name}.failed"))
-    assert [each.header("kraft.failure.offset") for each in letters] == [b"2", b"5", b"9"]
+    dead_letters = await stored(k.topic(f"{name}.failed"))
+    assert [each.header("kraft.failure.offset") for each in dead_letters] == [b"2", b"5", b"9"]
 
 
 async def test_without_dead_letters_the_failed_batch_stays_uncommitted(orders, name) -> None:
@@ -57,5 +57,5 @@ async def test_a_record_of_the_wrong_type_leaves_its_neighbours_their_retries(k,
     async with orders.read(group=name, retries=1, backoff=0, dead_letter=f"{name}.failed") as records:
         await records.handle_batches(insert, until_end=True)
     assert calls == [[1], [1], [2, 3], [2, 3]]
-    letters = await stored(k.topic(f"{name}.failed"))
-    assert [(each.value, each.header("kraft.failure.attempts")) for each in letters] == [(b"bad", b"1")]
+    dead_letters = await stored(k.topic(f"{name}.failed"))
+    assert [(each.value, each.header("kraft.failure.attempts")) for each in dead_letters] == [(b"bad", b"1")]

@@ -78,8 +78,8 @@ async def test_dead_letters_carry_the_reason(k, orders, name) -> None:
         await records.handle(handler, until_end=True)
     raised, died, undecodable = await stored(k.topic(f"{name}.failed"))
 
-    def reason(letter, *names: str) -> list[str]:
-        return [letter.header(f"kraft.failure.{each}").decode() for each in names]
+    def reason(dead_letter, *names: str) -> list[str]:
+        return [dead_letter.header(f"kraft.failure.{each}").decode() for each in names]
 
     assert (raised.key, raised.header("trace"), undecodable.value) == (b"a", b"t", b"not a number")
     assert reason(raised, "error", "attempts", "group") == ["LookupError", "3", name]
@@ -95,8 +95,8 @@ async def test_a_dead_letter_is_replayed_once(k, orders, name) -> None:
     await orders.send(0, key="a", headers={"trace": "t"})
     async with orders.read(group=name, dead_letter=failed.name) as records:
         await records.handle(lambda record: 1 / record.value, until_end=True)
-    async with failed.read() as letters:
-        await anext(letters)  # waits for the marker, which follows the commit
+    async with failed.read() as dead_letters:
+        await anext(dead_letters)  # waits for the marker, which follows the commit
     assert [await failed.replay(), await failed.replay()] == [1, 0]
     found = [(each.key, each.value, list(each.headers)) for each in await stored(orders)]
     assert found == [("a", 0, [("trace", b"t")])] * 2

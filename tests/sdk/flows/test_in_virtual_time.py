@@ -40,8 +40,8 @@ async def test_a_hanging_handler_is_cancelled_retried_and_set_aside(sim: Simulat
         async with orders.read(group="g", retries=2, backoff=0.5, dead_letter="failed") as records:
             await records.handle(hang, timeout=1, until_end=True)
         assert [each - starts[0] for each in starts] == pytest.approx([0, 1.5, 3.5], abs=0.02)
-        async with k.topic("failed").read() as letters:
-            assert (await anext(letters)).header("kraft.failure.error") == b"HandlerTimeoutError"
+        async with k.topic("failed").read() as dead_letters:
+            assert (await anext(dead_letters)).header("kraft.failure.error") == b"HandlerTimeoutError"
         async with orders.read() as records:
             with pytest.raises(kraft.HandlerTimeoutError, match="raise timeout="):
                 await records.handle(hang, timeout=1)

@@ -30,11 +30,11 @@ def test_a_retry_holds_back_its_key_and_the_offset() -> None:
     queues = queued("aab")
     a, b = started(queues)
     queues.retry(a, at=5)
-    assert queues.finish(b, "letter") == (0, [])
+    assert queues.finish(b, "dead letter") == (0, [])
     assert started(queues, 4.9) == []
     assert started(queues, 5) == [a]
     assert queues.finish(a) == (1, [])
-    assert queues.finish(queues.start(5)) == (3, ["letter"])
+    assert queues.finish(queues.start(5)) == (3, ["dead letter"])
 
 
 def test_winding_down_fills_the_gaps_and_starts_nothing_newer() -> None:
@@ -66,7 +66,7 @@ def test_a_full_partition_leaves_the_others_their_share_and_dead_letters_count()
     assert not queues.full
     queues.add(KeyedJob("c", SECOND, 0, b"c", 1))
     a, b, _ = started(queues)
-    queues.finish(b, "letter")
+    queues.finish(b, "dead letter")
     assert queues.full == {FIRST}
     queues.finish(a)
     assert not queues.full
@@ -75,7 +75,7 @@ def test_a_full_partition_leaves_the_others_their_share_and_dead_letters_count()
 def test_in_any_order_of_events_keys_stay_ordered_and_offsets_pass_only_finished_records() -> None:
     for chance in map(random.Random, range(100)):
         keys = "".join(chance.choices("abc", k=20))
-        queues, running, unfinished, letters = queued(keys), [], set(range(20)), []
+        queues, running, unfinished, dead_letters = queued(keys), [], set(range(20)), []
         while unfinished:
             running += started(queues)
             job = running.pop(chance.randrange(len(running)))
@@ -85,9 +85,9 @@ def test_in_any_order_of_events_keys_stay_ordered_and_offsets_pass_only_finished
                 continue
             unfinished.remove(job.offset)
             offset, passed = queues.finish(job, None if job.offset % 3 else job.offset)
-            letters += passed
+            dead_letters += passed
             assert offset == min(unfinished, default=20)
-            assert letters == list(range(0, offset, 3))
+            assert dead_letters == list(range(0, offset, 3))
 
 
 def test_partitions_take_turns() -> None:

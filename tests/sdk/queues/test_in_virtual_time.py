@@ -324,6 +324,6 @@ async def test_every_task_is_done_or_set_aside_under_faults(sim: Simulation) -> 
             await jobs.send(number, key=number)
             await sim.elapse(0.2)
         await sim.settle()
-        letters = await sim.values(k.topic("dlq.q", value=int))
-    assert 13 in letters
-    assert done.keys() | set(letters) == set(range(40))
+        dead_letters = await sim.values(k.topic("dlq.q", value=int))
+    assert 13 in dead_letters
+    assert done.keys() | set(dead_letters) == set(range(40))

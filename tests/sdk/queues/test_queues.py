@@ -14,9 +14,9 @@ from tests.sdk.servers.apache import FORBIDDEN, PASSWORD, USER
 from tests.sdk.telemetry.recorded import Recorded
 
 
-async def letters_of(k: kraft.Client, topic: str, count: int) -> list[kraft.Record]:
-    async with k.topic(topic).read() as letters:
-        return [await anext(letters) for _ in range(count)]
+async def dead_letters_of(k: kraft.Client, topic: str, count: int) -> list[kraft.Record]:
+    async with k.topic(topic).read() as dead_letters:
+        return [await anext(dead_letters) for _ in range(count)]
 
 
 async def test_tasks_that_were_sent_before_the_first_worker_are_done_once(k: kraft.Client, name: str) -> None:
@@ -69,13 +69,13 @@ async def test_failing_rejected_and_unreadable_tasks_become_dead_letters(
     async with jobs.queue(name, attempts=3, backoff=0.01) as queue:
         await queue.handle(work, until_end=True)
     assert sorted(attempts) == [(0, 1), (0, 2), (0, 3), (1, 1), (2, 1)]
-    letters = await letters_of(k, f"dlq.{name}", 3)
-    assert {each.value for each in letters} == {jobs.encode_value(0), jobs.encode_value(1), b"no number"}
+    dead_letters = await dead_letters_of(k, f"dlq.{name}", 3)
+    assert {each.value for each in dead_letters} == {jobs.encode_value(0), jobs.encode_value(1), b"no number"}
     assert f"<Task {name}-0 at offset 3> does not fit its type, and goes to dlq.{name}" in caplog.text
     assert f"attempt 1 of 3 for <Task {name}-0 at offset 0> failed: ZeroDivisionError" in caplog.text
     assert await k.topic(queue.dead_letter).replay() == 3
-    replayed = (await letters_of(k, name, 7))[4:]
-    assert {each.value for each in replayed} == {each.value for each in letters}
+    replayed = (await dead_letters_of(k, name, 7))[4:]
+    assert {each.value for each in replayed} == {each.value for each in dead_letters}
     assert not any(each.headers for each in replayed)
 
 

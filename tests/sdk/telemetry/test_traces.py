@@ -62,8 +62,8 @@ async def test_a_trace_passes_a_delay_retries_a_dead_letter_and_a_replay(k, orde
         await anext(records)
     async with orders.read(group=name, retries=1, backoff=0, dead_letter=failed.name) as records:
         await records.handle(lambda record: 1 / record.value, until_end=True)
-    async with failed.read() as letters:
-        await anext(letters)
+    async with failed.read() as dead_letters:
+        await anext(dead_letters)
     await failed.replay()
     async with orders.read() as records:
         await anext(records)
@@ -81,8 +81,8 @@ async def test_a_trace_passes_a_delay_retries_a_dead_letter_and_a_replay(k, orde
         StatusCode.ERROR,
         StatusCode.UNSET,
     )
-    (letter,) = recorded.spans(f"create {failed.name}")
-    assert letter.parent.span_id == failures[1].context.span_id
+    (dead_letter,) = recorded.spans(f"create {failed.name}")
+    assert dead_letter.parent.span_id == failures[1].context.span_id
 
 
 @pytest.mark.parametrize("way", ["bare", "block", "handle"])

@@ -56,9 +56,9 @@ class Sponsored:
 
     def __init__(self, node: GuardedNode) -> None:
         self.node, self.queue = node, Queue(node.admin).start_at(0)
-        self.letters = f"dlq.{self.queue.topic}"
+        self.dead_letter_topic = f"dlq.{self.queue.topic}"
         self.user, wire = node.user(("ALTER_CONFIGS", "GROUP", self.queue.group))
-        configure(wire, self.queue.group, errors_deadletterqueue_topic_name=self.letters)
+        configure(wire, self.queue.group, errors_deadletterqueue_topic_name=self.dead_letter_topic)
 
     def grant(self, operation: str, topic: str) -> None:
         create_acls(self.node.admin, rule(self.user, operation, "TOPIC", topic))
@@ -77,16 +77,16 @@ class Sponsored:
 
         eventually(is_logged)
 
-    def await_letter(self) -> dict[str, bytes | None]:
+    def await_dead_letter(self) -> dict[str, bytes | None]:
         eventually(lambda: self.queue.stored() == (1, 0))
-        (letter,) = self.node.admin.read(self.letters, max_wait_ms=100)
-        return dict(letter.headers)
+        (dead_letter,) = self.node.admin.read(self.dead_letter_topic, max_wait_ms=100)
+        return dict(dead_letter.headers)
 
 
 @pytest.mark.parametrize("missing", ["READ", "WRITE", "CREATE"])
-def test_a_letter_waits_for_each_right_of_its_sponsor(node: GuardedNode, missing: str) -> None:
+def test_a_dead_letter_waits_for_each_right_of_its_sponsor(node: GuardedNode, missing: str) -> None:
     scene = Sponsored(node)
-    rights = {"READ": scene.queue.topic, "WRITE": scene.letters, "CREATE": scene.letters}
+    rights = {"READ": scene.queue.topic, "WRITE": scene.dead_letter_topic, "CREATE": scene.dead_letter_topic}
     for operation in rights.keys() - {missing}:
         scene.grant(operation, rights[operation])
     configure(node.admin, "", BROKER, errors_deadletterqueue_auto_create_topics_enable="true")
@@ -94,30 +94,32 @@ def test_a_letter_waits_for_each_right_of_its_sponsor(node: GuardedNode, missing
         scene.reject()
         scene.await_reason(f"User:{scene.user} has set up the dead letters, and needs {missing} on")
         scene.grant(missing, rights[missing])
-        assert scene.await_letter()["__dlq.errors.offset"] == b"0"
+        assert scene.await_dead_letter()["__dlq.errors.offset"] == b"0"
     finally:
         configure(node.admin, "", BROKER, errors_deadletterqueue_auto_create_topics_enable="false")
 
 
-def test_whoever_sets_a_key_of_the_letters_becomes_their_sponsor(node: GuardedNode) -> None:
+def test_whoever_sets_a_key_of_the_dead_letters_becomes_their_sponsor(node: GuardedNode) -> None:
     scene = Sponsored(node)
-    create_topic(node.admin, scene.letters, **ENABLED)
+    create_topic(node.admin, scene.dead_letter_topic, **ENABLED)
     configure(node.admin, scene.queue.group, share_delivery_count_limit="3")
     scene.reject()
     scene.await_reason("needs READ")
-    configure(node.admin, scene.queue.group, errors_deadletterqueue_topic_name=scene.letters)
-    scene.await_letter()
+    configure(node.admin, scene.queue.group, errors_deadletterqueue_topic_name=scene.dead_letter_topic)
+    scene.await_dead_letter()
 
 
 @pytest.mark.parametrize("may_hold", [False, True])
-def test_a_letter_holds_retention_only_by_the_right_to_change_it(node: GuardedNode, may_hold: bool) -> None:
+def test_a_dead_letter_holds_retention_only_by_the_right_to_change_it(
+    node: GuardedNode, may_hold: bool
+) -> None:
     scene, admin = Sponsored(node), node.admin
     scene.grant("READ", scene.queue.topic)
-    scene.grant("WRITE", scene.letters)
+    scene.grant("WRITE", scene.dead_letter_topic)
     if may_hold:
         scene.grant("ALTER_CONFIGS", scene.queue.topic)
     scene.reject()
-    scene.await_reason(f"create {scene.letters}")
+    scene.await_reason(f"create {scene.dead_letter_topic}")
 
     def start_of(topic: str) -> int:
         return int(admin.fetch_one(topic, 1, max_wait_ms=20).log_start_offset)
@@ -128,8 +130,8 @@ def test_a_letter_holds_retention_only_by_the_right_to_change_it(node: GuardedNo
     configure(admin, witness.topic, TOPIC, retention_ms="1")
     eventually(lambda: start_of(witness.topic) == 1)
     assert start_of(scene.queue.topic) == (0 if may_hold else 1)
-    create_topic(admin, scene.letters, **ENABLED)
-    assert ("__dlq.errors.record.missing" in scene.await_letter()) is not may_hold
+    create_topic(admin, scene.dead_letter_topic, **ENABLED)
+    assert ("__dlq.errors.record.missing" in scene.await_dead_letter()) is not may_hold
 
 
 def test_a_delayed_record_needs_the_right_to_write_its_topic(node: GuardedNode) -> None:
@@ -168,33 +170,38 @@ async def test_a_denied_delay_names_the_topic_that_it_serves(node: GuardedNode) 
         assert not any(topic in each for each in (await explain_access(target, asked)).doubts)
 
 
-def worker_of(node: GuardedNode, queue: Queue, letters: str) -> str:
+def worker_of(node: GuardedNode, queue: Queue, dead_letter_topic: str) -> str:
     """A user with the rights that each worker needs to set a dead letter topic."""
     of_group = [(each, "GROUP", queue.group) for each in ("READ", "ALTER_CONFIGS")]
-    return node.user(*of_group, ("READ", "TOPIC", queue.topic), ("WRITE", "TOPIC", letters))[0]
+    return node.user(*of_group, ("READ", "TOPIC", queue.topic), ("WRITE", "TOPIC", dead_letter_topic))[0]
 
 
 def test_a_worker_sets_the_dead_letter_topic_that_it_may_create(node: GuardedNode) -> None:
     queue = Queue(node.admin)
-    user = worker_of(node, queue, letters := f"dlq.{queue.topic}")
-    create_acls(node.admin, rule(user, "CREATE", "TOPIC", letters))
+    user = worker_of(node, queue, dead_letter_topic := f"dlq.{queue.topic}")
+    create_acls(node.admin, rule(user, "CREATE", "TOPIC", dead_letter_topic))
     create_acls(node.admin, rule(user, "DESCRIBE_CONFIGS", "TOPIC", queue.topic))
-    with operator(node, user) as k, k.topic(queue.topic).queue(queue.group, dead_letter=letters) as worker:
-        assert worker.dead_letter == letters
+    with (
+        operator(node, user) as k,
+        k.topic(queue.topic).queue(queue.group, dead_letter=dead_letter_topic) as worker,
+    ):
+        assert worker.dead_letter == dead_letter_topic
 
 
 def test_a_worker_names_each_right_that_it_lacks_on_a_dead_letter_topic(node: GuardedNode) -> None:
     queue = Queue(node.admin)
-    create_topic(node.admin, letters := f"dlq.{queue.topic}")
-    user = worker_of(node, queue, letters)
+    create_topic(node.admin, dead_letter_topic := f"dlq.{queue.topic}")
+    user = worker_of(node, queue, dead_letter_topic)
     with operator(node, user) as k:
         jobs = k.topic(queue.topic)
         for right in ("DESCRIBE_CONFIGS", "ALTER_CONFIGS"):
-            with pytest.raises(kraft.SecurityError, match=f"'{letters}'.* for {right} on that topic"):
-                jobs.queue(queue.group, dead_letter=letters).open()
-            create_acls(node.admin, rule(user, right, "TOPIC", letters))
-        with jobs.queue(queue.group, dead_letter=letters) as worker:
-            assert worker.dead_letter == letters
+            with pytest.raises(
+                kraft.SecurityError, match=f"'{dead_letter_topic}'.* for {right} on that topic"
+            ):
+                jobs.queue(queue.group, dead_letter=dead_letter_topic).open()
+            create_acls(node.admin, rule(user, right, "TOPIC", dead_letter_topic))
+        with jobs.queue(queue.group, dead_letter=dead_letter_topic) as worker:
+            assert worker.dead_letter == dead_letter_topic
 
 
 def origin(topic: str, prefix: str = "kraft.failure.") -> list[tuple[str, bytes]]:
@@ -217,23 +224,23 @@ def test_the_headers_of_a_task_do_not_steer_its_replay(node: GuardedNode) -> Non
 @pytest.mark.parametrize(
     ("pattern", "prefix"), [("{}.failed", "kraft.failure."), ("dlq.{}", "__dlq.errors.")]
 )
-def test_a_made_up_letter_does_not_steer_a_replay(node: GuardedNode, pattern: str, prefix: str) -> None:
+def test_a_made_up_dead_letter_does_not_steer_a_replay(node: GuardedNode, pattern: str, prefix: str) -> None:
     own, foreign = Queue(node.admin).start_at(0), Queue(node.admin)
     with operator(node) as k:
-        letters = k.topic(pattern.format(own.topic))
-        letters.create(partitions=1)
-        letters.send(b"made up", headers=origin(foreign.topic, prefix))
-        letters.send(b"failed", headers=origin(own.topic, prefix))
+        dead_letter_topic = k.topic(pattern.format(own.topic))
+        dead_letter_topic.create(partitions=1)
+        dead_letter_topic.send(b"made up", headers=origin(foreign.topic, prefix))
+        dead_letter_topic.send(b"failed", headers=origin(own.topic, prefix))
         with pytest.raises(kraft.UsageError, match=f"names the origin '{foreign.topic}'.*origins="):
-            letters.replay()
-        assert letters.replay(origins=[own.topic]) == 1
+            dead_letter_topic.replay()
+        assert dead_letter_topic.replay(origins=[own.topic]) == 1
         assert (k.topic(own.topic).values(), k.topic(foreign.topic).values()) == ([b"failed"], [])
 
 
-def test_letters_return_to_the_topic_after_which_their_topic_is_named(node: GuardedNode) -> None:
+def test_dead_letters_return_to_the_topic_after_which_their_topic_is_named(node: GuardedNode) -> None:
     with operator(node) as k:
-        orders, letters = k.topic("eu.orders"), k.topic("eu.orders.failed")
+        orders, dead_letter_topic = k.topic("eu.orders"), k.topic("eu.orders.failed")
         orders.create(partitions=1)
-        letters.create(partitions=1)
-        letters.send(b"failed", headers=origin(orders.name))
-        assert (letters.replay(), orders.values()) == (1, [b"failed"])
+        dead_letter_topic.create(partitions=1)
+        dead_letter_topic.send(b"failed", headers=origin(orders.name))
+        assert (dead_letter_topic.replay(), orders.values()) == (1, [b"failed"])

@@ -237,7 +237,7 @@ async def test_slow_strangers_give_way_and_members_stay(
     start: Any, logged: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(logins, "MAX_STRANGERS", 2)
-    monkeypatch.setattr(logins, "PATIENCE", 20.0)
+    monkeypatch.setattr(logins, "CONTENDED_TIMEOUT", 20.0)
     node = await start()
     member, strangers = await node.logged_in("PLAIN", "ann", "a"), []
     for _ in range(2):
@@ -246,7 +246,7 @@ async def test_slow_strangers_give_way_and_members_stay(
     waiting = asyncio.create_task(node.logged_in("PLAIN", "bob", "b"))
     assert await (await node.connect("OPEN")).is_served()
     assert logged(FAILED) == []
-    node.clock.ahead += logins.PATIENCE
+    node.clock.ahead += logins.CONTENDED_TIMEOUT
     assert await (await waiting).is_served()
     assert await strangers[0].rest() == b""
     assert [each["reason"] for each in logged(FAILED)] == ["the login is too slow while other clients wait"]
@@ -259,7 +259,7 @@ async def test_the_time_that_the_broker_takes_does_not_count_against_a_login(
     start: Any, logged: Any, monkeypatch: pytest.MonkeyPatch, is_stalling: bool
 ) -> None:
     monkeypatch.setattr(logins, "MAX_STRANGERS", 2)
-    monkeypatch.setattr(logins, "PATIENCE", 20.0)
+    monkeypatch.setattr(logins, "CONTENDED_TIMEOUT", 20.0)
     node, steps = await start(), asyncio.Queue[Any]()
     first = await node.connect()
     for _ in range(login.STEPS_OF_LOGIN * is_stalling):
@@ -270,7 +270,7 @@ async def test_the_time_that_the_broker_takes_does_not_count_against_a_login(
         step = await steps.get()
     silent = await node.connect()
     await silent.handshake("PLAIN")
-    node.clock.ahead += logins.PATIENCE
+    node.clock.ahead += logins.CONTENDED_TIMEOUT
     assert await (await node.logged_in("PLAIN", "bob", "b")).is_served()
     step()
     await asyncio.gather(shaking, return_exceptions=True)

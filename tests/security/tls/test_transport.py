@@ -230,7 +230,7 @@ async def test_slow_handshakes_give_way(
     tmp_path: Path, new_loop: Any, log: Log, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tls_handshakes, "MAX_PENDING", 3)
-    monkeypatch.setattr(tls_handshakes, "PATIENCE", 0.05)
+    monkeypatch.setattr(tls_handshakes, "CONTENDED_TIMEOUT", 0.05)
     async with serving(tmp_path, echo) as (listeners, port), contextlib.AsyncExitStack() as stack:
         for _ in range(3):
             (await stack.enter_async_context(connected(port, None)))[1].write(HALF_A_HELLO)

@@ -22,9 +22,9 @@ from kraft.admin.console.routes.sampled import (
 )
 from kraft.admin.operations.queues.dead_letters import (
     LetterReplay,
-    apply_letter_replay,
+    apply_dead_letter_replay,
     dead_letter_topic,
-    plan_letter_replay,
+    plan_dead_letter_replay,
 )
 from kraft.admin.operations.queues.figures import QueueDetails, QueueSummary
 from kraft.admin.operations.queues.listing import share_group
@@ -105,12 +105,12 @@ async def preview_letter_replay(call: ApiCall, given: _LetterReplay) -> PlanPrev
     """
     call.require(ResourceAction(AclOperation.DESCRIBE_CONFIGS, "GROUP", given.queue))
     topics = (await share_group(call.target, given.queue)).topics
-    letters = await dead_letter_topic(call.target, given.queue)
-    call.require_on_topics(AclOperation.READ, (*topics, letters), "queue")
+    topic = await dead_letter_topic(call.target, given.queue)
+    call.require_on_topics(AclOperation.READ, (*topics, topic), "queue")
     call.require_on_topics(AclOperation.WRITE, topics, "queue")
-    call.require_on_topics(AclOperation.DELETE, () if given.keep else [letters], "queue")
+    call.require_on_topics(AclOperation.DELETE, () if given.keep else [topic], "queue")
     with call.console.searches:
-        plan = await plan_letter_replay(
+        plan = await plan_dead_letter_replay(
             call.target,
             given.queue,
             limit=given.limit,
@@ -118,14 +118,14 @@ async def preview_letter_replay(call: ApiCall, given: _LetterReplay) -> PlanPrev
             max_seconds=SCAN_SECONDS,
         )
     call.require_on_topics(AclOperation.WRITE, plan.destinations, "queue")
-    return call.preview(plan, apply_letter_replay)
+    return call.preview(plan, apply_dead_letter_replay)
 
 
 def _visible_part(call: ApiCall, queue: QueueDetails) -> QueueDetails:
     """The queue without settings and dead letters, unless the user may see both."""
-    letters = queue.dead_letters
+    topic = queue.dead_letters
     if call.may(ResourceAction(AclOperation.DESCRIBE_CONFIGS, "GROUP", queue.name)) and (
-        letters is None or call.may_describe("TOPIC", letters.name)
+        topic is None or call.may_describe("TOPIC", topic.name)
     ):
         return queue
     partitions = tuple(replace(each, dead_letter_problem="") for each in queue.partitions)

@@ -39,7 +39,7 @@ def waiting_tasks(evidence: Evidence) -> Iterator[Finding]:
 
 
 def dead_letters(evidence: Evidence) -> Iterator[Finding]:
-    """Finds dead letters that cannot be written, and dead letter topics with recent letters."""
+    """Finds dead letters that cannot be written, and dead letter topics with recent dead letters."""
     topics = {each.name: each.dead_letters for each in evidence.queues if each.dead_letters}
     if failing := {name: each.problem for name, each in topics.items() if each.problem}:
         yield _about(

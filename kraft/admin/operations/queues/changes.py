@@ -124,24 +124,24 @@ async def _plan_settings(
 ) -> QueuePlan:
     if not settings:
         return QueuePlan(name, ())
-    if (letters := settings.get(DEAD_LETTER_TOPIC)) is not None:
-        await _check_dead_letter_name(target, name, letters, topics)
+    if (dead_letter_topic := settings.get(DEAD_LETTER_TOPIC)) is not None:
+        await _check_dead_letter_name(target, name, dead_letter_topic, topics)
         settings = {**settings, COPIES_RECORDS: "true"}
     plan = QueuePlan(name, (await plan_config_change(target, ConfigScope.GROUP, [name], settings)).changes)
-    if letters is None:
+    if dead_letter_topic is None:
         return plan
-    names = [letters, *(each.partition(":")[0] for each in topics)]
+    names = [dead_letter_topic, *(each.partition(":")[0] for each in topics)]
     values, _ = await resource_values(target, ConfigScope.TOPIC, names, [TAKES_DEAD_LETTERS, _MAX_BYTES])
-    if not await fetch_topics(target, [letters]):
+    if not await fetch_topics(target, [dead_letter_topic]):
         sizes = [int(each[_MAX_BYTES]) for each in values.values() if _MAX_BYTES in each]
         room = {_MAX_BYTES: str(min(max(sizes) + _HEADER_BYTES, 2**31 - 1))} if sizes else {}
         configs = _OPEN | _LASTING | room
-        await create_topic(target, letters, configs=configs, validate_only=True)
-        return replace(plan, new_topic=letters, new_topic_configs=configs)
-    if values.get(letters, {}).get(TAKES_DEAD_LETTERS) == "true":
+        await create_topic(target, dead_letter_topic, configs=configs, validate_only=True)
+        return replace(plan, new_topic=dead_letter_topic, new_topic_configs=configs)
+    if values.get(dead_letter_topic, {}).get(TAKES_DEAD_LETTERS) == "true":
         return plan
-    await alter_configs(target, ConfigScope.TOPIC, {letters: _OPEN}, validate_only=True)
-    return replace(plan, opened_topic=letters)
+    await alter_configs(target, ConfigScope.TOPIC, {dead_letter_topic: _OPEN}, validate_only=True)
+    return replace(plan, opened_topic=dead_letter_topic)
 
 
 async def _check_dead_letter_name(target: Target, queue: str, name: str, topics: Sequence[str]) -> None:

@@ -46,7 +46,7 @@ GROUP_HEADER: Final = f"{HEADER_PREFIX}group"
 
 
 class DeadLetter(msgspec.Struct, frozen=True):
-    """A task that has failed. `topic`, `partition` and `offset` are those of the task, not of the letter."""
+    """A task that has failed. `topic`, `partition` and `offset` name the task, not the dead letter."""
 
     timestamp: int
     topic: str | None
@@ -70,8 +70,8 @@ class DeadLetterPage(msgspec.Struct, frozen=True):
 class LetterReplay(msgspec.Struct, frozen=True):
     """A replay of `count` dead letters of `topic`, of which `removed` then leave that topic.
 
-    `destinations` has the count for each of the queue's topics. `cursor` fixes the offsets, so letters that
-    arrive after the preview stay.
+    `destinations` has the count for each of the queue's topics. `cursor` fixes the offsets, so dead letters
+    that arrive after the preview stay.
     """
 
     queue: str
@@ -107,10 +107,12 @@ async def latest_dead_letters(target: Target, queue: str, last: int, max_text: i
     topic = await dead_letter_topic(target, queue)
     own = RecordFilter(headers=(f"{GROUP_HEADER}={queue}",))
     page = await find_records(target, RecordQuery(topic, last=last, filter=own, max_text=max_text))
-    return DeadLetterPage(queue, topic, tuple(map(_letter, page.records)), page.notes if page.offline else ())
+    return DeadLetterPage(
+        queue, topic, tuple(map(_dead_letter, page.records)), page.notes if page.offline else ()
+    )
 
 
-def _letter(record: FoundRecord) -> DeadLetter:
+def _dead_letter(record: FoundRecord) -> DeadLetter:
     texts = {
         each.name.removeprefix(HEADER_PREFIX): each.value.text
         for each in record.headers
@@ -141,15 +143,16 @@ class _Source(NamedTuple):
     offset: int
 
 
-def _is_bare(letter: DecodedRecord) -> bool:
-    """Whether the letter may lack its task's key and value, as by Kafka's default."""
-    return letter.key is None and letter.value is None
+def _is_bare(dead_letter: DecodedRecord) -> bool:
+    """Whether the dead letter may lack its task's key and value, as by Kafka's default."""
+    return dead_letter.key is None and dead_letter.value is None
 
 
 class _Sorter:
-    """Decides which letters are replayed. A log loses only its start, so removal ends at a letter that stays.
+    """Decides which dead letters are replayed.
 
-    A letter goes only to a topic of the queue, whatever its headers say.
+    A log loses only its start, so removal ends at a dead letter that stays.
+    A dead letter goes only to a topic of the queue, whatever its headers say.
     """
 
     def __init__(self, queue: str, starts: Mapping[PartitionKey, int]) -> None:
@@ -162,10 +165,12 @@ class _Sorter:
         self._starts = starts
         self._blocked: set[int] = set()
 
-    def source_of(self, letter: DecodedRecord) -> _Source | None:
-        """The task of one of the queue's letters, if the task can be sent again."""
+    def source_of(self, dead_letter: DecodedRecord) -> _Source | None:
+        """The task of one of the queue's dead letters, if the task can be sent again."""
         marks = {
-            name: (value or b"").decode(errors="replace") for name, value in letter.headers if _is_mark(name)
+            name: (value or b"").decode(errors="replace")
+            for name, value in dead_letter.headers
+            if _is_mark(name)
         }
         if marks.get(GROUP_HEADER) != self._queue:
             self.foreign += 1
@@ -174,13 +179,13 @@ class _Sorter:
         topic = marks.get(f"{HEADER_PREFIX}topic", "")
         if partition is not None and offset is not None:
             start = self._starts.get((topic, partition))
-            if start is not None and (offset >= start or not _is_bare(letter)):
+            if start is not None and (offset >= start or not _is_bare(dead_letter)):
                 return _Source(topic, partition, offset)
         self.orphans += 1
         return None
 
     def take(self, partition: int, offset: int, source: _Source | None) -> None:
-        """Count a letter, which stays unless it has a `source`."""
+        """Count a dead letter, which stays unless it has a `source`."""
         self.seen[partition] = range(self.seen.get(partition, range(offset, offset)).start, offset + 1)
         if source is None:
             self._blocked.add(partition)
@@ -199,9 +204,9 @@ class _Sorter:
 
 
 async def require_one_topic(target: Target, queue: str) -> None:
-    """Raise OperationError if the headers of letters could lead an unseen replay past an ACL.
+    """Raise OperationError if the headers of dead letters could lead an unseen replay past an ACL.
 
-    A worker can add any topic that it sees to its queue, and may be able to write letters itself.
+    A worker can add any topic that it sees to its queue, and may be able to write dead letters itself.
     """
     topics = (await share_group(target, queue)).topics
     if len(topics) > 1 and await has_acls(target):
@@ -209,7 +214,7 @@ async def require_one_topic(target: Target, queue: str) -> None:
         raise invalid(f"queue {queue!r} has {len(topics)} topics, and the cluster has ACLs", advice)
 
 
-async def plan_letter_replay(
+async def plan_dead_letter_replay(
     target: Target,
     queue: str,
     *,
@@ -235,9 +240,9 @@ async def plan_letter_replay(
     require_online(topic.name, scan.resolved.offline)
     async with aclosing(scan.matches()) as steps:
         async for matches in steps:
-            for partition, letter in matches:
+            for partition, dead_letter in matches:
                 if sorter.destinations.total() != limit:
-                    sorter.take(partition, letter.offset, sorter.source_of(letter))
+                    sorter.take(partition, dead_letter.offset, sorter.source_of(dead_letter))
             if sorter.destinations.total() == limit:
                 break
     notes = [
@@ -267,10 +272,10 @@ async def _other_readers(target: Target, queue: str, topics: Mapping[str, int]) 
     ] * bool(readers)
 
 
-async def apply_letter_replay(
+async def apply_dead_letter_replay(
     target: Target, plan: LetterReplay, on_progress: Callable[[int], None] = ignore
 ) -> LetterReplay:
-    """Send the tasks again, and remove their letters once all tasks are stored. Returns the final counts."""
+    """Send the tasks again, and remove their dead letters once all are stored. Returns the final counts."""
     if plan.cursor is None or not plan.count:
         return plan
     scan = await TopicScan.prepare(target, RecordQuery(plan.topic, cursor=plan.cursor))
@@ -284,10 +289,10 @@ async def apply_letter_replay(
     async with AsyncExitStack() as stack:
         senders = {each.name: await _Sender.open(stack, target, each) for each in topics}
         async for matches in await stack.enter_async_context(aclosing(scan.matches())):
-            for partition, letter in matches:
-                source = sorter.source_of(letter)
-                is_sent = source is not None and await senders[source.topic].send(source, letter)
-                sorter.take(partition, letter.offset, source if is_sent else None)
+            for partition, dead_letter in matches:
+                source = sorter.source_of(dead_letter)
+                is_sent = source is not None and await senders[source.topic].send(source, dead_letter)
+                sorter.take(partition, dead_letter.offset, source if is_sent else None)
             on_progress(sorter.destinations.total())
     count, removed = sorter.destinations.total(), 0 if plan.keeps_letters else sorter.removable
     if removed:
@@ -314,9 +319,9 @@ class _Sender(NamedTuple):
         stack.push_async_callback(reader.aclose)
         return _Sender(await stack.enter_async_context(TopicWriter(target, topic.name)), reader)
 
-    async def send(self, source: _Source, letter: DecodedRecord) -> bool:
+    async def send(self, source: _Source, dead_letter: DecodedRecord) -> bool:
         """Queue a task for its former partition. Returns False if the task is gone."""
-        task = await self._original(source) if _is_bare(letter) else letter
+        task = await self._original(source) if _is_bare(dead_letter) else dead_letter
         if task is not None:
             headers = tuple(each for each in task.headers if not _is_mark(each[0]))
             await self.writer.send(RecordDraft(task.value, task.key, headers, source.partition))

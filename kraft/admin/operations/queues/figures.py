@@ -18,9 +18,9 @@ _UNKNOWN: Final = TaskCounts()
 
 
 class DeadLetterTopic(msgspec.Struct, frozen=True):
-    """A queue's dead letter topic. If it `is_shared`, `count` and `recent` include other queues' letters.
+    """A queue's dead letter topic. If it `is_shared`, `count` and `recent` cover other queues too.
 
-    `problem` is a clause that says why no letter can be written.
+    `problem` is a clause that says why no dead letter can be written.
     """
 
     name: str
@@ -93,19 +93,21 @@ class QueueList(msgspec.Struct, frozen=True):
 def queue_of(
     group: GroupDetails,
     settings: Mapping[str, str] | None = None,
-    letters: DeadLetterTopic | None = None,
+    dead_letter_topic: DeadLetterTopic | None = None,
     gaps: Iterable[str] = (),
 ) -> QueueDetails:
     """Sum up a share group. `settings` is None if the group's configs could not be read."""
     partitions = tuple(map(_partition, group.offsets))
     reported = next((each.dead_letter_problem for each in partitions if each.dead_letter_problem), "")
-    if letters is not None and reported:
-        letters = msgspec.structs.replace(letters, problem=letters.problem or reported)
+    if dead_letter_topic is not None and reported:
+        dead_letter_topic = msgspec.structs.replace(
+            dead_letter_topic, problem=dead_letter_topic.problem or reported
+        )
     workers = None if group.is_active and group.gaps and not group.members else len(group.members)
     notes = {
         "no workers": group.lag and workers == 0,
         "stuck": group.stuck,
-        "dead letters fail": reported or (letters and letters.problem),
+        "dead letters fail": reported or (dead_letter_topic and dead_letter_topic.problem),
     }
     return QueueDetails(
         name=group.group_id,
@@ -121,7 +123,7 @@ def queue_of(
         redeliveries=_total(each.redeliveries for each in partitions),
         failed=_total(each.failed for each in partitions),
         awaiting_dead_letter=_total(each.awaiting_dead_letter for each in partitions),
-        dead_letters=letters,
+        dead_letters=dead_letter_topic,
         are_settings_known=settings is not None,
         stuck=group.stuck,
         note=", ".join(text for text, applies in notes.items() if applies),

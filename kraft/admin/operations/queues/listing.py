@@ -79,13 +79,13 @@ class QueueReader:
         settings, failures = await self._configs(ConfigScope.GROUP, names, QUEUE_KEYS)
         chosen = {name: values.get(DEAD_LETTER_TOPIC, "") for name, values in settings.items()}
         writers = Counter(chosen.values())
-        letters, gaps = await self._dead_letters({chosen.get(each.group_id, "") for each in groups} - {""})
+        dlqs, gaps = await self._dead_letters({chosen.get(each.group_id, "") for each in groups} - {""})
 
         def queue(group: GroupDetails) -> QueueDetails:
             if (error := failures.get(group.group_id)) is not None:
                 return queue_of(group, gaps=[f"settings and dead letters are unknown: {error.reason}"])
             topic = chosen.get(group.group_id)
-            own = replace(letters[topic], is_shared=writers[topic] > 1) if topic else None
+            own = replace(dlqs[topic], is_shared=writers[topic] > 1) if topic else None
             return queue_of(group, settings.get(group.group_id), own, gaps if topic else ())
 
         return list(map(queue, groups))

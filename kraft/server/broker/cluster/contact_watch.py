@@ -82,7 +82,7 @@ class ContactWatch:
         unreachable = tuple(epoch for epoch, down in self._down_for.items() if down >= self._report_after)
         if unreachable != self._lifecycle.unreachable:
             self._lifecycle.unreachable = unreachable
-            self._lifecycle.nudge()
+            self._lifecycle.heartbeat_now()
 
     def _unreachable_because(self, image: MetadataImage) -> str | None:
         others = self._lifecycle.unreachable_from

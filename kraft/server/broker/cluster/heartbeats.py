@@ -25,13 +25,13 @@ class Heartbeats(Part):
         """Report another broker's handover as applied, and the state of the logs after the first image."""
         base, lifecycle = self._base, self._lifecycle
         if any(new and new.state is BrokerState.SHUTTING_DOWN for _, new in delta.brokers.values()):
-            lifecycle.nudge()  # that broker waits until all have applied its handover
+            lifecycle.heartbeat_now()  # that broker waits until all have applied its handover
         if delta.old.offset < base.controller.broker_epoch:
             lifecycle.shortened_logs = base.directories.shortened.take()
             lifecycle.unknown_leader_epoch = unknown_leader_epoch(base.replicas, delta.new)
-            lifecycle.nudge()
+            lifecycle.heartbeat_now()
 
     def roles_changed(self) -> None:
         """Report the log ends of partitions without a leader."""
         if self._base.replicas.leaderless.has_due_reports:
-            self._lifecycle.nudge()
+            self._lifecycle.heartbeat_now()

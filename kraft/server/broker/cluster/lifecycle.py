@@ -169,7 +169,7 @@ class BrokerLifecycle:
         is_removed = _REJOIN_KEY in (error.message or "")
         return self.removal_advice if is_removed and self.removal_advice else error.message
 
-    def nudge(self) -> None:
+    def heartbeat_now(self) -> None:
         """Send a heartbeat now, because the broker's state or the active controller has changed."""
         self._wake.set()
 
@@ -177,7 +177,7 @@ class BrokerLifecycle:
         """Send this report with each heartbeat, beginning now."""
         self._log_dirs_report = report
         if report is not None:
-            self.nudge()
+            self.heartbeat_now()
 
     async def run(self) -> None:
         """Send heartbeats until cancelled. Raises BrokerSupersededError."""
@@ -238,7 +238,7 @@ class BrokerLifecycle:
         """
         self._wants_shutdown = True
         self._settings = replace(self._settings, interval=min(self._settings.interval, LEAVING_INTERVAL))
-        self.nudge()
+        self.heartbeat_now()
         now = asyncio.get_running_loop().time
         began = now()
         while not self._may_stop.is_set():

@@ -11,9 +11,9 @@ from coordinator.decision import (
     NO_PRODUCER_ID,
     DeferredReply,
     LogRecord,
+    PendingReply,
     Shard,
     ShardDecision,
-    Ticket,
     TransactionMarker,
     TransactionOwner,
     size_of,
@@ -102,7 +102,7 @@ class ShardHost(Generic[S]):
     """Runs `shard`, which mirrors the log of `partition` in leader epoch `epoch`.
 
     `on_failed` is called once after a failed append. The shard is then ahead of its log, and must be dropped.
-    `on_happenings` gets the happenings of each decision that is not refused.
+    `on_events` gets the events of each decision that is not refused.
     """
 
     def __init__(
@@ -112,7 +112,7 @@ class ShardHost(Generic[S]):
         clock: Clock,
         commit_timeout: float,
         on_failed: Callable[[ShardHost[S], KafkaError | StorageError], None],
-        on_happenings: Callable[[tuple[Any, ...]], None],
+        on_events: Callable[[tuple[Any, ...]], None],
     ) -> None:
         self.shard = shard
         self.partition = partition
@@ -123,13 +123,13 @@ class ShardHost(Generic[S]):
         self._clock = clock
         self._commit_timeout = commit_timeout
         self._on_failed = on_failed
-        self._on_happenings = on_happenings
+        self._on_events = on_events
         self._end = partition.log.end_offset
         self._records: list[NewRecord] = []
         self._size = BATCH_OVERHEAD
         self._replies = _Replies()
         self._replies.open = False
-        self._tickets: dict[Ticket, asyncio.Future[Any]] = {}
+        self._pending_replies: dict[PendingReply, asyncio.Future[Any]] = {}
         self._unloaded: KafkaError | None = None
 
     # -- commands ---------------------------------------------------------------------------------
@@ -182,12 +182,12 @@ class ShardHost(Generic[S]):
                 refused = KafkaError(as_coordinator(error.code), error.message)
                 resolve(future, refused)
                 for deferred in decision.deferred_replies:
-                    self._release_deferred(DeferredReply(deferred.ticket, refused))
+                    self._release_deferred(DeferredReply(deferred.pending_reply, refused))
                 return
-        if decision.happenings:
-            self._on_happenings(decision.happenings)
-        if isinstance(decision.reply, Ticket):
-            self._tickets[decision.reply] = future
+        if decision.events:
+            self._on_events(decision.events)
+        if isinstance(decision.reply, PendingReply):
+            self._pending_replies[decision.reply] = future
         else:
             self._release(future, decision.reply)
         for deferred in decision.deferred_replies:
@@ -335,7 +335,7 @@ class ShardHost(Generic[S]):
     # -- replies ----------------------------------------------------------------------------------
 
     def _release_deferred(self, deferred: DeferredReply) -> None:
-        future = self._tickets.pop(deferred.ticket, None)
+        future = self._pending_replies.pop(deferred.pending_reply, None)
         if future is not None:
             self._release(future, deferred.reply)
 
@@ -371,6 +371,6 @@ class ShardHost(Generic[S]):
         self._records = []
         if self._replies.open:
             self._replies.fail(error)
-        for future in self._tickets.values():
+        for future in self._pending_replies.values():
             resolve(future, error)
-        self._tickets.clear()
+        self._pending_replies.clear()

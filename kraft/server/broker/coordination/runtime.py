@@ -6,8 +6,8 @@ A shard is a pure state machine (see `coordinator.decision`), and this module is
    COORDINATOR_LOAD_IN_PROGRESS.
 2. `submit(index, decide)` runs `decide(shard, now, now_ms)` and replays its records at once. All decisions of
    one pass of the event loop are appended as one batch.
-3. A reply is sent when the high watermark passes its batch, or later (see `Ticket`). Read-only replies wait
-   for earlier writes, so clients never see uncommitted state.
+3. A reply is sent when the high watermark passes its batch, or later (see `PendingReply`). Read-only replies
+   wait for earlier writes, so clients never see uncommitted state.
 4. The shard's `tick` runs at its `next_deadline`.
 5. When the leader epoch ends, the shard is dropped and waiting requests get NOT_COORDINATOR. After a failed
    append the shard is reloaded.
@@ -29,9 +29,9 @@ from coordinator.decision import (
     FOREVER,
     DeferredReply,
     LogRecord,
+    PendingReply,
     Shard,
     ShardDecision,
-    Ticket,
     TransactionMarker,
     TransactionOwner,
 )
@@ -52,11 +52,11 @@ __all__ = [
     "DeferredReply",
     "LogRecord",
     "NoObserver",
-    "RuntimeWorld",
+    "PendingReply",
+    "RuntimeContext",
     "Shard",
     "ShardDecision",
     "ShardObserver",
-    "Ticket",
     "TransactionMarker",
     "TransactionOwner",
     "as_coordinator",
@@ -75,7 +75,7 @@ BACKOFF: Final = 0.5
 """Seconds for which a shard's timers pause while its partition is unwritable."""
 
 
-class RuntimeWorld(msgspec.Struct, frozen=True):
+class RuntimeContext(msgspec.Struct, frozen=True):
     """The dependencies of the runtime.
 
     `led` returns the topic's partitions that this broker leads. `on_failure` is called for disk failures and
@@ -135,21 +135,21 @@ class _Loading(msgspec.Struct, frozen=True):
 class CoordinatorRuntime(Generic[S]):
     """The shards of one internal topic. `make_shard(index, leader epoch)` makes an empty shard.
 
-    `on_happenings` logs what decisions did; see `ShardDecision`.
+    `on_events` logs what decisions did; see `ShardDecision`.
     """
 
     def __init__(
         self,
         topic: str,
         make_shard: Callable[[int, int], S],
-        world: RuntimeWorld,
+        context: RuntimeContext,
         observer: ShardObserver[S] | None = None,
-        on_happenings: Callable[[tuple[Any, ...]], None] = lambda _happenings: None,
+        on_events: Callable[[tuple[Any, ...]], None] = lambda _events: None,
     ) -> None:
         self.topic = topic
         self._make_shard = make_shard
-        self._world = world
-        self._on_happenings = on_happenings
+        self._context = context
+        self._on_events = on_events
         self._observer: ShardObserver[S] = observer or NoObserver()
         self._states: dict[int, _Loading | ShardHost[S]] = {}
         self._to_load: list[_Loading] = []
@@ -206,7 +206,7 @@ class CoordinatorRuntime(Generic[S]):
             raise host
         if not host.is_settled():
             return self.observe(index, lambda shard, now, _now_ms: read(shard, command, now))
-        result = read(host.shard, command, self._world.clock.monotonic())
+        result = read(host.shard, command, self._context.clock.monotonic())
         if host.shard.next_deadline() < self._wakes_at:
             self._schedule_tick(host)
         return result
@@ -225,7 +225,7 @@ class CoordinatorRuntime(Generic[S]):
 
     def check_contact(self, index: int) -> None:
         """Raise NOT_COORDINATOR if this broker is isolated, and another replica may have taken over."""
-        if self._world.is_isolated(self._world.clock.monotonic()) and (state := self._states.get(index)):
+        if self._context.is_isolated(self._context.clock.monotonic()) and (state := self._states.get(index)):
             role = state.partition.role
             if isinstance(role, LeaderRole) and len(role.maximal) > 1:
                 raise KafkaError(ErrorCode.NOT_COORDINATOR, "the broker is cut off from its cluster")
@@ -258,7 +258,7 @@ class CoordinatorRuntime(Generic[S]):
 
     def reconcile(self) -> None:
         """Load newly led partitions and unload lost partitions. Call before publishing the role changes."""
-        led = {partition.index: partition for partition in self._world.led()}
+        led = {partition.index: partition for partition in self._context.led()}
         for index, state in tuple(self._states.items()):
             partition = led.get(index)
             if partition is not state.partition or partition.leader_epoch != state.epoch:
@@ -284,10 +284,10 @@ class CoordinatorRuntime(Generic[S]):
 
     def _activate(self, loading: _Loading, shard: S) -> None:
         index = loading.partition.index
-        clock, timeout = self._world.clock, self._world.commit_timeout
-        host = ShardHost(shard, loading.partition, clock, timeout, self._failed, self._on_happenings)
+        clock, timeout = self._context.clock, self._context.commit_timeout
+        host = ShardHost(shard, loading.partition, clock, timeout, self._failed, self._on_events)
         self._states[index] = host
-        shard.loaded(self._world.clock.monotonic(), self._world.clock.wall_ms())
+        shard.loaded(self._context.clock.monotonic(), self._context.clock.wall_ms())
         self._observer.loaded(index, shard)
         self._schedule_tick(host)
 
@@ -297,10 +297,10 @@ class CoordinatorRuntime(Generic[S]):
         if self._states.get(index) is host:
             self._unload(index, host)
             if _leads(host.partition, host.epoch):
-                # A loaded shard resumes its owed work at once, which would meet the full disk again.
+                # A loaded shard resumes its pending work at once, which would meet the full disk again.
                 self._begin(index, host.partition, BACKOFF if isinstance(failure, StorageFullError) else 0.0)
         if isinstance(failure, StorageError) and not isinstance(failure, StorageFullError):
-            self._world.on_failure(failure)
+            self._context.on_failure(failure)
 
     # -- the tasks --------------------------------------------------------------------------------
 
@@ -317,7 +317,7 @@ class CoordinatorRuntime(Generic[S]):
                 await self._pause()
 
     async def _pause(self) -> None:
-        delay = max(self._wakes_at - self._world.clock.monotonic(), MIN_TICK_INTERVAL)
+        delay = max(self._wakes_at - self._context.clock.monotonic(), MIN_TICK_INTERVAL)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(None if delay == FOREVER else delay):
                 await self._wake.wait()
@@ -329,7 +329,7 @@ class CoordinatorRuntime(Generic[S]):
 
     async def _tick(self) -> float:
         """Tick the shards that are due; return the next deadline."""
-        monotonic = self._world.clock.monotonic
+        monotonic = self._context.clock.monotonic
         earliest, until = FOREVER, monotonic() + PASS_BUDGET
         for index, host in tuple(self._states.items()):
             if not isinstance(host, ShardHost) or self._states.get(index) is not host:
@@ -358,7 +358,7 @@ class CoordinatorRuntime(Generic[S]):
     async def _load_once(self, loading: _Loading) -> bool:
         """Replay the log and start the shard; return True if the load must be retried."""
         partition, index = loading.partition, loading.partition.index
-        started = self._world.clock.monotonic()
+        started = self._context.clock.monotonic()
         try:
             shard = self._make_shard(index, loading.epoch)
             if not await self._take_steps(loading, replay_log(partition, shard)):
@@ -366,13 +366,13 @@ class CoordinatorRuntime(Generic[S]):
         except (KafkaError, StorageError) as failure:
             self._events.error("load.failed", partition=index, failure=failure)
             if isinstance(failure, StorageError):
-                self._world.on_failure(failure)
+                self._context.on_failure(failure)
             wanted = self._states.get(index) is loading
             again = wanted and partition.log.integrity.is_suspect
             if wanted and not again:
                 self._states[index] = _Loading(partition, loading.epoch, failed=True)
             return again
-        seconds = round(self._world.clock.monotonic() - started, 3)
+        seconds = round(self._context.clock.monotonic() - started, 3)
         self._events.info("loaded", partition=index, epoch=loading.epoch, seconds=seconds)
         self._activate(loading, shard)
         return False

@@ -48,9 +48,9 @@ ATTEMPTS_BEFORE_NEW_COPY = 3
 """Refused repairs in a row after which a log is beyond repair."""
 FILES_PER_POLL = 100
 """Segment files whose presence and size are checked at a time."""
-CROWD = 100
-CROWDED_PAUSE = 0.01
-"""Seconds between two segments while more than CROWD logs wait. The limit on bytes misses tiny segments."""
+LONG_BACKLOG = 100
+BACKLOG_PAUSE = 0.01
+"""Seconds between segments while more than LONG_BACKLOG logs wait. The byte limit misses tiny segments."""
 _CHUNK = 512 * 1024
 _COPY_TIMEOUT = 10.0
 
@@ -211,7 +211,7 @@ class LogScrubber(Part):
                 self._unverified[partition] = None
             elif not self._unverified:
                 self._has_unverified.clear()
-            await asyncio.sleep(CROWDED_PAUSE if len(self._unverified) > CROWD else 0)
+            await asyncio.sleep(BACKLOG_PAUSE if len(self._unverified) > LONG_BACKLOG else 0)
 
     def _is_usable(self, partition: LocalReplica) -> bool:
         return self._replicas.by_key(partition.key) is partition and partition.log.failed is None

@@ -17,7 +17,7 @@ from coordinator.group.topics import KnownTopics
 from coordinator.placement import partition_of
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.coordination.listing import listing
-from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeWorld
+from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeContext
 from kraft.server.broker.groups.group_log import GroupLog
 from kraft.server.broker.part import Part
 from metadata.configs.share_settings import ShareSettings
@@ -51,15 +51,15 @@ class GroupCoordinator(Part):
     def __init__(
         self,
         config: GroupConfig,
-        world: RuntimeWorld,
+        context: RuntimeContext,
         partition_count: Callable[[], int],
         new_id: Callable[[], str],
         lookups: GroupLookups | None = None,
         on_pending_states: Callable[[str], object] = lambda _group_id: None,
     ) -> None:
         self.config = config
-        log = GroupLog(world.clock)
-        self.runtime = CoordinatorRuntime(CONSUMER_OFFSETS, self._make_shard, world, self, log.write)
+        log = GroupLog(context.clock)
+        self.runtime = CoordinatorRuntime(CONSUMER_OFFSETS, self._make_shard, context, self, log.write)
         self._partition_count = partition_count
         self._new_id = new_id
         self._lookups = lookups or GroupLookups()

@@ -7,14 +7,14 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final, assert_never
 
-from coordinator.group.happenings import (
+from coordinator.group.events import (
     Departure,
     Expiry,
     GroupAssigned,
     GroupConverted,
-    Happening,
+    GroupEvent,
     JoinReason,
-    MemberHappening,
+    MemberEvent,
     RebalanceBegan,
 )
 from kraft.process.clock import Clock
@@ -36,22 +36,22 @@ class GroupLog:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._events = Events("groups")
+        self._log = Events("groups")
         self._period_ends = -PERIOD
         self._total = 0
         self._written: Counter[tuple[str, type]] = Counter()
         self._omitted: Counter[str] = Counter()
         self._summary: asyncio.TimerHandle | None = None
 
-    def write(self, happenings: Iterable[Happening]) -> None:
-        """Log the happenings of one decision."""
+    def write(self, events: Iterable[GroupEvent]) -> None:
+        """Log the events of one decision."""
         now = self._clock.monotonic()
         if now >= self._period_ends:
             self._summarise()
             self._period_ends, self._total = now + PERIOD, 0
             self._written.clear()
-        for each in happenings:
-            kind = each.group_id, type(each.reason if isinstance(each, MemberHappening) else each)
+        for each in events:
+            kind = each.group_id, type(each.reason if isinstance(each, MemberEvent) else each)
             if self._written[kind] >= LINES_OF_A_KIND:
                 self._omitted[each.group_id] += 1
             elif self._total >= LINES_OF_ALL_GROUPS:
@@ -68,40 +68,40 @@ class GroupLog:
             self._summary.cancel()
             self._summary = None
         for group_id, lines in self._omitted.items():
-            self._events.info("group.lines.omitted", group=group_id[:LONGEST_TEXT], lines=lines)
+            self._log.info("group.lines.omitted", group=group_id[:LONGEST_TEXT], lines=lines)
         self._omitted.clear()
 
-    def _line(self, happening: Happening) -> None:
-        events = self._events.bind(group=happening.group_id[:LONGEST_TEXT])
-        match happening:
-            case MemberHappening():
-                _member_line(events, happening)
+    def _line(self, event: GroupEvent) -> None:
+        log = self._log.bind(group=event.group_id[:LONGEST_TEXT])
+        match event:
+            case MemberEvent():
+                _member_line(log, event)
             case RebalanceBegan(_, protocol, epoch, reason):
-                events.info("group.rebalancing", protocol=protocol, epoch=epoch, reason=reason[:LONGEST_TEXT])
+                log.info("group.rebalancing", protocol=protocol, epoch=epoch, reason=reason[:LONGEST_TEXT])
             case GroupAssigned(_, protocol, epoch, members, assignor):
                 name = assignor[:LONGEST_TEXT]
-                events.info("group.assigned", protocol=protocol, epoch=epoch, members=members, assignor=name)
+                log.info("group.assigned", protocol=protocol, epoch=epoch, members=members, assignor=name)
             case GroupConverted(_, protocol):
-                events.info("group.converted", protocol=protocol)
+                log.info("group.converted", protocol=protocol)
             case _:
-                assert_never(happening)
+                assert_never(event)
 
 
-def _member_line(events: Events, happening: MemberHappening) -> None:
+def _member_line(log: Events, event: MemberEvent) -> None:
     texts = {
-        "member": happening.member_id,
-        "instance": happening.instance_id,
-        "client": happening.client_id,
-        "host": happening.client_host.removeprefix("/"),
-        "client_reason": happening.client_reason,
+        "member": event.member_id,
+        "instance": event.instance_id,
+        "client": event.client_id,
+        "host": event.client_host.removeprefix("/"),
+        "client_reason": event.client_reason,
     }
-    events = events.bind(**{name: text[:LONGEST_TEXT] for name, text in texts.items() if text})
-    match happening.reason:
+    log = log.bind(**{name: text[:LONGEST_TEXT] for name, text in texts.items() if text})
+    match event.reason:
         case JoinReason():
-            events.info("member.joined", reason=happening.reason.value)
+            log.info("member.joined", reason=event.reason.value)
         case Departure():
-            events.info("member.left", reason=happening.reason.value)
+            log.info("member.left", reason=event.reason.value)
         case Expiry():
-            events.info("member.expired", reason=happening.reason.value)
+            log.info("member.expired", reason=event.reason.value)
         case _:
-            assert_never(happening.reason)
+            assert_never(event.reason)

@@ -12,7 +12,7 @@ from coordinator.group.consumer.config import ConsumerGroupConfig, MigrationPoli
 from kraft.process.clock import Clock
 from kraft.server.broker.cluster.isolation import isolation_timeout
 from kraft.server.broker.configuration import BrokerConfiguration
-from kraft.server.broker.coordination.runtime import RuntimeWorld
+from kraft.server.broker.coordination.runtime import RuntimeContext
 from kraft.server.broker.groups.coordinator import GroupCoordinator, GroupLookups
 from kraft.server.broker.metadata.cache import MetadataCache
 from metadata.configs.group_keys import ASSIGNOR_NAMES
@@ -54,7 +54,7 @@ def group_coordinator(
         return 0 if topic is None else len(topic.partitions)
 
     timings, share_settings = GroupTimings(configuration), KnownShareSettings(configuration.group_layers)
-    world = RuntimeWorld(
+    context = RuntimeContext(
         clock, lambda: led_partitions(replicas, CONSUMER_OFFSETS), on_failure, is_isolated=is_isolated
     )
     lookups = GroupLookups(
@@ -65,7 +65,7 @@ def group_coordinator(
     )
     groups = GroupCoordinator(
         group_config(configuration),
-        world,
+        context,
         partition_count,
         lambda: str(uuid5(incarnation, str(next(numbers)))),
         lookups,

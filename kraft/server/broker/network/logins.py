@@ -20,7 +20,7 @@ STRANGERS_MEMORY: Final = 32 * 1024 * 1024
 """Bytes for the long requests of all who have not logged in. They take none of the other clients' memory."""
 MAX_STRANGERS: Final = 1024
 """Connections that have not logged in. Further clients wait in the kernel's backlog."""
-PATIENCE: Final = 2.0
+CONTENDED_TIMEOUT: Final = 2.0
 """Seconds that a client has for its login while further clients wait for room."""
 _ROOM_CHECK_INTERVAL: Final = 0.02
 
@@ -58,7 +58,9 @@ class Logins:
         strangers = self._shared.strangers
         while len(strangers) >= MAX_STRANGERS:
             now = self._clock.monotonic()
-            if slow := next((each for each in strangers if each.client_seconds(now) >= PATIENCE), None):
+            if slow := next(
+                (each for each in strangers if each.client_seconds(now) >= CONTENDED_TIMEOUT), None
+            ):
                 slow.displace()
             else:
                 await asyncio.sleep(_ROOM_CHECK_INTERVAL)

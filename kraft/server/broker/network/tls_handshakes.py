@@ -25,7 +25,7 @@ TIMEOUT: Final = 30.0
 """Seconds for a whole handshake, as the clients' `socket.connection.setup.timeout.max.ms`."""
 MAX_PENDING: Final = 1024
 """Handshakes at a time. Further clients wait in the kernel's backlog."""
-PATIENCE: Final = 1.0
+CONTENDED_TIMEOUT: Final = 1.0
 """Seconds that a client may keep its handshake waiting while further clients wait for room."""
 LINGER: Final = 1.0
 """Seconds in which a refused client can read the alert. Closing at once could reset the connection."""
@@ -56,7 +56,7 @@ class Handshakes:
     async def until_room(self) -> None:
         """Wait until a handshake may begin. Slow clients give way, so they cannot keep others out."""
         while len(self.pending) >= MAX_PENDING:
-            for handshake in [each for each in self.pending if each.client_seconds() > PATIENCE]:
+            for handshake in [each for each in self.pending if each.client_seconds() > CONTENDED_TIMEOUT]:
                 handshake.drop("the handshake is too slow while other clients wait")
             await asyncio.sleep(_ROOM_CHECK_INTERVAL)
 

@@ -33,7 +33,7 @@ from coordinator.transaction.shard import TransactionShard
 from coordinator.transaction.states import TransactionMetadata
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.coordination.listing import listing
-from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeWorld
+from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeContext
 from kraft.server.broker.transactions.marker_delivery import CatchUp, MarkerSender, SendMarkers
 from metadata.image import TRANSACTION_STATE
 
@@ -64,7 +64,7 @@ class TransactionCoordinator:
     def __init__(
         self,
         settings: TransactionSettings,
-        world: RuntimeWorld,
+        context: RuntimeContext,
         partition_count: Callable[[], int],
         next_producer_id: NextProducerId,
         leader_of: LeaderOf,
@@ -80,7 +80,7 @@ class TransactionCoordinator:
         self.runtime: CoordinatorRuntime[TransactionShard] = CoordinatorRuntime(
             TRANSACTION_STATE,
             lambda index, epoch: TransactionShard(settings, epoch, partial(self.runtime.room, index)),
-            world,
+            context,
             self,
         )
 

@@ -13,7 +13,7 @@ from kraft.process.clock import Clock
 from kraft.server.broker.cluster.broker_links import BrokerLinks
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.configuration import BrokerConfiguration
-from kraft.server.broker.coordination.runtime import RuntimeWorld
+from kraft.server.broker.coordination.runtime import RuntimeContext
 from kraft.server.broker.groups.wiring import led_partitions
 from kraft.server.broker.metadata.barrier import MetadataBarrier
 from kraft.server.broker.metadata.cache import MetadataCache
@@ -28,7 +28,7 @@ from metadata.image import TRANSACTION_STATE
 from replication.replicas import Replicas
 
 
-class TransactionWorld(msgspec.Struct, frozen=True):
+class TransactionContext(msgspec.Struct, frozen=True):
     """The parts of a broker that transactions depend on."""
 
     node_id: int
@@ -46,28 +46,28 @@ class TransactionWorld(msgspec.Struct, frozen=True):
 class Transactions(Part):
     """The transaction components of one broker."""
 
-    def __init__(self, world: TransactionWorld) -> None:
-        self._metadata = world.metadata
-        self.markers = MarkerWriter(world.replicas, world.offsets, world.clock, world.on_failure)
-        client = MarkerClient(world.node_id, self.markers, world.broker_links)
+    def __init__(self, context: TransactionContext) -> None:
+        self._metadata = context.metadata
+        self.markers = MarkerWriter(context.replicas, context.offsets, context.clock, context.on_failure)
+        client = MarkerClient(context.node_id, self.markers, context.broker_links)
         self.coordinator = TransactionCoordinator(
-            transaction_settings(world.configuration),
-            RuntimeWorld(
-                world.clock, lambda: led_partitions(world.replicas, TRANSACTION_STATE), world.on_failure
+            transaction_settings(context.configuration),
+            RuntimeContext(
+                context.clock, lambda: led_partitions(context.replicas, TRANSACTION_STATE), context.on_failure
             ),
             self._partition_count,
-            world.producer_ids.next,
+            context.producer_ids.next,
             self._leader_of,
             client.send,
-            MetadataBarrier(world.node_id, world.metadata, world.controller).catch_up,
+            MetadataBarrier(context.node_id, context.metadata, context.controller).catch_up,
         )
         self.verification = TransactionVerification(
-            world.node_id,
+            context.node_id,
             self.coordinator,
-            world.broker_links,
-            world.replicas,
+            context.broker_links,
+            context.replicas,
             self._leader_of,
-            world.metadata,
+            context.metadata,
         )
 
     def register(self, handlers: Handlers) -> None:

@@ -16,7 +16,7 @@ def fail(record: kraft.Record) -> None:
 
 
 async def test_each_denial_of_a_worker_names_the_next_grant(secured, name) -> None:
-    letters = f"{name}.failed"
+    dead_letter_topic = f"{name}.failed"
 
     async def grant(operation: str, kind: str, resource: str) -> None:
         async with secured.target() as admin:
@@ -25,25 +25,25 @@ async def test_each_denial_of_a_worker_names_the_next_grant(secured, name) -> No
     async def work() -> None:
         async with (
             kraft.connect(secured.settings(name)) as k,
-            k.topic(name).read(group=name, dead_letter=letters) as records,
+            k.topic(name).read(group=name, dead_letter=dead_letter_topic) as records,
         ):
             await records.handle(fail, until_end=True)
 
     async with kraft.connect(secured.settings("admin")) as k:
-        await k.topic(letters).create()
+        await k.topic(dead_letter_topic).create()
         await k.topic(name).create()
         await k.topic(name).send(b"bad")
         await secured.add_user(name, name)
         for message, *acl in (
             (f"group '{name}'.* READ on the group", "read", "group", name),
-            (f"topic '{letters}'.* WRITE on that topic", "write", "topic", letters),
+            (f"topic '{dead_letter_topic}'.* WRITE on that topic", "write", "topic", dead_letter_topic),
             (f"id '{name}-.* WRITE on the id, or on the prefix", "write", "transactional-id", f"{name}-*"),
         ):
             with pytest.raises(kraft.SecurityError, match=message):
                 await work()
             await grant(*acl)
         await work()
-        async with k.topic(letters).read() as records:
+        async with k.topic(dead_letter_topic).read() as records:
             assert (await anext(records)).value == b"bad"
     async with kraft.connect(secured.settings(name)) as k:
         with pytest.raises(kraft.SecurityError, match="WRITE on the topic is denied"):

@@ -24,7 +24,7 @@ from coordinator.share_state.formats import key_of, topic_of
 from coordinator.share_state.shard import ShareStateConfig, ShareStateShard
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.coordination.host import resolve
-from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeWorld
+from kraft.server.broker.coordination.runtime import CoordinatorRuntime, RuntimeContext
 from kraft.server.broker.groups.wiring import led_partitions
 from kraft.server.broker.shares.context import ShareContext
 from kraft.server.stepping.owned_tasks import OwnedTasks
@@ -54,7 +54,7 @@ class ShareCoordinator:
         self.runtime: CoordinatorRuntime[ShareStateShard] = CoordinatorRuntime(
             SHARE_GROUP_STATE,
             lambda _index, _epoch: ShareStateShard(config, self._topic_exists),
-            RuntimeWorld(
+            RuntimeContext(
                 context.clock,
                 self._led_partitions,
                 context.on_failure,

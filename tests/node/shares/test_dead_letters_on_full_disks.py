@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("letters on full disk
 MIB = 1 << 20
 TASK = bytes(MIB // 2)
 SETTINGS = {
-    "log.dir.reserve.bytes": str(8 * MIB),  # takes one letter with a TASK, and not two
+    "log.dir.reserve.bytes": str(8 * MIB),  # takes one dead letter with a TASK, and not two
     "share.coordinator.state.topic.num.partitions": "1",
     "offsets.topic.num.partitions": "1",
 }
@@ -47,8 +47,11 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Wire, Small
 @pytest.mark.parametrize("rejected", [1, 3])
 def test_writes_resume_although_tasks_were_rejected(node: tuple[Wire, SmallDisk], rejected: int) -> None:
     wire, disk = node
-    create_topic(wire, letters := f"dlq.{rejected}", errors_deadletterqueue_group_enable="true")
-    keys = {"errors_deadletterqueue_topic_name": letters, "errors_deadletterqueue_copy_record_enable": "true"}
+    create_topic(wire, dead_letter_topic := f"dlq.{rejected}", errors_deadletterqueue_group_enable="true")
+    keys = {
+        "errors_deadletterqueue_topic_name": dead_letter_topic,
+        "errors_deadletterqueue_copy_record_enable": "true",
+    }
     queue = Queue(wire, **keys).start_at(0)
     for _ in range(16):
         queue.send(TASK)
@@ -62,12 +65,12 @@ def test_writes_resume_although_tasks_were_rejected(node: tuple[Wire, SmallDisk]
     try:
         eventually(lambda: produce() == ErrorCode.KAFKA_STORAGE_ERROR)
         assert member.acknowledge((0, rejected - 1, REJECT)) is ErrorCode.NONE
-        eventually(lambda: wire.read(letters, max_wait_ms=100))
+        eventually(lambda: wire.read(dead_letter_topic, max_wait_ms=100))
         configure(wire, queue.topic, TOPIC, retention_ms="1")
         eventually(lambda: produce() == ErrorCode.NONE)
-        eventually(lambda: len(wire.read(letters, max_wait_ms=100)) == rejected)
+        eventually(lambda: len(wire.read(dead_letter_topic, max_wait_ms=100)) == rejected)
     finally:
         disk.unfill()
-    first, *others = wire.read(letters, max_wait_ms=100)
+    first, *others = wire.read(dead_letter_topic, max_wait_ms=100)
     assert first.value == TASK
     assert all(("__dlq.errors.record.missing", b"true") in each.headers for each in others)

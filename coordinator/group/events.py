@@ -54,7 +54,7 @@ class Expiry(StrEnum):
     PENDING = "a new member got its id, and did not join with that id"
 
 
-class MemberHappening(msgspec.Struct, frozen=True):
+class MemberEvent(msgspec.Struct, frozen=True):
     """A member joined, left or expired. `client_reason` is the client's own text (KIP-800)."""
 
     group_id: str
@@ -72,8 +72,8 @@ class MemberHappening(msgspec.Struct, frozen=True):
         member: Identified,
         reason: JoinReason | Departure | Expiry,
         client_reason: str = "",
-    ) -> MemberHappening:
-        """The happening of a known member."""
+    ) -> MemberEvent:
+        """The event of a known member."""
         return cls(
             group_id,
             reason,
@@ -86,7 +86,7 @@ class MemberHappening(msgspec.Struct, frozen=True):
 
     @property
     def cause(self) -> str:
-        """The happening as the reason of a rebalance."""
+        """The event as the reason of a rebalance."""
         match self.reason:
             case JoinReason():
                 return f"{self.member_id} joined"
@@ -122,4 +122,4 @@ class GroupConverted(msgspec.Struct, frozen=True):
     protocol: str
 
 
-Happening = MemberHappening | RebalanceBegan | GroupAssigned | GroupConverted
+GroupEvent = MemberEvent | RebalanceBegan | GroupAssigned | GroupConverted

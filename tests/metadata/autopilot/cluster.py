@@ -43,7 +43,7 @@ def finish(steps: Generator[None, None, T]) -> T:
             return end.value
 
 
-class World(Cluster):
+class AutopilotCluster(Cluster):
     """`sizes` are by topic and partition. Brokers in `capacities` report their disks."""
 
     def __init__(self, *brokers: int, racks: dict[int, str] | None = None, **static: str) -> None:
