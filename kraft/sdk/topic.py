@@ -227,9 +227,9 @@ class AsyncTopic(TypedTopic[K, V]):
         """Send each dead letter of this topic back once, and return the number of records sent.
 
         A record goes to the partition in which it failed, or else `to` another topic. `group` remembers the
-        replayed records, and is "kraft-replay." and this topic's name by default. With `origins`, letters
-        from other topics are skipped. A cluster with ACLs needs `origins`, unless this topic is named after
-        the letters' topic, or after a queue that has only that topic.
+        replayed records, and is "kraft-replay." and this topic's name by default. With `origins`, dead
+        letters from other topics are skipped. A cluster with ACLs needs `origins`, unless this topic is named
+        after the dead letters' origin, or after a queue whose only topic is that origin.
         """
         from kraft.sdk.flows.processing import replay
 

@@ -209,7 +209,7 @@ async def show_dead_letters(
     session: Invocation,
     queue: _Queue,
     *,
-    last: Annotated[int, typer.Option(metavar="N", help="The number of letters")] = 20,
+    last: Annotated[int, typer.Option(metavar="N", help="The number of dead letters")] = 20,
 ) -> None:
     """Show a queue's latest failed tasks, with the reasons.
 
@@ -233,14 +233,14 @@ async def replay(
     session: Invocation,
     queue: _QueuePattern,
     *,
-    limit: Annotated[int | None, typer.Option(metavar="N", help="Only the oldest N letters")] = None,
-    keep: Annotated[bool, typer.Option("--keep", help="Leave the letters in the dead letter topic")] = False,
+    limit: Annotated[int | None, typer.Option(metavar="N", help="Only the oldest N dead letters")] = None,
+    keep: Annotated[bool, typer.Option("--keep", help="Leave the dead letters in their topic")] = False,
     topics: Annotated[
         list[str] | None,
         typer.Option(
             "--topic",
             metavar="TOPIC",
-            help="Only the letters of this topic or pattern; can be repeated",
+            help="Only the dead letters of this topic or pattern; can be repeated",
             autocompletion=complete_topics,
         ),
     ] = None,

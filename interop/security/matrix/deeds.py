@@ -27,13 +27,14 @@ DEEDS = (
     Deed(
         "broker",
         "writes a queue's dead letter",
-        "the [sponsor](../queues.md#rights) needs READ on the task's topic, and WRITE on the letter's topic",
+        "the [sponsor](../queues.md#rights) needs READ on the task's topic, "
+        "and WRITE on the dead letter topic",
         _SPONSOR,
     ),
     Deed("broker", "creates a dead letter topic", "the sponsor needs CREATE", _SPONSOR),
     Deed(
         "broker",
-        "holds back retention for a waiting letter",
+        "holds back retention for a waiting dead letter",
         "the sponsor needs ALTER_CONFIGS on the task's topic",
         f"{_DEEDS}test_a_dead_letter_holds_retention_only_by_the_right_to_change_it",
     ),
@@ -52,7 +53,7 @@ DEEDS = (
     ),
     Deed(
         "SDK",
-        "`replay()` sends a letter that a client wrote",
+        "`replay()` sends a dead letter that a client wrote",
         "goes only to a topic that [the caller names](../sdk/failures.md#dead-letters)",
         f"{_DEEDS}test_a_made_up_dead_letter_does_not_steer_a_replay",
     ),
@@ -64,7 +65,8 @@ DEEDS = (
     ),
     Deed(
         "SDK, Celery",
-        "writes a reader's dead letters; creates topics for letters, delays and queues; configures a group",
+        "writes a reader's dead letters; creates topics for dead letters, delays and queues; "
+        "configures a group",
         "uses the client's own login, with [these rights](../sdk/security.md#permissions)",
         _WORKER,
     ),
