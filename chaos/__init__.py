@@ -1,6 +1,6 @@
 """Simulations and chaos runs; docs/simulation.md lists the commands.
 
-`quorum`, `cluster`, `damage` and `operations` simulate histories in virtual time, on the parts in
-`simulation`. Their `mutants` plant bugs that must be found. `harness` runs real processes behind a proxy that
-can cut each connection, on a file system that knows what was synced. `judge` judges the histories of both.
+`quorum`, `cluster`, `replication`, `damage` and `operations` simulate histories in virtual time, on the parts
+in `simulation`. Their `mutants` plant bugs that must be found. `harness` runs real processes behind a proxy
+that can cut each connection, on a file system that knows what was synced. `judge` judges both kinds of run.
 """
