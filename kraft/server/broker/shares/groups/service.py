@@ -33,6 +33,7 @@ from kraft.server.broker.monitoring.high_watermarks import HighWatermarks, Offse
 from kraft.server.broker.shares.context import ShareContext
 from kraft.server.broker.shares.state.coordinator import COMMANDS_PER_CALL
 from kraft.server.broker.shares.state.persister import StatePersister
+from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
@@ -231,20 +232,19 @@ class ShareGroupService:
         return shard is not None and shard.is_share(group_id) and shard.shares.stored(group_id).has_pending
 
     async def _retry_pending(self, group_id: str) -> None:
-        backoff = FIRST_BACKOFF
+        backoff = Backoff(FIRST_BACKOFF, LONGEST_BACKOFF)
         try:
             while self._has_pending(group_id):
                 try:
                     async with self._locked(group_id):
                         await self._try_pending(group_id)
                 except KafkaError as error:
-                    if backoff < LONGEST_BACKOFF <= 2 * backoff:
+                    if backoff.is_last_doubling:
                         self._events.warning(
                             "share_state.delayed", group=group_id[:_LOGGED_ID], reason=str(error)
                         )
                 if self._has_pending(group_id):
-                    await asyncio.sleep(backoff)
-                    backoff = min(2 * backoff, LONGEST_BACKOFF)
+                    await asyncio.sleep(backoff.next())
         finally:
             del self._workers[group_id]
 

@@ -20,6 +20,7 @@ from kraft.server.broker.shares.leader.context import LeaderContext
 from kraft.server.broker.shares.leader.dead_letter_appends import NO_ROOM, send_dead_letters
 from kraft.server.broker.shares.leader.dead_letter_rights import DeadLetterRights
 from kraft.server.broker.shares.leader.dead_letters import DeadLetter, DeadLetterReader, grouped
+from kraft.server.stepping.backoff import Backoff
 from logstore.disk.storage import StorageError
 from logstore.steps import guarded, in_thread
 from metadata.configs.keys import TOPIC_KEYS, value_of
@@ -79,7 +80,7 @@ class DeadLetterWriter:
 
     async def _run(self) -> None:
         """Write dead letters until no record awaits one."""
-        backoff = FIRST_BACKOFF
+        backoff = Backoff(FIRST_BACKOFF, LONGEST_BACKOFF)
         try:
             while next(self._core.dead_records(), None) is not None:
                 self._hold_retention()
@@ -89,12 +90,12 @@ class DeadLetterWriter:
                 except KafkaError as error:
                     self._report(error)
                     self._hold_retention()
-                    await self._back_off(image, backoff)
-                    backoff = min(2 * backoff, LONGEST_BACKOFF)
+                    await self._back_off(image, backoff.next())
                 else:
                     if self.problem is not None:
                         self._events.info("share.dead_letters.resumed")
-                    self.problem, backoff = None, FIRST_BACKOFF
+                    self.problem = None
+                    backoff.reset()
         finally:
             self._replica.retention_holds.pop(self, None)
 

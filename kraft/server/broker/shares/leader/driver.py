@@ -37,6 +37,7 @@ from kraft.server.broker.shares.leader.dead_letter_writer import DeadLetterWrite
 from kraft.server.broker.shares.leader.driver_states import Event, State, next_state
 from kraft.server.broker.shares.leader.oldest import NO_TIMESTAMP, timestamp_at
 from kraft.server.broker.shares.leader.stored_batches import Payload, StoredBatches
+from kraft.server.stepping.backoff import Backoff
 from logstore.disk.storage import StorageError
 from logstore.steps import guarded
 from replication.leader import LeaderRole
@@ -112,7 +113,7 @@ class SharePartitionDriver:
         """The requests whose acknowledgements are in the write in flight."""
         self._load_or_backoff: asyncio.Task[None] | asyncio.TimerHandle | None = None
         """The task of LOADING, or the timer of a backoff, for `close` to cancel."""
-        self._next_backoff = FIRST_BACKOFF
+        self._backoff = Backoff(FIRST_BACKOFF, LONGEST_BACKOFF)
         self._dead_letters: DeadLetterWriter | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = inf
@@ -313,7 +314,8 @@ class SharePartitionDriver:
             core.write_failed()
             self._back_off()
         else:
-            self._state, self._next_backoff = next_state(self._state, Event.SUCCEEDED), FIRST_BACKOFF
+            self._state = next_state(self._state, Event.SUCCEEDED)
+            self._backoff.reset()
             self._lease_end = began + LEASE
             core.write_succeeded(self._now())
             self._batches.finish(core.start)
@@ -328,8 +330,7 @@ class SharePartitionDriver:
     def _back_off(self) -> None:
         """Wait after a failed read or write, longer each time."""
         self._state = next_state(self._state, Event.FAILED)
-        self._load_or_backoff = self._loop.call_later(self._next_backoff, self._end_backoff)
-        self._next_backoff = min(2 * self._next_backoff, LONGEST_BACKOFF)
+        self._load_or_backoff = self._loop.call_later(self._backoff.next(), self._end_backoff)
 
     def _end_backoff(self) -> None:
         self._state = next_state(self._state, Event.BACKOFF_ENDED)
@@ -385,7 +386,7 @@ class SharePartitionDriver:
             start = await self._first_offset() if stored.start_offset == UNSET else stored.start_offset
         except KafkaError as error:
             self.load_error = _FINAL_ERRORS.get(error.code, ErrorCode.NONE)
-            if self._next_backoff < LONGEST_BACKOFF <= 2 * self._next_backoff:
+            if self._backoff.is_last_doubling:
                 self._events().warning("share.load_delayed", reason=str(error))
             self._back_off()
         except StorageError as error:
@@ -396,7 +397,8 @@ class SharePartitionDriver:
             self.core = SharePartition(key, self.role.epoch, settings, stored, start, self._now())
             if has_predecessor:
                 self.core.revalidate()  # the offsets may have been reset during the wait
-            self._state, self._next_backoff = next_state(self._state, Event.SUCCEEDED), FIRST_BACKOFF
+            self._state = next_state(self._state, Event.SUCCEEDED)
+            self._backoff.reset()
             self.load_error = ErrorCode.NONE
             if self.core.end > replica.log.end_offset:
                 self._events().warning("share.ahead_of_log", offset=self.core.end, end=replica.log.end_offset)

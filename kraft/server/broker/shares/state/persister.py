@@ -43,6 +43,7 @@ from kraft.server.broker.shares.state.coordinator import (
     ShareCoordinator,
     outcome_of,
 )
+from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.transport.errors import PeerError
 from metadata.image import SHARE_GROUP_STATE
@@ -71,7 +72,7 @@ class _PendingCommand(msgspec.Struct):
     command: StateCommand
     deadline: float
     done: Callable[[Outcome], None]
-    backoff: float = FIRST_BACKOFF
+    backoff: Backoff = msgspec.field(default_factory=partial(Backoff, FIRST_BACKOFF, LONGEST_BACKOFF))
 
 
 class _SendQueue(msgspec.Struct):
@@ -153,8 +154,7 @@ class StatePersister:
         elif self._tasks.is_closed or self._monotonic() >= pending.deadline:
             pending.done(_UNAVAILABLE)
         else:
-            asyncio.get_running_loop().call_later(pending.backoff, self._send, pending)
-            pending.backoff = min(2 * pending.backoff, LONGEST_BACKOFF)
+            asyncio.get_running_loop().call_later(pending.backoff.next(), self._send, pending)
 
     # -- the other commands -----------------------------------------------------------------------
 
