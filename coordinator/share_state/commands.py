@@ -128,9 +128,9 @@ def encode_outcome(outcome: Outcome) -> object:
 
 
 def decode_outcome(command: StateCommand, value: Any) -> Outcome:
-    """The inverse of `encode_outcome`."""
+    """The inverse of `encode_outcome`. An error code of a later version is UNKNOWN_SERVER_ERROR."""
     if isinstance(value, int):
-        return ErrorCode(value)
+        return ErrorCode.of(value)
     match command:
         case ReadState() | ReadSummary():
             return PackedState(*value)

@@ -50,3 +50,7 @@ def test_a_command_and_its_outcome_keep_their_bytes(
 
 def test_a_command_of_a_later_version_is_unknown() -> None:
     assert decode_command([7, SHARD, NAME, None]) == (SHARD, None)
+
+
+def test_an_error_code_of_a_later_version_is_a_server_error() -> None:
+    assert decode_outcome(WriteState(NAME, STATE), 9999) is ErrorCode.UNKNOWN_SERVER_ERROR
