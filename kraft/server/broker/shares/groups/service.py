@@ -271,7 +271,7 @@ class ShareGroupService:
         if not starts and not replaced:
             return
         await self._context.internal_topics.ensure(SHARE_GROUP_STATE)
-        failed_keys = await self._persister.initialize(starts) | await self._persister.replace(replaced)
+        failed_keys = await self._persister.change(starts, replaced)
         await self._tell_leaders(replaced)
         failed = {key.topic_id.bytes for key in failed_keys}
         done = StateChanges(

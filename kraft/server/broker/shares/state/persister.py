@@ -185,13 +185,21 @@ class StatePersister:
         oldest = {key_of(name): offset for reply in replies for name, offset in reply}
         return oldest, len(replies) == len(outcomes)
 
+    async def change(self, new: Mapping[ShareKey, int], old: Mapping[ShareKey, int | None]) -> set[ShareKey]:
+        """Initialize `new` and replace `old` at the same time, so that neither holds up the other.
+
+        Returns the keys that have failed.
+        """
+        not_initialized, not_replaced = await asyncio.gather(self.initialize(new), self._replace(old))
+        return not_initialized | not_replaced
+
     async def initialize(self, starts: Mapping[ShareKey, int]) -> set[ShareKey]:
         """Create the missing states, with these start offsets. Returns the keys that have failed."""
-        return await self._change(
+        return await self._failed_among(
             {key: InitializeState(name_of(key), start) for key, start in starts.items()}
         )
 
-    async def replace(self, starts: Mapping[ShareKey, int | None]) -> set[ShareKey]:
+    async def _replace(self, starts: Mapping[ShareKey, int | None]) -> set[ShareKey]:
         """Reset states to these start offsets. None deletes a state. Returns the keys that have failed.
 
         Each command names the state epoch that it replaces, so that a late copy spares a newer state.
@@ -201,9 +209,9 @@ class StatePersister:
             if isinstance(state, StoredState) or state is _NO_STATE:
                 name, seen = name_of(key), state.state_epoch if isinstance(state, StoredState) else UNSET
                 commands[key] = DeleteState(name, seen) if start is None else ResetState(name, seen, start)
-        return (starts.keys() - commands) | await self._change(commands)
+        return (starts.keys() - commands) | await self._failed_among(commands)
 
-    async def _change(self, commands: Mapping[ShareKey, StateCommand]) -> set[ShareKey]:
+    async def _failed_among(self, commands: Mapping[ShareKey, StateCommand]) -> set[ShareKey]:
         outcomes = await self._ask_all(list(commands.values()))
         return {key for key, outcome in zip(commands, outcomes, strict=True) if outcome is not None}
 
