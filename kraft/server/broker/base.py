@@ -9,9 +9,7 @@ import msgspec
 from kraft.process.clock import Clock
 from kraft.server.broker.cluster.broker_links import BrokerLinks
 from kraft.server.broker.cluster.controller_client import ControllerClient
-from kraft.server.broker.cluster.registration import (
-    BrokerIdentity,
-)
+from kraft.server.broker.cluster.registration import BrokerIdentity
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.stalls import StallDetector

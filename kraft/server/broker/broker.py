@@ -550,7 +550,7 @@ class BrokerServer:
         self.lifecycle.heartbeat_now()
 
     async def _find_spared(self) -> SparedRecords:
-        return await self.context.shares.leader.resume_dead_letters()
+        return await self.context.shares.manager.resume_dead_letters()
 
     def _share_states_pending(self, group_id: str) -> None:
         self.context.shares.groups.apply_pending(group_id)

@@ -1,10 +1,14 @@
 """What a part of the broker implements.
 
 A part subclasses `Part`, and overrides the methods that it needs. A part gets its collaborators and callbacks
-as arguments of its constructor. A part stands in one list, `BrokerServer.parts`.
+as arguments of its constructor; `BrokerBase` has the usual collaborators. Two places name a new part:
+
+1. `BrokerServer._list_parts`, the one list of all parts.
+2. `BrokerContext`, if handlers of clients' requests use the part. `_context` in `broker.py` fills the field.
 
 The broker calls each method in the order of the list, but `close` backwards. So a part that stands later
-sees an image after the earlier parts, and closes while they are still open. A new part usually stands last.
+sees an image after the earlier parts, and closes while they are still open. A part that handlers use
+stands before `ClientService`, so that no request reaches the part after its `close`.
 """
 
 from __future__ import annotations

@@ -1,12 +1,4 @@
-"""The share groups (KIP-932) of one broker. A broker has three roles for them, each with its folder:
-
-    folder     role                                          core
-    leader/    a partition's leader: the records in flight   coordinator/share/
-    groups/    a group's coordinator: members and offsets    coordinator/group/share/
-    state/     the share coordinator: the stored state       coordinator/share_state/
-
-Clients' requests come from `handlers/shares/`.
-"""
+"""Joins the broker's three roles for share groups as one part."""
 
 from __future__ import annotations
 
@@ -26,7 +18,7 @@ from metadata.delta import MetadataDelta
 
 
 class Shares(Part):
-    """The broker's part for share groups. Handlers use `leader`, `groups` and `task_counter`."""
+    """The broker's part for share groups. Handlers use `manager`, `groups` and `task_counter`."""
 
     def __init__(self, context: ShareContext) -> None:
         self._context = context
@@ -34,10 +26,10 @@ class Shares(Part):
         self._coordinator = ShareCoordinator(context, tasks)
         persister = StatePersister(context, self._coordinator, tasks)
         self.groups: ShareGroupService = ShareGroupService(context, persister, tasks, self._revalidate)
-        self.leader = SharePartitionManager(
+        self.manager = SharePartitionManager(
             LeaderContext(context, persister, tasks, self.groups.report_missing)
         )
-        self.task_counter = TaskCounter(context, persister, self.leader)
+        self.task_counter = TaskCounter(context, persister, self.manager)
 
     def register(self, handlers: Handlers) -> None:
         """See `Part`."""
@@ -48,7 +40,7 @@ class Shares(Part):
         handlers.handle(WRITE_DEAD_LETTERS, lambda _link, value: receive_dead_letters(self._context, value))
 
     def _revalidate(self, names: list[bytes]) -> CallResult:
-        self.leader.revalidate(names)
+        self.manager.revalidate(names)
         return CallResult(None)
 
     async def run(self) -> None:
@@ -61,7 +53,7 @@ class Shares(Part):
     def metadata_changed(self, delta: MetadataDelta) -> None:
         """See `Part`."""
         self._coordinator.metadata_changed(delta)
-        self.leader.metadata_changed(delta)
+        self.manager.metadata_changed(delta)
 
     def roles_changed(self) -> None:
         """See `Part`. A share partition watches its replica's role by itself."""
@@ -69,6 +61,6 @@ class Shares(Part):
 
     async def close(self) -> None:
         """See `Part`. Must precede the end of the connections, which would count as lost members."""
-        self.leader.close()
+        self.manager.close()
         self._coordinator.runtime.close()
         await self._tasks.close()

@@ -5,8 +5,9 @@ The response leaves when the share coordinator has replicated the changes. A ren
 1. `ShareRequestHandler` (`share_requests.py`) decodes the request, and advances its share session.
 2. `DelayedAcknowledge.acknowledge` passes each partition's offsets to its `SharePartitionDriver`.
 3. In the next pass of the event loop, the driver writes all its changes through the `StatePersister`.
-4. The `ShareCoordinator`, on this or another broker, appends the write to `__share_group_state`.
-5. After the commit, the driver calls `DelayedAcknowledge.write_ended`. The last partition's call responds.
+4. The `ShareCoordinator`, on this or another broker, lets a `ShareStateShard` turn the write into a record.
+5. `ShardHost` (`coordination/host.py`) appends the record to `__share_group_state`, and awaits the commit.
+6. After the commit, the driver calls `DelayedAcknowledge.write_ended`. The last partition's call responds.
 """
 
 from __future__ import annotations
@@ -28,8 +29,9 @@ Acknowledgements = Mapping[TopicIdPartition, Sequence[AcknowledgementBatch]]
 
 
 class DelayedAcknowledge:
-    """The acknowledgements of one request, until the response. `request` lacks the connection's buffer.
+    """The acknowledgements of one request, until the response.
 
+    `request` has no body, because the connection reuses its buffer meanwhile.
     ShareFetch carries acknowledgements too. Its subclass overrides `proceed`.
     """
 
@@ -37,7 +39,7 @@ class DelayedAcknowledge:
         self, context: BrokerContext, request: Request, session: ShareSession, slot: ResponseSlot
     ) -> None:
         self._context = context
-        self._manager = context.shares.leader
+        self._manager = context.shares.manager
         self._request = request
         self._session = session
         self._slot = slot
@@ -55,9 +57,11 @@ class DelayedAcknowledge:
                 ranges = ranges_of(batches, may_renew=may_renew)
                 self._check_topic(key)
                 driver = self._manager.find(group_id, key)
-                if ranges and driver is None:
+                if not ranges:
+                    continue
+                if driver is None:
                     self._refuse(key, ErrorCode.INVALID_RECORD_STATE, "no record is acquired")
-                elif ranges and driver is not None and driver.acknowledge(member_id, ranges, self):
+                elif driver.acknowledge(member_id, ranges, self):
                     self._awaited_writes += 1
             except KafkaError as error:
                 self._refuse(key, error.code, error.message)

@@ -47,7 +47,7 @@ class ShareRequestHandler:
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._manager = context.shares.leader
+        self._manager = context.shares.manager
         self._max_bytes = min(context.configuration.number("fetch.max.bytes"), MAX_RESPONSE_BYTES)
         self._latest: dict[ClientConnection, ref[DelayedShareFetch] | None] = {}
         """The latest fetch of each connection whose loss is watched. A finished fetch is not kept."""

@@ -1,0 +1,1 @@
+"""The records in flight, on a partition's leader. Begin with `manager` and `driver`."""

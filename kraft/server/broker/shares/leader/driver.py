@@ -306,10 +306,11 @@ class SharePartitionDriver:
     def _end_write(self, core: SharePartition, began: float, outcome: Outcome) -> None:
         """Let the write's changes take effect, or undo them. Then tell the requests that await the write."""
         code = outcome if isinstance(outcome, ErrorCode) else ErrorCode.NONE
-        if code in _FINAL_ERRORS:
-            self.close(_FINAL_ERRORS[code])
         if self._state is State.CLOSED:
             return  # `close` has told the requests
+        if code in _FINAL_ERRORS:
+            self.close(_FINAL_ERRORS[code])
+            return
         if code:
             core.write_failed()
             self._back_off()

@@ -132,7 +132,7 @@ class SharePartitionManager:
                 driver.detach(session)
         self.sessions.close(session)
 
-    # -- figures and events-----------------------------------------------------------------------
+    # -- figures and events ----------------------------------------------------------------------
 
     def summaries(self) -> Iterator[ShareSummary]:
         """The figures of the loaded share partitions."""

@@ -60,7 +60,7 @@ _LONGEST_CACHED_NAME: Final = 512
 
 _UNAVAILABLE: Final = ErrorCode.COORDINATOR_NOT_AVAILABLE
 _NO_STATE: Final = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-_FINAL_ERRORS: Final = frozenset(
+_NOT_REPEATED: Final = frozenset(
     {ErrorCode.FENCED_LEADER_EPOCH, ErrorCode.FENCED_STATE_EPOCH, _NO_STATE, ErrorCode.UNKNOWN_SERVER_ERROR}
 )
 """Errors that a repetition would not change."""
@@ -149,7 +149,7 @@ class StatePersister:
             queue.calls -= 1
 
     def _finish_or_retry(self, pending: _PendingCommand, outcome: Outcome) -> None:
-        if not isinstance(outcome, ErrorCode) or outcome in _FINAL_ERRORS:
+        if not isinstance(outcome, ErrorCode) or outcome in _NOT_REPEATED:
             pending.done(outcome)
         elif self._tasks.is_closed or self._monotonic() >= pending.deadline:
             pending.done(_UNAVAILABLE)
