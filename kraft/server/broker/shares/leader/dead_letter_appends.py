@@ -63,14 +63,14 @@ async def _write(context: ShareContext, topic_id: bytes, index: int, sent: bytes
         raise KafkaError(ErrorCode.INVALID_TOPIC_EXCEPTION)
     batch = bytearray(sent)
     stamp_create_time(batch, context.clock.wall_ms())
-    appended = _append(context, replica, batch, Origin.CLIENT)
+    appended = _append(context, replica, memoryview(batch), Origin.CLIENT)
     while isinstance(appended, LongPreparation):
         prepared = await RecordWork(context.turns).prepare(appended, is_trusted=False)
         replica = context.replicas.find(topic_id, index)
         if replica.log.config == appended.config:
             appended = _append(context, replica, memoryview(prepared), Origin.PREPARED)
         else:
-            appended = _append(context, replica, batch, Origin.CLIENT)
+            appended = _append(context, replica, memoryview(batch), Origin.CLIENT)
     traffic = context.traffic[topic_id]
     traffic.records_in += appended.last_offset - appended.first_offset + 1
     traffic.bytes_in += len(batch)
@@ -80,7 +80,7 @@ async def _write(context: ShareContext, topic_id: bytes, index: int, sent: bytes
 
 
 def _append(
-    context: ShareContext, replica: LocalReplica, batch: bytearray | memoryview, origin: Origin
+    context: ShareContext, replica: LocalReplica, batch: memoryview, origin: Origin
 ) -> LogAppendInfo | LongPreparation:
     leader = replica.check_append(_ACKS_ALL)
     if shortage := why_no_room(leader, replica.settings.min_insync_replicas):
