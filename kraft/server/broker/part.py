@@ -7,8 +7,8 @@ as arguments of its constructor; `BrokerBase` has the usual collaborators. Two p
 2. `BrokerContext`, if handlers of clients' requests use the part. `_context` in `broker.py` fills the field.
 
 The broker calls each method in the order of the list, but `close` backwards. So a part that stands later
-sees an image after the earlier parts, and closes while they are still open. A part that handlers use
-stands before `ClientService`, so that no request reaches the part after its `close`.
+sees an image after the earlier parts, and closes while they are still open. A new part usually stands last.
+Clients are still connected when a part after `ClientService` closes, so that part must then refuse requests.
 """
 
 from __future__ import annotations
