@@ -52,7 +52,7 @@ FREQUENT_EXPIRY = dict.fromkeys(
 )
 """The settings of a history with wrong clocks. Nothing is old enough to expire by a right clock."""
 LARGE_SEGMENTS = Mutant("every segment is too large for a repair", ((repair, "MAX_SPAN", 0),))
-SHORT_RIVAL_WAIT = Mutant("three simulated broker sessions", ((brokers, "RIVAL_WAIT", 6.0),))
+SHORT_DUPLICATE_WAIT = Mutant("three simulated broker sessions", ((brokers, "DUPLICATE_WAIT", 6.0),))
 SHORTER = 0.6
 """The share of a plan's length that a history takes. The faults are frequent, and the end is long."""
 NOTICED = 2.5
@@ -77,7 +77,7 @@ class DamageHistory(ClusterHistory):
     def run(self) -> Judgement:
         """See `ClusterHistory`."""
         repairs = LARGE_SEGMENTS.applied() if self._rates.repairs_fail else nullcontext()
-        with SHORT_RIVAL_WAIT.applied(), repairs:
+        with SHORT_DUPLICATE_WAIT.applied(), repairs:
             return super().run()
 
     def _new_invariants(self) -> DamageInvariants:

@@ -206,7 +206,7 @@ def test_tokens_are_limited_and_expired_tokens_make_room(monkeypatch: pytest.Mon
     monkeypatch.setattr(controller_tokens, "MAX_TOKENS", 3)
     monkeypatch.setattr(controller_tokens, "MAX_TOKENS_OF_REQUESTER", 2)
     image = replay(EMPTY_IMAGE, [FeatureLevelRecord(CLUSTER_VERSION, Level.SECURITY)], 0)
-    tokens = controller_tokens.Tokens(ControllerConfig("c"), image, 0.0)
+    tokens = controller_tokens.DelegationTokens(ControllerConfig("c"), image, 0.0)
     assert tokens.next_sweep == inf
 
     def created(token_id: str, requester: str, now_ms: int = 0) -> MetadataImage:
@@ -222,7 +222,7 @@ def test_tokens_are_limited_and_expired_tokens_make_room(monkeypatch: pytest.Mon
         created("d", "User:eve")
     image = created("d", "User:eve", 2 * DAY)
     assert list(image.delegation_tokens) == ["d"]
-    elected = controller_tokens.Tokens(ControllerConfig("c"), image, 0.0)
+    elected = controller_tokens.DelegationTokens(ControllerConfig("c"), image, 0.0)
     assert not elected.sweep(image, 599.0, 700 * DAY), "the clock of a new controller may be wrong"
     assert elected.sweep(image, 600.0, 700 * DAY)
     assert tokens.sweep(image, 3600.0, 2 * DAY) == []
