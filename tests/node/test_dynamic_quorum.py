@@ -255,7 +255,7 @@ async def test_a_fixed_quorum_becomes_dynamic_and_gives_lost_seats_back(nodes: N
 async def test_a_standalone_controller_without_its_disk_founds_no_second_quorum(
     nodes: Nodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(discovery, "_FOUNDING_PATIENCE", PATIENCE)
+    monkeypatch.setattr(discovery, "_FOUNDING_TIMEOUT", PATIENCE)
     voters = dict.fromkeys((101, 102, 103), "voter")
     await nodes.start(101, STANDALONE)
     await asyncio.gather(nodes.start(BROKER), nodes.start(102, AUTO_JOIN), nodes.start(103, AUTO_JOIN))
@@ -273,7 +273,7 @@ async def test_a_standalone_controller_without_its_disk_founds_no_second_quorum(
 async def test_new_controllers_that_list_fixed_voters_find_the_dynamic_quorum(
     nodes: Nodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(discovery, "_FOUNDING_PATIENCE", PATIENCE)
+    monkeypatch.setattr(discovery, "_FOUNDING_TIMEOUT", PATIENCE)
     await nodes.start(101, STANDALONE)
     await nodes.until_logged("quorum.voters")
     listed = {
@@ -287,7 +287,7 @@ async def test_new_controllers_that_list_fixed_voters_find_the_dynamic_quorum(
 async def test_an_only_voter_reports_a_bootstrap_server_of_another_quorum(
     nodes: Nodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(discovery, "_OTHER_QUORUMS_PATIENCE", 2 * PATIENCE)
+    monkeypatch.setattr(discovery, "_OTHER_QUORUMS_TIMEOUT", 2 * PATIENCE)
     await nodes.start(101, STANDALONE)
     await nodes.start(102, STANDALONE | {"controller.quorum.bootstrap.servers": nodes.address(102)})
     await nodes.until_logged("quorum.voters", 2)
