@@ -117,7 +117,7 @@ test-simulations: $(WITH)test-long bytecode
 	$(PYTEST) --target=test-long -n auto -o faulthandler_timeout=3000 $(SIMULATIONS)
 
 test-long-runs: $(WITH)test-long bytecode
-	$(PYTEST) --target=test-long -n $(BUSY_WORKERS) $(addprefix --ignore=,$(SIMULATIONS))
+	$(PYTEST) --target=test-long -n auto $(addprefix --ignore=,$(SIMULATIONS))
 
 # The console in a browser, the metrics in Prometheus, and `kraft top` in a terminal.
 test-tools: lint-console bytecode
