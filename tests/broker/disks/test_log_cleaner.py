@@ -27,12 +27,12 @@ from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
 from tests.background import running
+from tests.waiting import PATIENCE
 
 ROOT = "data"
 NOW_MS = 1_700_000_000_000
 CONFIG = LogConfig(cleanup_policy="compact", segment_bytes=220, file_delete_delay_ms=0)
 SETTINGS = CleanerSettings(True, 0.001, 1_000_000, 4096, 1e12)
-TIMEOUT = 10.0
 
 
 class CountingClock:
@@ -114,7 +114,7 @@ class Broker:
 
     async def cleaned(self) -> None:
         """Wait for the next cleaning to end."""
-        async with asyncio.timeout(TIMEOUT):
+        async with asyncio.timeout(PATIENCE):
             await self.directories.cleaned.wait()
         self.directories.cleaned.clear()
 
@@ -254,7 +254,7 @@ async def test_a_full_disk_is_survived_and_a_failing_one_reported() -> None:
     other = broker.host("u")
     await broker.sync([other])
     broker.storage.fail_syncs(path=".cleaned")
-    async with asyncio.timeout(TIMEOUT):
+    async with asyncio.timeout(PATIENCE):
         await broker.cleaner.run()
     (failure,) = broker.failures
     assert ".cleaned" in str(failure)
@@ -292,7 +292,7 @@ async def test_the_cleaners_io_is_throttled() -> None:
 async def test_the_cleaner_can_be_switched_off() -> None:
     broker = Broker(replace(SETTINGS, enabled=False))
     partition = broker.host("t")
-    async with asyncio.timeout(TIMEOUT):
+    async with asyncio.timeout(PATIENCE):
         await broker.cleaner.run()
     assert offsets(partition.log) == list(range(12))
 
@@ -321,7 +321,7 @@ async def test_a_raised_throttle_reaches_the_running_cleaning() -> None:
 
 async def test_a_raised_throttle_shortens_the_running_wait() -> None:
     rates = iter([1.0, 1e12])
-    async with asyncio.timeout(TIMEOUT):
+    async with asyncio.timeout(PATIENCE):
         await spread([BlockingCall(lambda: None, 1_000_000)], SystemClock(), lambda: next(rates))
     assert list(rates) == []
 
@@ -337,7 +337,7 @@ async def test_a_throttled_cleaning_ends_when_its_topic_is_no_longer_compacted()
         broker.synced = following.set
 
     once_cleaning(broker, change)
-    async with asyncio.timeout(TIMEOUT), running(broker.cleaner.run()):
+    async with asyncio.timeout(PATIENCE), running(broker.cleaner.run()):
         await following.wait()
     assert (offsets(partition.log), other.log.recovery_point) == (list(range(12)), 6)
 
