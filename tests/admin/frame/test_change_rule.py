@@ -47,7 +47,7 @@ DESTROYING = {
 WITHOUT_PATTERNS = {
     *("topics create name", "users set user", "produce topic", "replay destination"),
     *("groups reset to_group", "transactions abort topic", "consume topic", "consume group"),
-    *("queues create dead_letter_topic", "queues alter letters"),
+    *("queues create dead_letter_topic", "queues alter dead_letter_topic"),
 }
 """Parameters that name something new, a destination, or one source."""
 
