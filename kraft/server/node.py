@@ -62,6 +62,7 @@ from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.security.tls.settings import TlsError
 from kraft.server.status import add_health_route, add_metrics_route, add_status_routes, operators_permission
+from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.system.loop_watch import LoopWatch
 from kraft.server.transport.client.client import Peer, PeerOptions
 from kraft.server.transport.clock_check import ClockCheck, last_write_ms
@@ -117,7 +118,7 @@ class Node:
         self._identity = DirectoryIds("", {})
         self._stopping = asyncio.Event()
         self._failure: BaseException | None = None
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = OwnedTasks(self._fail)
         self._events = Events("node")
         try:
             self._tls = NodeTls(config)
@@ -219,15 +220,7 @@ class Node:
             raise self._explained(self._failure) from self._failure
 
     def _spawn(self, stack: contextlib.AsyncExitStack, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.get_running_loop().create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._task_done)
-        stack.push_async_callback(_cancel, task)
-
-    def _task_done(self, task: asyncio.Task[None]) -> None:
-        self._tasks.discard(task)
-        if not task.cancelled() and (error := task.exception()) is not None:
-            self._fail(error)
+        stack.push_async_callback(_cancel, self._tasks.start(work))
 
     async def _leave(self, member: QuorumMember | None, broker: BrokerServer | None) -> None:
         self._events.info("node.leaving")

@@ -6,12 +6,12 @@ while the outgoing link is open. So the sending side detects a one-way network f
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Literal
 
 from kraft.server.quorum.links import LinkListener, RaftMessage
+from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.transport.client.client import MakePeer, Peer
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
@@ -41,7 +41,7 @@ class TransportLinks:
         self._incoming: dict[int, Link] = {}
         self._superseded: set[Link] = set()
         """Superseded links that are not closed yet."""
-        self._closing: set[asyncio.Task[None]] = set()
+        self._closing = OwnedTasks()
 
     def register(self, handlers: Handlers) -> None:
         """Register the handler for messages from other controllers."""
@@ -58,9 +58,7 @@ class TransportLinks:
             else:
                 self._link_to(peer_id, address, make_peer)
         for peer_id, peer in dropped.items():
-            closing = asyncio.get_running_loop().create_task(peer.close())
-            self._closing.add(closing)
-            closing.add_done_callback(self._closing.discard)
+            self._closing.start(peer.close())
             if peer.connected:
                 self._listener().link_closed(peer_id)
 
@@ -77,8 +75,7 @@ class TransportLinks:
         """Close all outgoing links."""
         for peer in tuple(self.peers.values()):
             await peer.close()
-        if self._closing:
-            await asyncio.wait(self._closing)
+        await self._closing.wait()
 
     def notify(self, peer_id: int, method: str, value: object) -> bool:
         """Send any notification to a peer; False without a link."""

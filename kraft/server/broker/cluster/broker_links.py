@@ -15,6 +15,7 @@ from typing import Any
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.part import Part
+from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.transport.client.client import MakePeer, Peer
 from kraft.server.transport.errors import PeerTimeout, PeerUnavailable
 from kraft.server.transport.messages import CallResult
@@ -41,7 +42,7 @@ class BrokerLinks(Part):
         self._registered: dict[int, str] = {}
         """The incarnation of each broker."""
         self._lost_at: dict[int, float] = {}
-        self._closing: set[asyncio.Task[None]] = set()
+        self._closing = OwnedTasks()
 
     def peer(self, broker_id: int) -> Peer | None:
         """The link to a broker, if it is registered."""
@@ -93,9 +94,7 @@ class BrokerLinks(Part):
     def _close_link(self, broker_id: int) -> None:
         """Close the link to an unregistered broker. A new registration gets a new link."""
         self._lost_at.pop(broker_id, None)
-        task = asyncio.ensure_future(self._peers.pop(broker_id).close())
-        self._closing.add(task)
-        task.add_done_callback(self._closing.discard)
+        self._closing.start(self._peers.pop(broker_id).close())
 
     def _lost(self, broker_id: int) -> None:
         if broker_id in self._peers:
@@ -126,5 +125,4 @@ class BrokerLinks(Part):
         """Close every link."""
         for peer in self._peers.values():
             await peer.close()
-        if self._closing:
-            await asyncio.wait(self._closing)
+        await self._closing.wait()

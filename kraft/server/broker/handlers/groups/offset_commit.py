@@ -26,7 +26,6 @@ from kafkawire.headers import RequestHeader
 from kafkawire.messages import LONG_REQUEST, decode_request_in_steps, encode_response_in_steps
 from kafkawire.protocol.groups.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from kafkawire.versions.groups import names_topics_by_id, tells_missing_group
-from kraft.process.events import Events
 from kraft.server.broker.access.gate import checked
 from kraft.server.broker.access.permissions import OFFSET_COMMITS
 from kraft.server.broker.access.screening import Screening
@@ -34,15 +33,14 @@ from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.committed_offsets import existing_offsets, partition_error, response_topics
 from kraft.server.broker.handlers.long_lists import OFFSETS_AT_ONCE
 from kraft.server.broker.handlers.topic_names import are_same, find_topic
-from kraft.server.broker.network.connection import ClientConnection
-from kraft.server.broker.network.dispatch import Request
+from kraft.server.broker.network.dispatch import Request, close_after
 from kraft.server.broker.network.response_slot import ResponseSlot
+from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.stepping.steps import Steps
 from metadata.image import MetadataImage
 
 METADATA_TIMEOUT: Final = 0.5
 """Seconds to wait for the metadata of partitions that are not known, before they are refused."""
-_EVENTS: Final = Events("listener")
 
 
 class OffsetCommitHandler:
@@ -51,7 +49,7 @@ class OffsetCommitHandler:
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
         self._rights = context.rights if context.rights.enabled else None
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = OwnedTasks()
 
     def __call__(self, request: Request) -> None:
         if len(request.body) < LONG_REQUEST and self._commit_at_once(request):
@@ -59,9 +57,7 @@ class OffsetCommitHandler:
         request.connection.keep_frame()
         # Later requests on this connection wait, so that commits stay in order.
         slot = request.connection.defer(hold=True)
-        task = asyncio.ensure_future(self._commit_later(request, slot))
-        self._tasks.add(task)
-        task.add_done_callback(partial(self._ended, request.connection))
+        self._tasks.start(self._commit_or_close(request, slot))
 
     def _commit_at_once(self, request: Request) -> bool:
         """Returns False, and commits nothing, unless the request is one decision on known partitions."""
@@ -106,6 +102,12 @@ class OffsetCommitHandler:
         return self._context.groups.submit(
             command.group_id, lambda shard, now, now_ms: shard.commit(command, now, now_ms)
         )
+
+    async def _commit_or_close(self, request: Request, slot: ResponseSlot) -> None:
+        try:
+            await self._commit_later(request, slot)
+        except Exception as error:  # noqa: BLE001 - the root of a deferred request
+            close_after(request.connection, error)
 
     async def _commit_later(self, request: Request, slot: ResponseSlot) -> None:
         """The general path: decode in steps, check the client's rights, commit, and respond."""
@@ -168,15 +170,6 @@ class OffsetCommitHandler:
         # partition as fatal.
         if not knows_all(metadata.image):
             await metadata.wait_until(knows_all, METADATA_TIMEOUT)
-
-    def _ended(self, connection: ClientConnection, task: asyncio.Task[None]) -> None:
-        self._tasks.discard(task)
-        error = None if task.cancelled() else task.exception()
-        if isinstance(error, KafkaError):
-            connection.refuse(error)
-        elif error is not None:
-            _EVENTS.error("request.failed", failure=error)
-            connection.close()
 
 
 def _send(
