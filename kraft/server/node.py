@@ -48,7 +48,7 @@ from kraft.server.format_marker import FormatMarker
 from kraft.server.gateway.node_routes import add_console_routes
 from kraft.server.gateway.node_view import LocalClusterView
 from kraft.server.joining.errors import JoinError
-from kraft.server.ports import ListenError, NodePorts, local_address
+from kraft.server.ports import Bind, ListenError, NodePorts, local_address
 from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.identity import RevertedError, VotersChangedError
 from kraft.server.quorum.storage.disk import ThreadDiskWorker
@@ -67,6 +67,7 @@ from kraft.server.system.loop_watch import LoopWatch
 from kraft.server.transport.client.client import Peer, PeerOptions
 from kraft.server.transport.clock_check import ClockCheck, last_write_ms
 from kraft.server.transport.node_security import link_security
+from kraft.server.transport.server.acceptor import AdmitKafka, refuse_kafka
 from kraft.server.transport.server.routes import PROBES
 from kraft.server.transport.server.server import NodeServer
 from logstore.disk.storage import LocalStorage, Storage, StorageError
@@ -106,6 +107,7 @@ class Node:
         self._config = config
         self._further = further
         self._on_ready = ready
+        self._unannounced: NodeAddresses | None = None
         self._started = asyncio.Event()
         self._clock = clock or SystemClock()
         self._rng = random.Random()
@@ -132,10 +134,14 @@ class Node:
 
     def _ready(self, addresses: NodeAddresses) -> None:
         self._started.set()
-        if self._further is None:
+        self._unannounced = addresses
+        self._announce()
+
+    def _announce(self) -> None:
+        """Report readiness once, when this process and every further process have started."""
+        if self._unannounced is not None and (self._further is None or self._further.have_started):
+            addresses, self._unannounced = self._unannounced, None
             self._on_ready(addresses)
-        else:
-            self._further.when_all_serve(partial(self._on_ready, addresses))
 
     def _fail(self, failure: BaseException) -> None:
         """Stop without a controlled shutdown, after a failure that requires a restart."""
@@ -187,10 +193,10 @@ class Node:
             self._mark_directories(member, broker)
             watch = next(role.loop_watch for role in (broker, member) if role is not None)
             self._spawn(stack, authenticator.run())
-            self._add_routes(stack, server, member, broker, watch, authenticator)
+            admit_kafka = self._add_routes(stack, server, member, broker, watch, authenticator)
             started = self._add_joining(stack, server, member, broker)
             ports = NodePorts(config.network)
-            reached = await self._listen(ports, server, broker)
+            reached = await self._listen(ports, partial(server.start, admit_kafka=admit_kafka), broker)
             warn_if_reachable(without_login(config, self._tls))
             self._spawn(stack, ports.check_advertised())
             self._spawn(stack, self._tls.watch())
@@ -207,9 +213,9 @@ class Node:
                 stack.push_async_callback(self._close_broker, broker)
                 self._spawn(stack, broker.run(reached, partial(started, addresses)))
                 if self._further is not None:
-                    self._spawn(
-                        stack, self._further.run(self._identity.cluster_id, broker.metadata, self.stop)
-                    )
+                    cluster_id = self._identity.cluster_id
+                    watching = self._further.run(cluster_id, broker.metadata, self._announce, self.stop)
+                    self._spawn(stack, watching)
             else:
                 self._spawn(stack, watch.run())
                 self._ready(addresses)
@@ -280,11 +286,9 @@ class Node:
         former = (voter.address if voter is not None and voter.port else None, self._config.former_address)
         await check_no_original(self._config, [each for each in former if each is not None], self._peer)
 
-    async def _listen(
-        self, ports: NodePorts, server: NodeServer, broker: BrokerServer | None
-    ) -> BrokerAddresses:
+    async def _listen(self, ports: NodePorts, start: Bind, broker: BrokerServer | None) -> BrokerAddresses:
         try:
-            return await ports.bind(server, None if broker is None else broker.listeners)
+            return await ports.bind(start, None if broker is None else broker.listeners)
         except ListenError as error:
             if broker is not None:
                 await broker.listeners.close()
@@ -332,12 +336,12 @@ class Node:
         member: QuorumMember | None,
         broker: BrokerServer | None,
         audit: AuditLog,
-    ) -> None:
-        """Serve `/ready`, systemd and admin clients. Their parts are built at the first call."""
+    ) -> AdmitKafka:
+        """Serve `/ready` and systemd, and return the admission of admin clients. Parts are built at need."""
         config = self._config
-        channel = cache(partial(self._channel, stack, member, broker))
+        client = cache(partial(self._controller_client, stack, member, broker))
         phases = Phases(self._started, self._stopping)
-        readiness = Readiness(config.node_id, member, broker, channel, phases, self._tls, self._further)
+        readiness = Readiness(config.node_id, member, broker, client, phases, self._tls, self._further)
         server.routes.add("GET", "/ready", readiness.respond, PROBES)
         if config.process.notify_socket:
             self._spawn(stack, readiness.tell_systemd(config.process.notify_socket))
@@ -347,16 +351,15 @@ class Node:
             cluster_id = self._identity.cluster_id
             clients = AdminClients(
                 ControllerParts(
-                    config, cluster_id, member, channel(), self._tls, audit, self._clock, self._fail
+                    config, cluster_id, member, client(), self._tls, audit, self._clock, self._fail
                 )
             )
             self._spawn(stack, clients.run())
             return clients
 
-        if member is not None:
-            server.acceptor.admit_kafka = lambda opening: admin_clients(member).admit(opening)
+        return refuse_kafka if member is None else lambda opening: admin_clients(member).admit(opening)
 
-    def _channel(
+    def _controller_client(
         self, stack: contextlib.AsyncExitStack, member: QuorumMember | None, broker: BrokerServer | None
     ) -> ControllerClient:
         """The way to the active controller: the broker's, or the quorum's links and a link to this node."""
@@ -401,7 +404,8 @@ class Node:
         broker: BrokerServer | None,
         watch: LoopWatch,
         authenticator: Authenticator,
-    ) -> None:
+    ) -> AdmitKafka:
+        """Add the HTTP routes. Returns the admission of Kafka clients on the same port."""
         config, cluster_id = self._config, self._identity.cluster_id
         image = partial(_newest_image, member, broker)
         if broker is None:
@@ -416,10 +420,11 @@ class Node:
         add_metrics_route(
             server.routes, permission, config, cluster_id, member, broker, watch, self._tls, control.audit
         )
-        self._add_operators(stack, server, member, broker, control.audit)
+        admit_kafka = self._add_operators(stack, server, member, broker, control.audit)
         if config.settings["console.enable"]:
             view = LocalClusterView(next(role for role in (member, broker) if role is not None), self._clock)
             add_console_routes(server, config, cluster_id, view, self._tls)
+        return admit_kafka
 
     async def _quorum_member(self) -> QuorumMember:
         config, network = self._config, self._config.network

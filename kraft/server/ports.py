@@ -13,8 +13,10 @@ from kraft.server.broker.network.listener import Listeners
 from kraft.server.config import Address, NetworkConfig, SecurityProtocol
 from kraft.server.transport.binding import bind_host
 from kraft.server.transport.client.names import SharedLookupResolver
-from kraft.server.transport.server.server import NodeServer
 from metadata.records import Endpoint, PeerEndpoint, SecuredListener
+
+Bind = Callable[[str, int], Awaitable[int]]
+"""Binds a host and port, and returns the bound port."""
 
 
 class ListenError(Exception):
@@ -28,7 +30,7 @@ class NodePorts:
         self._network = network
         self._bound: dict[str, Address] = {}
 
-    async def bind(self, server: NodeServer, listeners: Listeners | None) -> BrokerAddresses:
+    async def bind(self, start_server: Bind, listeners: Listeners | None) -> BrokerAddresses:
         """Bind every port; returns the addresses to advertise. Raises ListenError."""
         network = self._network
         endpoints = []
@@ -36,7 +38,7 @@ class NodePorts:
             for name, advertised in network.advertised_listeners:
                 port = await self._bind(name, dict(network.listeners)[name], partial(listeners.bind, name))
                 endpoints.append(Endpoint(name, advertised.host, advertised.port or port))
-        port = await self._bind("node.listener", network.node_listener, server.start)
+        port = await self._bind("node.listener", network.node_listener, start_server)
         node = network.advertised_node_listener
         secured = tuple(
             SecuredListener(name, network.protocols[name].name)
@@ -45,7 +47,7 @@ class NodePorts:
         )
         return BrokerAddresses(tuple(endpoints), PeerEndpoint(node.host, node.port or port), secured)
 
-    async def _bind(self, name: str, address: Address, bind: Callable[[str, int], Awaitable[int]]) -> int:
+    async def _bind(self, name: str, address: Address, bind: Bind) -> int:
         ports = [self._network.node_listener.port, *(each.address.port for each in self._network.listeners)]
         # `[::]` serves IPv4 too, unless another listener does so on the same port (KIP-797).
         if address.host == "::" and not (address.port and ports.count(address.port) > 1):

@@ -39,7 +39,7 @@ class Phases(NamedTuple):
 
 
 class Readiness:
-    """The checks of one node. `channel` returns its way to the active controller.
+    """The checks of one node. `controller` returns its way to the active controller.
 
     Anybody may ask, so concurrent callers share one check, and no reason names a topic or an address.
     """
@@ -49,7 +49,7 @@ class Readiness:
         node_id: int,
         member: QuorumMember | None,
         broker: BrokerServer | None,
-        channel: Callable[[], ControllerClient],
+        controller: Callable[[], ControllerClient],
         phases: Phases,
         tls: NodeTls,
         further: FurtherProcesses | None = None,
@@ -58,7 +58,7 @@ class Readiness:
         self._node_id = node_id
         self._member = member
         self._broker = broker
-        self._channel = channel
+        self._controller = controller
         self._started, self._stopping = phases
         self._tls = tls
         self._checking = asyncio.Lock()
@@ -128,7 +128,7 @@ class Readiness:
             self._checks += 1
             self._quorum = None  # stays if the caller is cancelled
             try:
-                quorum = await self._channel().describe_quorum(QUORUM_TIMEOUT)
+                quorum = await self._controller().describe_quorum(QUORUM_TIMEOUT)
             except KafkaError:
                 return
             await self._count_missing()

@@ -40,8 +40,8 @@ class Served:
         dispatcher = Dispatcher({}, handlers, gate, turns, print)
         self.listeners = Listeners(dispatcher, ConnectionLimits())
         quotas = ClientQuotas(BrokerConfiguration(1, {}), turns, self.now)
-        quotas.govern(dispatcher, self.listeners.connections)
-        quotas.update({(QuotaEntityPart("user", None),): {"request_percentage": 10.0}})
+        stored = {(QuotaEntityPart("user", None),): {"request_percentage": 10.0}}
+        quotas.update(stored, dispatcher, self.listeners.connections)
         with socket.create_server(("127.0.0.1", 0)) as server:
             self.client = socket.create_connection(server.getsockname())
             self.accepted, _ = server.accept()

@@ -18,9 +18,6 @@ ASSIGNED_LATER = {
     "when_lost": "belongs to one connection or response",
     "when_sent": "belongs to one response",
     "before_sending": "belongs to one response",
-    "_on_all_serve": "belongs to one wait",
-    "on_work": "is set only while a client has a quota",
-    "admit_kafka": "refuses a client with the reason, unless the node is a controller",
 }
 
 

@@ -69,7 +69,6 @@ class ClientService(Part):
             context.quotas.connection_rates.admits,
             ListenerSecurity(security.protocols, configuration.tls, audit, logins),
         )
-        context.quotas.govern(self.dispatcher, self.listeners.connections)
 
     async def run(self) -> None:
         """Accept clients, and close idle connections, until cancelled."""
@@ -81,7 +80,7 @@ class ClientService(Part):
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
         """Follow quotas, ACLs, deleted topics and revoked logins."""
-        self._context.quotas.update(delta.new.client_quotas)
+        self._context.quotas.update(delta.new.client_quotas, self.dispatcher, self.listeners.connections)
         check_stored_acls(self._context.rights.control, delta)
         self._context.traffic.forget_deleted(delta)
         if self.listeners.logins is not None:

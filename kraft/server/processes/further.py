@@ -78,7 +78,6 @@ class FurtherProcesses:
         self._children: list[_Child] = []
         self._metadata = MetadataCache()
         self._waits_for: str | None = None
-        self._on_all_serve: Callable[[], None] | None = None
         self._stop_deadline: float | None = None
         self._overdue: list[_Child] = []
         self._have_ended = asyncio.Event()
@@ -141,13 +140,19 @@ class FurtherProcesses:
 
     # -- while the node runs ----------------------------------------------------------------------
 
-    async def run(self, cluster_id: str, metadata: MetadataCache, stop: Callable[[], None]) -> None:
-        """Let the processes start, and watch them until all have ended. The first end calls `stop`."""
+    async def run(
+        self, cluster_id: str, metadata: MetadataCache, started: Callable[[], None], stop: Callable[[], None]
+    ) -> None:
+        """Let the processes start, and watch them until all have ended.
+
+        Each start calls `started`. The first end calls `stop`.
+        """
         self._metadata = metadata
         try:
             async with asyncio.TaskGroup() as group:
                 release = group.create_task(self._release(cluster_id))
-                await asyncio.wait([group.create_task(self._watch(each, stop)) for each in self._children])
+                watches = [group.create_task(self._watch(each, started, stop)) for each in self._children]
+                await asyncio.wait(watches)
                 release.cancel()
         finally:
             self._have_ended.set()
@@ -173,26 +178,21 @@ class FurtherProcesses:
             await metadata.changed()
         self._waits_for = None
 
-    async def _watch(self, child: _Child, stop: Callable[[], None]) -> None:
+    async def _watch(self, child: _Child, started: Callable[[], None], stop: Callable[[], None]) -> None:
         read = partial(asyncio.get_running_loop().sock_recv, child.channel, _MAX_MESSAGE_BYTES)
         with contextlib.suppress(ConnectionError):  # the process has ended before reading the cluster's id
             while line := await read():
                 child.addresses = parse_ready_line(line.decode())
-                self._announce()
+                started()
         child.reap()
         if child.status not in _CLEAN_ENDS:
             self._events.error("process.failed", broker=child.broker_id, status=child.status)
         stop()
 
-    def when_all_serve(self, callback: Callable[[], None]) -> None:
-        """Call `callback` once, as soon as every further process has started."""
-        self._on_all_serve = callback
-        self._announce()
-
-    def _announce(self) -> None:
-        if self._on_all_serve is not None and all(each.addresses for each in self._children):
-            callback, self._on_all_serve = self._on_all_serve, None
-            callback()
+    @property
+    def have_started(self) -> bool:
+        """Whether every further process has reported its addresses."""
+        return all(each.addresses for each in self._children)
 
     @property
     def broker_ids(self) -> list[int]:

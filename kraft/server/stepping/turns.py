@@ -114,7 +114,7 @@ class Turns:
         self._spent = 0.0
         """Seconds that new requests have taken in this pass of the loop."""
         self._next_pass: asyncio.Handle | None = None
-        self.on_work: Callable[[RequestOrigin, float], None] | None = None
+        self.observers: list[Callable[[RequestOrigin, float], None]] = []
         """Called with the payer and the seconds of each turn that has a payer."""
 
     def __len__(self) -> int:
@@ -140,8 +140,9 @@ class Turns:
             if (took := self._now() - began) > NEGLIGIBLE:
                 self._spent += took
                 self._schedule()
-            if self.on_work is not None and payer is not None:
-                self.on_work(payer, took)
+            if self.observers and payer is not None:
+                for observer in self.observers:
+                    observer(payer, took)
         result: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         (self._postponed if is_crowded else self._young).add(_Job(steps, result, client, payer))
         self._schedule()
@@ -213,8 +214,9 @@ class Turns:
                 return
             following.add(work)
         finally:
-            if self.on_work is not None and work.payer is not None:
-                self.on_work(work.payer, self._now() - began)
+            if work.payer is not None:
+                for observer in self.observers:
+                    observer(work.payer, self._now() - began)
         queue.fill()
 
     def close(self) -> None:

@@ -56,8 +56,7 @@ class ClientQuotas:
         self._now = now
         self._stored: StoredQuotas = {}
         self._has_started = False
-        self._unwrapped: Dispatcher | None = None
-        self._connections: Iterable[ClientConnection] = ()
+        self._has_wrapped = False
         self._handled: ClientConnection | None = None
         """The connection whose handler is running, and being timed."""
         self._produced = Buckets(RateBucket, windows)
@@ -72,11 +71,9 @@ class ClientQuotas:
             QuotaKind.CONNECTION: self.connection_rates.buckets,
         }
 
-    def govern(self, dispatcher: Dispatcher, connections: Iterable[ClientConnection]) -> None:
-        """Name the dispatcher, and a live view of its open connections."""
-        self._unwrapped, self._connections = dispatcher, connections
-
-    def update(self, stored: StoredQuotas) -> None:
+    def update(
+        self, stored: StoredQuotas, dispatcher: Dispatcher, connections: Iterable[ClientConnection]
+    ) -> None:
         """Follow the published metadata. A muted connection whose quotas have changed goes on at once."""
         if stored and not self._has_started:
             name_stored_quotas(stored)
@@ -86,11 +83,11 @@ class ClientQuotas:
         self._stored = stored
         self.connection_rates.limits = AddressLimits(stored)
         self.report.forget_removed(stored)
-        self._turns.on_work = self._charge_steps if stored else None
-        if self._unwrapped is not None:
-            self._unwrapped.wrap_handlers(self._wrap)
-            self._unwrapped = None
-        for connection in self._connections:
+        if not self._has_wrapped:
+            self._has_wrapped = True
+            dispatcher.wrap_handlers(self._wrap)
+            self._turns.observers.append(self._charge_steps)
+        for connection in connections:
             account = connection.session.quota_account
             if account is None or not (connection.is_muted or not stored):
                 continue
@@ -189,7 +186,7 @@ class ClientQuotas:
     # -- request time -----------------------------------------------------------------------------
 
     def _charge_steps(self, client: RequestOrigin, seconds: float) -> None:
-        if client is not self._handled and isinstance(client, ClientConnection):
+        if self._stored and client is not self._handled and isinstance(client, ClientConnection):
             account = client.session.quota_account
             if account is not None:
                 self._charge_time(account, seconds)

@@ -35,6 +35,9 @@ BREAKS_OF_A_REFUSAL: Final = 8
 """Handshakes in a row that an address breaks off in silence, before that is reported."""
 _MAX_BREAKING: Final = 1024
 
+AdmitKafka = Callable[[Opening], Awaitable[str | None]]
+"""Takes over the connection of a Kafka client, or returns the reason for a refusal."""
+
 
 class Acceptor:
     """Takes a few connections in each pass of the event loop, so a storm of handshakes holds up no link.
@@ -45,16 +48,16 @@ class Acceptor:
     def __init__(
         self,
         serve: Callable[[], asyncio.BaseProtocol],
+        admit_kafka: AdmitKafka,
         refused: Callable[[str, str], None],
         tls: LinkTls | None,
         limits: Limits,
     ) -> None:
         self._serve = serve
+        self._admit_kafka = admit_kafka
         self._refused = refused
         self._tls = tls
         self._limits = limits
-        self.admit_kafka: Callable[[Opening], Awaitable[str | None]] = _refuse_kafka
-        """Takes over the connection of a Kafka client, or returns the reason for a refusal."""
         self._listening: list[socket.socket] = []
         self._arriving: dict[asyncio.Task[None], None] = {}
         """Connections before their first byte or in their TLS handshake, oldest first."""
@@ -154,7 +157,7 @@ class Acceptor:
             async with asyncio.timeout(self._limits.handshake_seconds):
                 first = await opening.first_byte()
             if first == _KAFKA_FRAME:
-                if reason := await self.admit_kafka(opening):
+                if reason := await self._admit_kafka(opening):
                     self._refused(f"the Kafka client at {remote} is refused: {reason}", remote)
             elif first:
                 opening.hand_over(self._serve())
@@ -163,7 +166,8 @@ class Acceptor:
                 opening.transport.abort()
 
 
-async def _refuse_kafka(_: Opening) -> str:
+async def refuse_kafka(_: Opening) -> str:
+    """The `AdmitKafka` of a node that is no controller."""
     return "this port is the node.listener of a broker. Use a port from listeners, or a controller's port"
 
 

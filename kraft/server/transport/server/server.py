@@ -27,7 +27,7 @@ from kraft.server.transport.handshake import Identity, ServerHandshake
 from kraft.server.transport.keepalive import Keepalive
 from kraft.server.transport.limits import DEFAULT_LIMITS, Limits
 from kraft.server.transport.security import SECRET_ONLY, LinkSecurity
-from kraft.server.transport.server.acceptor import Acceptor
+from kraft.server.transport.server.acceptor import Acceptor, AdmitKafka, refuse_kafka
 from kraft.server.transport.server.dispatcher import LinkDispatcher
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
@@ -78,6 +78,7 @@ class NodeServer:
         incarnation: str = "",
     ) -> None:
         self._limits = limits
+        self._tls = security.tls
         self._clock = SystemClock()
         identity = Identity(node_id, cluster_id, "", incarnation)
         self._handshake = ServerHandshake(identity, secret, limits, security=security)
@@ -90,7 +91,7 @@ class NodeServer:
         self.failures = AuthenticationFailures(self._events, self._clock.monotonic)
         self.app = web.Application(client_max_size=limits.max_frame, middlewares=[self._middleware()])
         self._port = HttpPort(self.app, self._most_strangers, silent_seconds=limits.handshake_seconds)
-        self.acceptor = Acceptor(self._port.accept, self.failures.add, security.tls, limits)
+        self._acceptor: Acceptor | None = None
         self.routes = Routes(self.app, security.tls, self.failures.add)
         self.routes.add("POST", handshake.HELLO_PATH, self._hello, NODES)
         self.routes.add("POST", handshake.PROOF_PATH, self._proof, NODES)
@@ -103,20 +104,22 @@ class NodeServer:
         """The links that are open, oldest first."""
         return tuple(self._links.values())
 
-    async def start(self, host: str, port: int) -> int:
+    async def start(self, host: str, port: int, admit_kafka: AdmitKafka = refuse_kafka) -> int:
         """Listen and return the bound port; `port` 0 picks a free port. Raises OSError."""
         self.routes.check_declared()
         await self._port.start()
         sockets = await bind_host(host, port)
         port = int(sockets[0].getsockname()[1])
+        self._acceptor = Acceptor(self._port.accept, admit_kafka, self.failures.add, self._tls, self._limits)
         for bound in sockets:
             start_listening(bound, _BACKLOG)
-            self.acceptor.listen(bound)
+            self._acceptor.listen(bound)
         return port
 
     async def close(self) -> None:
         """Stop listening, abort every link, and wait for the links' tasks."""
-        await self.acceptor.close()
+        if self._acceptor is not None:
+            await self._acceptor.close()
         for link in self.links:
             link.close()
         await self._port.close()
