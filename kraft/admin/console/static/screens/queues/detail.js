@@ -13,8 +13,8 @@ import { badge, empty, figures, heading, muted, notice, panel, prose } from "../
 import { gapNotice, loaded, sentence } from "../../parts/states.js";
 import { numbers, table } from "../../parts/table.js";
 import { lagPoints, MEMBER_COLUMNS, outlook } from "../groups/detail.js";
-import { ageText, lettersText, noteBadges, oldestText, sumText } from "./figures.js";
-import { openLetterReplay } from "./replay.js";
+import { ageText, deadLettersText, noteBadges, oldestText, sumText } from "./figures.js";
+import { openDeadLetterReplay } from "./replay.js";
 
 /** @type {Record<string, string>} */
 const SETTINGS = {
@@ -57,7 +57,7 @@ export function queueDetail(name) {
       actions: known && [
         h("a.button", { href: groupHref(name) }, "Reset or delete"),
         known.dead_letters &&
-          button("Replay dead letters", () => openLetterReplay(name), { class: "primary" }),
+          button("Replay dead letters", () => openDeadLetterReplay(name), { class: "primary" }),
       ],
     }),
     loaded(source, ({ queue, history, times }) => [
@@ -69,7 +69,7 @@ export function queueDetail(name) {
         ["In flight", sumText(queue, queue.in_flight)],
         ["Redeliveries", sumText(queue, queue.redeliveries)],
         ["Failed", sumText(queue, queue.failed)],
-        ["Dead letters", lettersLink(queue)],
+        ["Dead letters", deadLettersLink(queue)],
         ["Workers", count(queue.workers)],
       ),
       panel(
@@ -105,11 +105,11 @@ function troubleNotices({ stuck, dead_letters }) {
 }
 
 /** @param {Api.QueueDetails} queue */
-function lettersLink(queue) {
-  const letters = queue.dead_letters;
-  if (!letters?.count) return lettersText(queue);
-  const header = letters.is_shared && `__dlq.errors.group=${queue.name}`;
-  return h("a", { href: topicHref(letters.name, "messages", { header }) }, lettersText(queue));
+function deadLettersLink(queue) {
+  const dlq = queue.dead_letters;
+  if (!dlq?.count) return deadLettersText(queue);
+  const header = dlq.is_shared && `__dlq.errors.group=${queue.name}`;
+  return h("a", { href: topicHref(dlq.name, "messages", { header }) }, deadLettersText(queue));
 }
 
 /** @param {Api.QueuePartition} row */

@@ -22,9 +22,9 @@ export const oldestText = (queue) => (queue.oldest_is_partial ? "≥ " : "") + a
  * The number of dead letters. In a topic of several queues, the number is a maximum.
  * @param {Queue} queue
  */
-export function lettersText({ dead_letters: letters, are_settings_known }) {
-  if (!letters) return are_settings_known ? "off" : UNKNOWN;
-  return (letters.is_shared && letters.count ? "≤ " : "") + count(letters.count);
+export function deadLettersText({ dead_letters: dlq, are_settings_known }) {
+  if (!dlq) return are_settings_known ? "off" : UNKNOWN;
+  return (dlq.is_shared && dlq.count ? "≤ " : "") + count(dlq.count);
 }
 
 /** @type {(queue: Queue) => Content} */

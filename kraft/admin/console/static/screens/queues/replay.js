@@ -9,7 +9,7 @@ import { figures, notice, prose } from "../../parts/page.js";
 import { sentence } from "../../parts/states.js";
 
 /** @param {string} queue */
-export function openLetterReplay(queue) {
+export function openDeadLetterReplay(queue) {
   openChange({
     title: `Replay the dead letters of ${visibleName(queue)}`,
     verb: "Replay",

@@ -13,7 +13,7 @@ import { empty, heading, prose } from "../../parts/page.js";
 import { gapNotice, loaded, sampleAge } from "../../parts/states.js";
 import { numbers, table } from "../../parts/table.js";
 import { queueDetail } from "./detail.js";
-import { lettersText, noteBadges, oldestText, sumText } from "./figures.js";
+import { deadLettersText, noteBadges, oldestText, sumText } from "./figures.js";
 
 export function queuesScreen() {
   if (hasParam("queue")) return queueDetail(param("queue"));
@@ -56,7 +56,7 @@ function columns(rows) {
       text: (row) => sumText(row, row.redeliveries),
       minor: true,
     }),
-    numbers("Dead letters", (row) => row.dead_letters?.count, { text: lettersText }),
+    numbers("Dead letters", (row) => row.dead_letters?.count, { text: deadLettersText }),
     { title: "Trend", class: "trend", minor: true, cell: (row) => sparkline(row.trend) },
   ];
 }
