@@ -48,8 +48,8 @@ def possible_targets(path: str, source: str) -> set[str]:
     of_all = set(re.findall(r"mark\.(\w+)", assignment[1])) if assignment else set()
     if path.startswith(PROCESS_FOLDERS) and not path.startswith(PROTOCOL_FOLDER):
         of_all.add("cluster")
-    # Shared parameters bring `apache` and `cluster`, and `first_seeds` brings `long`.
-    of_some = {"apache", "cluster", *re.findall(r"mark\.(\w+)", source.replace("first_seeds", "mark.long"))}
+    # Shared parameters bring `apache` and `cluster`.
+    of_some = {"apache", "cluster", *re.findall(r"mark\.(\w+)", source)}
     return {target_of(of_all), *(target_of({*of_all, marker}) for marker in of_some)}
 
 

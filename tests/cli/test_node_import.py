@@ -22,8 +22,8 @@ assert callable(import_node())
 assert "cryptography" not in sys.modules
 assert "kraft.server.processes" not in sys.modules
 from aiohttp import connector
-import crc32c, importlib.metadata, ssl
-assert crc32c.__version__ == importlib.metadata.version("crc32c")
+import crc32c, ssl
+assert crc32c.crc32c(b"123456789") == 0xE3069283
 print(json.dumps([
     each.get_ca_certs() for each in (connector._SSL_CONTEXT_VERIFIED, ssl.create_default_context())
 ]))

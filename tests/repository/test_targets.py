@@ -39,7 +39,7 @@ MODULES = {
     ("module", "source", "targets"),
     [
         ("test_a.py", "", {"test", "test-full"}),
-        ("test_a.py", "first_seeds(500, 25)", {"test", "test-full", "test-long"}),
+        ("test_a.py", "@pytest.mark.long", {"test", "test-full", "test-long"}),
         ("test_a.py", "pytestmark = pytest.mark.tools", {"test-tools"}),
         ("test_a.py", "pytestmark = [\n    pytest.mark.cluster,\n    pytest.mark.long,\n]", {"test-long"}),
         ("cluster/test_a.py", "", {"test-full"}),
