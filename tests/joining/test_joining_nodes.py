@@ -124,6 +124,16 @@ async def test_wrong_nodes_get_one_line_and_no_id(tmp_path: Path) -> None:
         assert "peer=-1" not in a.log() + b.log()
 
 
+async def test_an_unregistered_node_leaves_the_quorum_and_the_autopilot_at_once(tmp_path: Path) -> None:
+    async with machines(tmp_path, "ab") as (a, b):
+        await a.start("--init")
+        await b.start("--join", a.token_file)
+        await b.stop()
+        await until(partial(ask, "brokers", "unregister", 2, "--execute", *plain(a)))
+        assert (await ask("quorum", *plain(a)))["observers"] == []
+        assert [each["node_id"] for each in (await ask("autopilot", *plain(a)))["nodes"]] == [1]
+
+
 @pytest.mark.long
 async def test_replicas_share_one_line_and_an_empty_first_replica_returns(tmp_path: Path) -> None:
     async with machines(tmp_path, "abc") as (a, b, c):
