@@ -14,12 +14,12 @@ const describedPartitions = 2
 
 // administration has kadm's steps for groups and for the cluster.
 type administration struct {
-	*world
+	*testbed
 	topicName, group string
 }
 
-func walkAdministration(w *world, report reporter) {
-	a := &administration{world: w, group: w.name("described")}
+func walkAdministration(tb *testbed, report reporter) {
+	a := &administration{testbed: tb, group: tb.name("described")}
 	one, err := a.member(context.Background())
 	if err != nil {
 		panic(err)
@@ -30,17 +30,17 @@ func walkAdministration(w *world, report reporter) {
 	report.step("delete_group_nonempty", a.deleteGroup(a.group))
 	one.leave()
 	report.step("delete_group", a.delete)
-	report.step("delete_group_unknown", a.deleteGroup(w.name("unknown")))
+	report.step("delete_group_unknown", a.deleteGroup(tb.name("unknown")))
 	report.step("elect_leaders", a.elect)
 	report.step("list_reassignments", a.reassignments)
 	report.step("acls", a.acls)
 	report.step("quotas", func(ctx context.Context) (string, error) {
-		found, err := w.admin.DescribeClientQuotas(ctx, false, nil)
+		found, err := tb.admin.DescribeClientQuotas(ctx, false, nil)
 		return fmt.Sprintf("%d quotas", len(found)), err
 	})
 	report.step("scram", func(ctx context.Context) (string, error) {
-		user := w.name("user")
-		found, err := w.admin.DescribeUserSCRAMs(ctx, user)
+		user := tb.name("user")
+		found, err := tb.admin.DescribeUserSCRAMs(ctx, user)
 		return "", firstOf(err, found[user].Err)
 	})
 }
@@ -55,7 +55,7 @@ func (a *administration) member(ctx context.Context) (*member, error) {
 	if err := a.fill(ctx, topic, describedPartitions, 0, 10); err != nil {
 		return nil, err
 	}
-	one := join(a.world, a.group, topic, kgo.ClientID("someone"))
+	one := join(a.testbed, a.group, topic, kgo.ClientID("someone"))
 	if err := until(ctx, "all partitions", one.has(describedPartitions)); err != nil {
 		return nil, err
 	}

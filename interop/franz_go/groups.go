@@ -16,38 +16,38 @@ const (
 
 // scene holds a topic with records, and a group's name.
 type scene struct {
-	*world
+	*testbed
 	topicName, group string
 }
 
-func walkGroups(w *world, report reporter) {
+func walkGroups(tb *testbed, report reporter) {
 	report.step("group_two_members", func(ctx context.Context) (string, error) {
-		return "", twoMembers(ctx, w, "two", (*scene).isClassic, kgo.Balancers(kgo.RangeBalancer()))
+		return "", twoMembers(ctx, tb, "two", (*scene).isClassic, kgo.Balancers(kgo.RangeBalancer()))
 	})
 	report.step("rebalance_on_leave", func(ctx context.Context) (string, error) {
-		return goes(ctx, w, "leave", (*member).leave, 0, 5*time.Second)
+		return goes(ctx, tb, "leave", (*member).leave, 0, 5*time.Second)
 	})
 	report.step("rebalance_on_close_without_leave", func(ctx context.Context) (string, error) {
-		return goes(ctx, w, "vanish", (*member).vanish, 3*time.Second, 10*time.Second)
+		return goes(ctx, tb, "vanish", (*member).vanish, 3*time.Second, 10*time.Second)
 	})
-	report.step("static_membership", func(ctx context.Context) (string, error) { return "", staticMembership(ctx, w) })
-	report.step("cooperative_rebalance", func(ctx context.Context) (string, error) { return "", cooperative(ctx, w) })
+	report.step("static_membership", func(ctx context.Context) (string, error) { return "", staticMembership(ctx, tb) })
+	report.step("cooperative_rebalance", func(ctx context.Context) (string, error) { return "", cooperative(ctx, tb) })
 	report.step("next_gen_group", func(ctx context.Context) (string, error) {
-		return "", twoMembers(ctx, w, "next", (*scene).isNextGeneration, kgo.ServerSideBalancer())
+		return "", twoMembers(ctx, tb, "next", (*scene).isNextGeneration, kgo.ServerSideBalancer())
 	})
-	report.step("commit_and_resume", func(ctx context.Context) (string, error) { return "", commitAndResume(ctx, w) })
+	report.step("commit_and_resume", func(ctx context.Context) (string, error) { return "", commitAndResume(ctx, tb) })
 }
 
-func newScene(ctx context.Context, w *world, what string) (*scene, error) {
-	topic, err := w.topic(ctx, what, groupPartitions)
+func newScene(ctx context.Context, tb *testbed, what string) (*scene, error) {
+	topic, err := tb.topic(ctx, what, groupPartitions)
 	if err != nil {
 		return nil, err
 	}
-	return &scene{w, topic, w.name(what)}, w.fill(ctx, topic, groupPartitions, 0, groupCount)
+	return &scene{tb, topic, tb.name(what)}, tb.fill(ctx, topic, groupPartitions, 0, groupCount)
 }
 
 func (s *scene) member(options ...kgo.Opt) *member {
-	return join(s.world, s.group, s.topicName, options...)
+	return join(s.testbed, s.group, s.topicName, options...)
 }
 
 func share(ctx context.Context, first, second *member) error {
@@ -111,8 +111,8 @@ func (s *scene) isNextGeneration(ctx context.Context) error {
 	return firstOf(found.Err, equal(found.State, "Stable", "the state"), equal(len(found.Members), 2, "the number of members"))
 }
 
-func twoMembers(ctx context.Context, w *world, what string, check func(*scene, context.Context) error, options ...kgo.Opt) error {
-	s, err := newScene(ctx, w, what)
+func twoMembers(ctx context.Context, tb *testbed, what string, check func(*scene, context.Context) error, options ...kgo.Opt) error {
+	s, err := newScene(ctx, tb, what)
 	if err != nil {
 		return err
 	}
@@ -129,8 +129,8 @@ func twoMembers(ctx context.Context, w *world, what string, check func(*scene, c
 }
 
 // goes stops one of two members, and checks the time until the other member owns all partitions.
-func goes(ctx context.Context, w *world, what string, end func(*member), least, most time.Duration) (string, error) {
-	s, err := newScene(ctx, w, what)
+func goes(ctx context.Context, tb *testbed, what string, end func(*member), least, most time.Duration) (string, error) {
+	s, err := newScene(ctx, tb, what)
 	if err != nil {
 		return "", err
 	}
@@ -151,8 +151,8 @@ func goes(ctx context.Context, w *world, what string, end func(*member), least, 
 	return fmt.Sprintf("after %v", took), s.arrive(ctx, first)
 }
 
-func staticMembership(ctx context.Context, w *world) error {
-	s, err := newScene(ctx, w, "static")
+func staticMembership(ctx context.Context, tb *testbed) error {
+	s, err := newScene(ctx, tb, "static")
 	if err != nil {
 		return err
 	}
@@ -178,8 +178,8 @@ func staticMembership(ctx context.Context, w *world) error {
 	return equal(first.rebalances, rebalances, "the other's number of rebalances")
 }
 
-func cooperative(ctx context.Context, w *world) error {
-	s, err := newScene(ctx, w, "cooperative")
+func cooperative(ctx context.Context, tb *testbed) error {
+	s, err := newScene(ctx, tb, "cooperative")
 	if err != nil {
 		return err
 	}
@@ -202,8 +202,8 @@ func cooperative(ctx context.Context, w *world) error {
 	return s.arrive(ctx, first, second)
 }
 
-func commitAndResume(ctx context.Context, w *world) error {
-	s, err := newScene(ctx, w, "resume")
+func commitAndResume(ctx context.Context, tb *testbed) error {
+	s, err := newScene(ctx, tb, "resume")
 	if err != nil {
 		return err
 	}
@@ -229,7 +229,7 @@ func commitAndResume(ctx context.Context, w *world) error {
 	if err := equal(len(second.values()), rest, "the number of records"); err != nil {
 		return err
 	}
-	committed, err := w.admin.FetchOffsets(ctx, s.group)
+	committed, err := tb.admin.FetchOffsets(ctx, s.group)
 	if err != nil {
 		return err
 	}

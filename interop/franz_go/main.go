@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// world holds the cluster under test, and creates its clients.
-type world struct {
+// testbed holds the cluster under test, and creates its clients.
+type testbed struct {
 	*target
 	client *kgo.Client
 	admin  *kadm.Client
@@ -24,18 +24,18 @@ func main() {
 		walkCases(file, "github.com/twmb/franz-go", reporter{errorName}, attempt)
 		return
 	}
-	w := &world{target: commandLine()}
+	tb := &testbed{target: commandLine()}
 	report := reporter{errorName}
 	report.library("github.com/twmb/franz-go")
-	w.client = w.connect()
-	defer w.client.Close()
-	w.admin = kadm.NewClient(w.client)
-	walkRecords(w, report)
-	walkGroups(w, report)
-	walkTransactions(w, report)
-	walkTopics(w, report)
-	walkAdministration(w, report)
-	walkShares(w, report)
+	tb.client = tb.connect()
+	defer tb.client.Close()
+	tb.admin = kadm.NewClient(tb.client)
+	walkRecords(tb, report)
+	walkGroups(tb, report)
+	walkTransactions(tb, report)
+	walkTopics(tb, report)
+	walkAdministration(tb, report)
+	walkShares(tb, report)
 }
 
 func errorName(err error) string {
@@ -50,9 +50,9 @@ func errorName(err error) string {
 	return ""
 }
 
-func (w *world) connect(more ...kgo.Opt) *kgo.Client {
+func (tb *testbed) connect(more ...kgo.Opt) *kgo.Client {
 	options := append([]kgo.Opt{
-		kgo.SeedBrokers(w.bootstrap...),
+		kgo.SeedBrokers(tb.bootstrap...),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.RetryTimeout(20 * time.Second),
@@ -66,35 +66,35 @@ func (w *world) connect(more ...kgo.Opt) *kgo.Client {
 }
 
 // topic creates a topic that no other step uses, and waits until the brokers name its leaders.
-func (w *world) topic(ctx context.Context, what string, partitions int32) (string, error) {
-	name := w.unused(what)
-	if _, err := w.admin.CreateTopic(ctx, partitions, int16(w.replication), nil, name); err != nil {
+func (tb *testbed) topic(ctx context.Context, what string, partitions int32) (string, error) {
+	name := tb.unused(what)
+	if _, err := tb.admin.CreateTopic(ctx, partitions, int16(tb.replication), nil, name); err != nil {
 		return "", err
 	}
 	return name, until(ctx, "the topic's leaders", func() (bool, error) {
-		found, err := w.admin.ListTopics(ctx, name)
+		found, err := tb.admin.ListTopics(ctx, name)
 		return err == nil && found.Error() == nil && len(found[name].Partitions) == int(partitions), nil
 	})
 }
 
 // fill writes values v<first>, … round-robin to the topic's partitions.
-func (w *world) fill(ctx context.Context, topic string, partitions, first, count int) error {
+func (tb *testbed) fill(ctx context.Context, topic string, partitions, first, count int) error {
 	var records []*kgo.Record
 	for number := first; number < first+count; number++ {
 		records = append(records, &kgo.Record{
 			Topic: topic, Partition: int32(number % partitions), Value: []byte(value(number)),
 		})
 	}
-	return w.client.ProduceSync(ctx, records...).FirstErr()
+	return tb.client.ProduceSync(ctx, records...).FirstErr()
 }
 
 // read reads these partitions from the beginning, and expects exactly count records.
-func (w *world) read(ctx context.Context, topic string, partitions, count int, more ...kgo.Opt) ([]*kgo.Record, error) {
+func (tb *testbed) read(ctx context.Context, topic string, partitions, count int, more ...kgo.Opt) ([]*kgo.Record, error) {
 	from := map[int32]kgo.Offset{}
 	for index := range partitions {
 		from[int32(index)] = kgo.NewOffset().AtStart()
 	}
-	client := w.connect(append(more, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}))...)
+	client := tb.connect(append(more, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}))...)
 	defer client.Close()
 	return poll(ctx, client, count, 300*time.Millisecond)
 }

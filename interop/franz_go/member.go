@@ -22,7 +22,7 @@ type member struct {
 	received   []string
 }
 
-func join(w *world, group, topic string, options ...kgo.Opt) *member {
+func join(tb *testbed, group, topic string, options ...kgo.Opt) *member {
 	m := &member{ended: make(chan struct{}), partitions: map[int32]bool{}}
 	own := []kgo.Opt{
 		kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit(), kgo.Dialer(m.dial),
@@ -53,7 +53,7 @@ func join(w *world, group, topic string, options ...kgo.Opt) *member {
 			}
 		}),
 	}
-	m.client = w.connect(append(own, options...)...)
+	m.client = tb.connect(append(own, options...)...)
 	go m.work()
 	return m
 }

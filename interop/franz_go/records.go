@@ -17,15 +17,15 @@ const (
 
 // records has the steps that produce and consume without groups.
 type records struct {
-	*world
+	*testbed
 	topicName string
 	begin     time.Time
 }
 
 func value(number int) string { return fmt.Sprintf("v%d", number) }
 
-func walkRecords(w *world, report reporter) {
-	r := &records{world: w, begin: time.UnixMilli(time.Now().UnixMilli() - 1_000_000)}
+func walkRecords(tb *testbed, report reporter) {
+	r := &records{testbed: tb, begin: time.UnixMilli(time.Now().UnixMilli() - 1_000_000)}
 	report.step("produce", r.produce)
 	report.step("produce_compressed", r.compressed)
 	report.step("idempotent_produce", r.idempotent)

@@ -16,17 +16,17 @@ import (
 
 // queue is a share group that starts at the beginning of its topic, which has one partition.
 type queue struct {
-	*world
+	*testbed
 	group, tasks string
 }
 
 // verdicts maps a delivery, as value:count, to its acknowledgement. Other deliveries are accepted.
 type verdicts map[string]kgo.AckStatus
 
-func walkShares(w *world, report reporter) {
+func walkShares(tb *testbed, report reporter) {
 	step := func(name string, records int, run func(context.Context, queue) error, configs ...string) {
 		report.step(name, func(ctx context.Context) (string, error) {
-			q, err := newQueue(ctx, w, records, configs)
+			q, err := newQueue(ctx, tb, records, configs)
 			if err != nil {
 				return "", err
 			}
@@ -47,7 +47,7 @@ func walkShares(w *world, report reporter) {
 	step("share_renew", 1, shareRenew, shortLock)
 	step("share_record_limit", 10, shareRecordLimit)
 	step("share_read_committed", 0, shareReadCommitted, "share.isolation.level=read_committed")
-	report.step("share_dead_letter", func(ctx context.Context) (string, error) { return "", shareDeadLetter(ctx, w) })
+	report.step("share_dead_letter", func(ctx context.Context) (string, error) { return "", shareDeadLetter(ctx, tb) })
 	step("share_describe_group", 1, shareDescribeGroup)
 	step("share_offsets", 3, shareOffsets)
 	step("share_reset_nonempty", 1, func(ctx context.Context, q queue) error {
@@ -55,8 +55,8 @@ func walkShares(w *world, report reporter) {
 	})
 }
 
-func newQueue(ctx context.Context, w *world, records int, configs []string) (queue, error) {
-	q := queue{world: w, group: w.unused("queue")}
+func newQueue(ctx context.Context, tb *testbed, records int, configs []string) (queue, error) {
+	q := queue{testbed: tb, group: tb.unused("queue")}
 	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: 32, ResourceName: q.group}
 	for _, each := range append(configs, "share.auto.offset.reset=earliest") {
 		name, value, _ := strings.Cut(each, "=")
@@ -64,15 +64,15 @@ func newQueue(ctx context.Context, w *world, records int, configs []string) (que
 	}
 	request := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	request.Resources = append(request.Resources, resource)
-	response, err := request.RequestWith(ctx, w.client)
+	response, err := request.RequestWith(ctx, tb.client)
 	if err == nil {
 		err = kerr.ErrorForCode(response.Resources[0].ErrorCode)
 	}
 	if err == nil { // a broker that knows the topic knows the configs too
-		q.tasks, err = w.topic(ctx, "tasks", 1)
+		q.tasks, err = tb.topic(ctx, "tasks", 1)
 	}
 	if err == nil {
-		err = w.fill(ctx, q.tasks, 1, 0, records)
+		err = tb.fill(ctx, q.tasks, 1, 0, records)
 	}
 	return q, err
 }
@@ -267,20 +267,20 @@ func shareReadCommitted(ctx context.Context, q queue) error {
 	)
 }
 
-func shareDeadLetter(ctx context.Context, w *world) error {
-	dead := "dlq." + w.name("dead")
+func shareDeadLetter(ctx context.Context, tb *testbed) error {
+	dead := "dlq." + tb.name("dead")
 	enabled := map[string]*string{"errors.deadletterqueue.group.enable": kadm.StringPtr("true")}
-	if _, err := w.admin.CreateTopic(ctx, 1, int16(w.replication), enabled, dead); err != nil {
+	if _, err := tb.admin.CreateTopic(ctx, 1, int16(tb.replication), enabled, dead); err != nil {
 		return err
 	}
-	q, err := newQueue(ctx, w, 2, []string{"errors.deadletterqueue.topic.name=" + dead, "errors.deadletterqueue.copy.record.enable=true"})
+	q, err := newQueue(ctx, tb, 2, []string{"errors.deadletterqueue.topic.name=" + dead, "errors.deadletterqueue.copy.record.enable=true"})
 	if err == nil {
 		err = q.expect(ctx, "v0:1 v1:1", verdicts{"v1:1": kgo.AckReject})
 	}
 	if err != nil {
 		return err
 	}
-	letters, err := w.read(ctx, dead, 1, 1)
+	letters, err := tb.read(ctx, dead, 1, 1)
 	if err != nil {
 		return err
 	}

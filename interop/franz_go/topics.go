@@ -14,25 +14,25 @@ const week = "604800000"
 
 // topics has kadm's steps for topics, their configuration and their offsets.
 type topics struct {
-	*world
+	*testbed
 	own string
 	id  kadm.TopicID
 }
 
-func walkTopics(w *world, report reporter) {
-	t := &topics{world: w, own: w.name("topic")}
+func walkTopics(tb *testbed, report reporter) {
+	t := &topics{testbed: tb, own: tb.name("topic")}
 	report.step("create_topic", t.create)
-	report.step("create_topic_exists", t.createOther(t.own, w.replication, nil))
-	report.step("create_topic_bad_replication", t.createOther(w.name("many"), 10, nil))
-	report.step("create_topic_bad_name", t.createOther(w.name("a/b"), w.replication, nil))
+	report.step("create_topic_exists", t.createOther(t.own, tb.replication, nil))
+	report.step("create_topic_bad_replication", t.createOther(tb.name("many"), 10, nil))
+	report.step("create_topic_bad_name", t.createOther(tb.name("a/b"), tb.replication, nil))
 	report.step("create_topic_bad_config", t.createOther(
-		w.name("bad"), w.replication, map[string]*string{"retention.ms": kadm.StringPtr("abc")}))
+		tb.name("bad"), tb.replication, map[string]*string{"retention.ms": kadm.StringPtr("abc")}))
 	report.step("create_partitions", t.createPartitions)
 	report.step("create_partitions_fewer", func(ctx context.Context) (string, error) { return "", t.setPartitions(ctx, 2) })
 	report.step("describe_cluster", t.describeCluster)
 	report.step("describe_topics", t.describe)
 	report.step("describe_topic_unknown", func(ctx context.Context) (string, error) {
-		found, err := w.admin.ListTopics(ctx, w.name("unknown"))
+		found, err := tb.admin.ListTopics(ctx, tb.name("unknown"))
 		if err != nil {
 			return "", err
 		}
@@ -47,7 +47,7 @@ func walkTopics(w *world, report reporter) {
 	report.step("delete_records", t.deleteRecords)
 	report.step("delete_topic", t.delete)
 	report.step("delete_topic_unknown", func(ctx context.Context) (string, error) {
-		_, err := w.admin.DeleteTopic(ctx, w.name("unknown"))
+		_, err := tb.admin.DeleteTopic(ctx, tb.name("unknown"))
 		return "", err
 	})
 }

@@ -17,12 +17,12 @@ const (
 
 // transactions has the steps that run and describe transactions.
 type transactions struct {
-	*world
+	*testbed
 	copier, copied string
 }
 
-func walkTransactions(w *world, report reporter) {
-	t := &transactions{world: w, copier: w.name("copier")}
+func walkTransactions(tb *testbed, report reporter) {
+	t := &transactions{testbed: tb, copier: tb.name("copier")}
 	report.step("transactions_copy", t.copy)
 	report.step("transaction_abort", t.abort)
 	report.step("read_committed", t.readCommitted)
@@ -30,8 +30,8 @@ func walkTransactions(w *world, report reporter) {
 	report.step("list_transactions", t.list)
 	report.step("describe_transactions", t.describe)
 	report.step("describe_transaction_unknown", func(ctx context.Context) (string, error) {
-		unknown := w.name("unknown")
-		found, err := w.admin.DescribeTransactions(ctx, unknown)
+		unknown := tb.name("unknown")
+		found, err := tb.admin.DescribeTransactions(ctx, unknown)
 		if err != nil {
 			return "", err
 		}

@@ -17,15 +17,15 @@ import org.apache.kafka.common.quota.ClientQuotaFilter;
 final class Administration {
     private static final int PARTITIONS = 2;
 
-    private final World world;
+    private final Testbed testbed;
     private final Admin admin;
     private final String group;
     private String topic;
 
-    Administration(World world) {
-        this.world = world;
-        this.admin = world.admin;
-        this.group = world.name("described");
+    Administration(Testbed testbed) {
+        this.testbed = testbed;
+        this.admin = testbed.admin;
+        this.group = testbed.name("described");
     }
 
     void walk(Steps steps) {
@@ -40,7 +40,7 @@ final class Administration {
         }
         steps.step("delete_group", this::delete);
         steps.step("delete_group_unknown", () -> {
-            admin.deleteConsumerGroups(List.of(world.name("unknown"))).all().get();
+            admin.deleteConsumerGroups(List.of(testbed.name("unknown"))).all().get();
             return null;
         });
         steps.step("elect_leaders", this::elect);
@@ -48,7 +48,7 @@ final class Administration {
         steps.step("acls", () -> admin.describeAcls(AclBindingFilter.ANY).values().get().size() + " ACLs");
         steps.step("quotas", () -> admin.describeClientQuotas(ClientQuotaFilter.all()).entities().get().size() + " quotas");
         steps.step("scram", () -> {
-            String user = world.name("user");
+            String user = testbed.name("user");
             admin.describeUserScramCredentials(List.of(user)).description(user).get();
             return null;
         });
@@ -57,9 +57,9 @@ final class Administration {
     /** A member that owns all partitions, and sends heartbeats while the steps describe the group. */
     private Member join() {
         try {
-            topic = world.topic("described", PARTITIONS);
-            world.fill(topic, PARTITIONS, 0, 10);
-            Member member = new Member(world, group, topic, Map.of("client.id", "someone"));
+            topic = testbed.topic("described", PARTITIONS);
+            testbed.fill(topic, PARTITIONS, 0, 10);
+            Member member = new Member(testbed, group, topic, Map.of("client.id", "someone"));
             Member.until("all partitions", List.of(member), () -> member.assigned().size() == PARTITIONS);
             member.consumer.commitSync(Map.of(new TopicPartition(topic, 0), new OffsetAndMetadata(3)));
             return member;
@@ -99,7 +99,7 @@ final class Administration {
     }
 
     private String describeUnknown() throws Exception {
-        String unknown = world.name("unknown");
+        String unknown = testbed.name("unknown");
         return "state " + admin.describeConsumerGroups(List.of(unknown)).describedGroups().get(unknown).get().state();
     }
 
@@ -111,7 +111,7 @@ final class Administration {
         Set<TopicPartition> left = admin.listConsumerGroupOffsets(group).partitionsToOffsetAndMetadata().get().keySet();
         Steps.equal(left, Set.of(second), "what is committed");
         admin.deleteConsumerGroups(List.of(group)).all().get();
-        World.until("gone", () -> admin.listConsumerGroups().all().get().stream()
+        Testbed.until("gone", () -> admin.listConsumerGroups().all().get().stream()
                 .noneMatch(each -> each.groupId().equals(group)));
         return "and alterConsumerGroupOffsets, deleteConsumerGroupOffsets";
     }

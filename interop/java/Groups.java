@@ -12,10 +12,10 @@ final class Groups {
     private static final int PARTITIONS = 4;
     private static final int COUNT = 40;
 
-    private final World world;
+    private final Testbed testbed;
 
-    Groups(World world) {
-        this.world = world;
+    Groups(Testbed testbed) {
+        this.testbed = testbed;
     }
 
     void walk(Steps steps) {
@@ -32,13 +32,13 @@ final class Groups {
     private record Scene(String topic, String group) {}
 
     private Scene scene(String what) throws Exception {
-        String topic = world.topic(what, PARTITIONS);
-        world.fill(topic, PARTITIONS, 0, COUNT);
-        return new Scene(topic, world.name(what));
+        String topic = testbed.topic(what, PARTITIONS);
+        testbed.fill(topic, PARTITIONS, 0, COUNT);
+        return new Scene(topic, testbed.name(what));
     }
 
     private Member member(Scene scene, Map<String, ?> settings) {
-        return new Member(world, scene.group, scene.topic, settings);
+        return new Member(testbed, scene.group, scene.topic, settings);
     }
 
     private static void share(Member first, Member second) throws Exception {
@@ -51,7 +51,7 @@ final class Groups {
 
     /** Write new records, and check that the remaining members receive each record once. */
     private void arrive(Scene scene, int first, Member... members) throws Exception {
-        world.fill(scene.topic, PARTITIONS, first, COUNT);
+        testbed.fill(scene.topic, PARTITIONS, first, COUNT);
         Set<String> wanted = new HashSet<>();
         for (int number = first; number < first + COUNT; number++) {
             wanted.add("v" + number);
@@ -95,7 +95,7 @@ final class Groups {
     private String onVanishing() throws Exception {
         Scene scene = scene("vanish");
         try (Member first = member(scene, Map.of())) {
-            Process second = Vanishing.start(world, scene.group, scene.topic);
+            Process second = Vanishing.start(testbed, scene.group, scene.topic);
             try {
                 Member.until("all partitions", List.of(first), () -> first.assigned().size() == PARTITIONS);
                 Member.until("half of them", List.of(first), () -> first.assigned().size() == PARTITIONS / 2);

@@ -70,7 +70,7 @@ public final class Lines {
             consumer.assign(List.of(partition));
             consumer.seekToBeginning(List.of(partition));
             for (int read = 0; read < count; ) {
-                for (ConsumerRecord<byte[], byte[]> each : consumer.poll(World.POLL)) {
+                for (ConsumerRecord<byte[], byte[]> each : consumer.poll(Testbed.POLL)) {
                     found.print(each.offset() + "\t");
                     found.write(each.value());
                     found.print("\n");

@@ -11,22 +11,22 @@ public final class Main {
     private Main() {}
 
     public static void main(String[] arguments) throws IOException {
-        run(arguments, (world, steps) -> {});
+        run(arguments, (testbed, steps) -> {});
     }
 
     /** Run the steps that every release of the client can do, then `more`. */
-    static void run(String[] arguments, BiConsumer<World, Steps> more) throws IOException {
+    static void run(String[] arguments, BiConsumer<Testbed, Steps> more) throws IOException {
         Map<String, String> options = options(arguments);
         Steps steps = new Steps();
         steps.library("org.apache.kafka:kafka-clients", version());
         int replicas = Integer.parseInt(options.get("--replication-factor"));
-        try (World world = new World(options.get("--bootstrap"), options.get("--prefix"), replicas)) {
-            new Records(world).walk(steps);
-            new Groups(world).walk(steps);
-            new Transactions(world).walk(steps);
-            new Topics(world).walk(steps);
-            new Administration(world).walk(steps);
-            more.accept(world, steps);
+        try (Testbed testbed = new Testbed(options.get("--bootstrap"), options.get("--prefix"), replicas)) {
+            new Records(testbed).walk(steps);
+            new Groups(testbed).walk(steps);
+            new Transactions(testbed).walk(steps);
+            new Topics(testbed).walk(steps);
+            new Administration(testbed).walk(steps);
+            more.accept(testbed, steps);
         }
     }
 

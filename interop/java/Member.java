@@ -19,14 +19,14 @@ final class Member implements ConsumerRebalanceListener, AutoCloseable {
     int rebalances;
     int lost;
 
-    Member(World world, String group, String topic, Map<String, ?> more) {
+    Member(Testbed testbed, String group, String topic, Map<String, ?> more) {
         Map<String, Object> all = new HashMap<>(more);
         all.put("group.id", group);
         if (!"consumer".equals(more.get("group.protocol"))) {
             all.putIfAbsent("session.timeout.ms", 6000);
             all.putIfAbsent("heartbeat.interval.ms", 500);
         }
-        consumer = world.consumer(all);
+        consumer = testbed.consumer(all);
         consumer.subscribe(List.of(topic), this);
     }
 
@@ -42,7 +42,7 @@ final class Member implements ConsumerRebalanceListener, AutoCloseable {
 
     /** Poll these members until the condition holds. */
     static void until(String what, Collection<Member> members, Callable<Boolean> condition) throws Exception {
-        World.until(what, () -> {
+        Testbed.until(what, () -> {
             for (Member each : members) {
                 each.poll();
             }

@@ -19,12 +19,12 @@ final class Records {
     private static final int COUNT = 90;
     private static final List<String> CODECS = List.of("gzip", "snappy", "lz4", "zstd");
 
-    private final World world;
+    private final Testbed testbed;
     private final long begin = System.currentTimeMillis() - 1_000_000;
     private String topic;
 
-    Records(World world) {
-        this.world = world;
+    Records(Testbed testbed) {
+        this.testbed = testbed;
     }
 
     void walk(Steps steps) {
@@ -47,19 +47,19 @@ final class Records {
 
     private void send(String into, Map<String, ?> settings) throws Exception {
         List<Future<RecordMetadata>> sent = new ArrayList<>();
-        try (KafkaProducer<String, String> producer = world.producer(settings)) {
+        try (KafkaProducer<String, String> producer = testbed.producer(settings)) {
             for (int number = 0; number < COUNT; number++) {
                 sent.add(producer.send(record(into, number)));
             }
         }
-        List<RecordMetadata> results = World.all(sent);
+        List<RecordMetadata> results = Testbed.all(sent);
         for (int number = 0; number < COUNT; number++) {
             Steps.equal(results.get(number).offset(), (long) number / PARTITIONS, "an offset");
         }
     }
 
     private void verify(String from) {
-        for (ConsumerRecord<String, String> found : world.read(from, PARTITIONS, COUNT, "read_uncommitted")) {
+        for (ConsumerRecord<String, String> found : testbed.read(from, PARTITIONS, COUNT, "read_uncommitted")) {
             int number = (int) found.offset() * PARTITIONS + found.partition();
             ProducerRecord<String, String> wanted = record(from, number);
             Steps.check(java.util.Objects.equals(found.key(), wanted.key()), "a key is " + found.key());
@@ -71,14 +71,14 @@ final class Records {
     }
 
     private String produce() throws Exception {
-        topic = world.topic("records", PARTITIONS);
+        topic = testbed.topic("records", PARTITIONS);
         send(topic, Map.of("acks", "all", "enable.idempotence", "false"));
         return null;
     }
 
     private String compressed() throws Exception {
         for (String codec : CODECS) {
-            String into = world.topic(codec, PARTITIONS);
+            String into = testbed.topic(codec, PARTITIONS);
             send(into, Map.of("compression.type", codec, "linger.ms", 50));
             verify(into);
         }
@@ -86,7 +86,7 @@ final class Records {
     }
 
     private String idempotent() throws Exception {
-        String into = world.topic("idempotent", PARTITIONS);
+        String into = testbed.topic("idempotent", PARTITIONS);
         send(into, Map.of("enable.idempotence", "true", "batch.size", 1000));
         verify(into);
         return null;
@@ -100,7 +100,7 @@ final class Records {
     private String fromTimestamp() {
         TopicPartition partition = new TopicPartition(topic, 0);
         long middle = begin + 30 * 1000L - 500;
-        try (KafkaConsumer<String, String> consumer = world.consumer(Map.of())) {
+        try (KafkaConsumer<String, String> consumer = testbed.consumer(Map.of())) {
             OffsetAndTimestamp found = consumer.offsetsForTimes(Map.of(partition, middle)).get(partition);
             Steps.equal(found.offset(), 10L, "the offset");
             Steps.equal(found.timestamp(), begin + 30_000L, "the timestamp");
@@ -108,7 +108,7 @@ final class Records {
             Steps.check(consumer.offsetsForTimes(Map.of(partition, after)).get(partition) == null, "a time past the end");
             consumer.assign(List.of(partition));
             consumer.seek(partition, found.offset());
-            List<ConsumerRecord<String, String>> records = World.poll(consumer, COUNT / PARTITIONS - 10);
+            List<ConsumerRecord<String, String>> records = Testbed.poll(consumer, COUNT / PARTITIONS - 10);
             Steps.equal(records.get(0).offset(), 10L, "the first offset");
             Steps.equal(records.get(records.size() - 1).offset(), 29L, "the last offset");
         }

@@ -28,14 +28,14 @@ public final class Shares {
     private static final Map<String, String> SHORT_LOCK = Map.of("share.record.lock.duration.ms", "3000");
     private static final Function<String, AcknowledgeType> ACCEPTING = delivery -> ACCEPT;
 
-    private final World world;
+    private final Testbed testbed;
 
-    private Shares(World world) {
-        this.world = world;
+    private Shares(Testbed testbed) {
+        this.testbed = testbed;
     }
 
     public static void main(String[] arguments) throws IOException {
-        Main.run(arguments, (world, steps) -> new Shares(world).walk(steps));
+        Main.run(arguments, (testbed, steps) -> new Shares(testbed).walk(steps));
     }
 
     private void walk(Steps steps) {
@@ -61,7 +61,7 @@ public final class Shares {
     private final class Queue {
         private static int made;
 
-        final String group = world.name("queue-" + ++made);
+        final String group = testbed.name("queue-" + ++made);
         final String topic;
         final TopicPartition partition;
 
@@ -72,19 +72,19 @@ public final class Shares {
             all.forEach((key, value) -> changes.add(
                     new AlterConfigOp(new ConfigEntry(key, value), AlterConfigOp.OpType.SET)));
             ConfigResource resource = new ConfigResource(ConfigResource.Type.GROUP, group);
-            world.admin.incrementalAlterConfigs(Map.of(resource, changes)).all().get();
-            topic = world.topic("tasks", 1); // a broker that knows the topic knows the configs too
+            testbed.admin.incrementalAlterConfigs(Map.of(resource, changes)).all().get();
+            topic = testbed.topic("tasks", 1); // a broker that knows the topic knows the configs too
             partition = new TopicPartition(topic, 0);
-            world.fill(topic, 1, 0, records);
+            testbed.fill(topic, 1, 0, records);
         }
 
         Worker worker() {
-            return new Worker(world, group, topic, Map.of());
+            return new Worker(testbed, group, topic, Map.of());
         }
 
         /** A member that gets at most this many records, and does not fetch ahead. */
         Worker strictWorker(int most) {
-            return new Worker(world, group, topic, Map.of("share.acquire.mode", "record_limit", "max.poll.records", most));
+            return new Worker(testbed, group, topic, Map.of("share.acquire.mode", "record_limit", "max.poll.records", most));
         }
 
         String expect(String wanted, Function<String, AcknowledgeType> verdict) throws Exception {
@@ -95,19 +95,19 @@ public final class Shares {
         }
 
         ShareGroupDescription described() throws Exception {
-            return world.admin.describeShareGroups(List.of(group)).all().get().get(group);
+            return testbed.admin.describeShareGroups(List.of(group)).all().get().get(group);
         }
 
         /** The start offset and the lag, or `none`. */
         String progress() throws Exception {
-            SharePartitionOffsetInfo found = world.admin
+            SharePartitionOffsetInfo found = testbed.admin
                     .listShareGroupOffsets(Map.of(group, new ListShareGroupOffsetsSpec()))
                     .partitionsToOffsetInfo(group).get().get(partition);
             return found == null ? "none" : found.startOffset() + "+" + found.lag().orElse(-1L);
         }
 
         void reset(long offset) throws Exception {
-            world.admin.alterShareGroupOffsets(group, Map.of(partition, offset)).all().get();
+            testbed.admin.alterShareGroupOffsets(group, Map.of(partition, offset)).all().get();
         }
     }
 
@@ -115,7 +115,7 @@ public final class Shares {
         Queue queue = new Queue(1, Map.of());
         try (Worker first = queue.strictWorker(1)) {
             List<ConsumerRecord<String, String>> held = first.hold();
-            world.fill(queue.topic, 1, 1, 2);
+            testbed.fill(queue.topic, 1, 1, 2);
             queue.expect("v1:1 v2:1", ACCEPTING);
             first.settle(held, ACCEPTING);
             Steps.equal(Worker.delivery(held.get(0)), "v0:1", "the held record");
@@ -163,7 +163,7 @@ public final class Shares {
 
     private String readCommitted() throws Exception {
         Queue queue = new Queue(0, Map.of("share.isolation.level", "read_committed"));
-        try (KafkaProducer<String, String> producer = world.producer(Map.of("transactional.id", queue.group))) {
+        try (KafkaProducer<String, String> producer = testbed.producer(Map.of("transactional.id", queue.group))) {
             producer.initTransactions();
             producer.beginTransaction();
             producer.send(new ProducerRecord<>(queue.topic, "aborted")).get();
@@ -176,14 +176,14 @@ public final class Shares {
     }
 
     private String deadLetter() throws Exception {
-        String dead = "dlq." + world.name("dead");
-        NewTopic topic = new NewTopic(dead, 1, world.replicas)
+        String dead = "dlq." + testbed.name("dead");
+        NewTopic topic = new NewTopic(dead, 1, testbed.replicas)
                 .configs(Map.of("errors.deadletterqueue.group.enable", "true"));
-        world.admin.createTopics(List.of(topic)).all().get();
+        testbed.admin.createTopics(List.of(topic)).all().get();
         Queue queue = new Queue(2, Map.of(
                 "errors.deadletterqueue.topic.name", dead, "errors.deadletterqueue.copy.record.enable", "true"));
         queue.expect("v0:1 v1:1", each -> each.equals("v1:1") ? REJECT : ACCEPT);
-        ConsumerRecord<String, String> letter = world.read(dead, 1, 1, "read_uncommitted").get(0);
+        ConsumerRecord<String, String> letter = testbed.read(dead, 1, 1, "read_uncommitted").get(0);
         Steps.equal(letter.key() + "=" + letter.value(), "k1=v1", "the dead letter");
         Map.of("topic", queue.topic, "partition", "0", "offset", "1", "group", queue.group, "delivery.count", "1")
                 .forEach((name, wanted) -> Steps.equal(
@@ -206,17 +206,17 @@ public final class Shares {
     private String offsets() throws Exception {
         Queue queue = new Queue(3, Map.of());
         queue.expect("v0:1 v1:1 v2:1", ACCEPTING);
-        World.until("an empty group", () -> queue.described().members().isEmpty());
-        world.fill(queue.topic, 1, 3, 2);
+        Testbed.until("an empty group", () -> queue.described().members().isEmpty());
+        testbed.fill(queue.topic, 1, 3, 2);
         // Kafka stores a new start offset only with a later acknowledgement, so only the lag is compared.
-        World.until("a lag of 2", () -> queue.progress().endsWith("+2"));
+        Testbed.until("a lag of 2", () -> queue.progress().endsWith("+2"));
         queue.reset(2);
         Steps.equal(queue.progress(), "2+3", "the progress after the reset");
         queue.expect("v2:1 v3:1 v4:1", ACCEPTING);
-        World.until("an empty group", () -> queue.described().members().isEmpty());
-        world.admin.deleteShareGroupOffsets(queue.group, Set.of(queue.topic)).all().get();
+        Testbed.until("an empty group", () -> queue.described().members().isEmpty());
+        testbed.admin.deleteShareGroupOffsets(queue.group, Set.of(queue.topic)).all().get();
         Steps.equal(queue.progress(), "none", "the progress after the deletion");
-        world.admin.deleteShareGroups(List.of(queue.group)).all().get();
+        testbed.admin.deleteShareGroups(List.of(queue.group)).all().get();
         return null;
     }
 

@@ -30,24 +30,24 @@ import org.apache.kafka.common.config.ConfigResource;
 final class Topics {
     private static final String WEEK = "604800000";
 
-    private final World world;
+    private final Testbed testbed;
     private final Admin admin;
     private final String topic;
     private Uuid id;
 
-    Topics(World world) {
-        this.world = world;
-        this.admin = world.admin;
-        this.topic = world.name("topic");
+    Topics(Testbed testbed) {
+        this.testbed = testbed;
+        this.admin = testbed.admin;
+        this.topic = testbed.name("topic");
     }
 
     void walk(Steps steps) {
         steps.step("create_topic", this::create);
-        steps.step("create_topic_exists", () -> create(new NewTopic(topic, 1, world.replicas)));
-        steps.step("create_topic_bad_replication", () -> create(new NewTopic(world.name("many"), 1, (short) 10)));
-        steps.step("create_topic_bad_name", () -> create(new NewTopic(world.name("a/b"), 1, world.replicas)));
+        steps.step("create_topic_exists", () -> create(new NewTopic(topic, 1, testbed.replicas)));
+        steps.step("create_topic_bad_replication", () -> create(new NewTopic(testbed.name("many"), 1, (short) 10)));
+        steps.step("create_topic_bad_name", () -> create(new NewTopic(testbed.name("a/b"), 1, testbed.replicas)));
         steps.step("create_topic_bad_config", () -> create(
-                new NewTopic(world.name("bad"), 1, world.replicas).configs(Map.of("retention.ms", "abc"))));
+                new NewTopic(testbed.name("bad"), 1, testbed.replicas).configs(Map.of("retention.ms", "abc"))));
         steps.step("create_partitions", this::createPartitions);
         steps.step("create_partitions_fewer", () -> {
             admin.createPartitions(Map.of(topic, NewPartitions.increaseTo(2))).all().get();
@@ -56,7 +56,7 @@ final class Topics {
         steps.step("describe_cluster", this::describeCluster);
         steps.step("describe_topics", this::describe);
         steps.step("describe_topic_unknown", () -> {
-            admin.describeTopics(List.of(world.name("unknown"))).allTopicNames().get();
+            admin.describeTopics(List.of(testbed.name("unknown"))).allTopicNames().get();
             return null;
         });
         steps.step("describe_configs", this::describeConfigs);
@@ -69,7 +69,7 @@ final class Topics {
         steps.step("delete_records", this::deleteRecords);
         steps.step("delete_topic", this::delete);
         steps.step("delete_topic_unknown", () -> {
-            admin.deleteTopics(List.of(world.name("unknown"))).all().get();
+            admin.deleteTopics(List.of(testbed.name("unknown"))).all().get();
             return null;
         });
     }
@@ -94,7 +94,7 @@ final class Topics {
 
     private String createPartitions() throws Exception {
         admin.createPartitions(Map.of(topic, NewPartitions.increaseTo(5))).all().get();
-        World.until("five partitions", () -> description().partitions().size() == 5);
+        Testbed.until("five partitions", () -> description().partitions().size() == 5);
         return null;
     }
 
@@ -126,7 +126,7 @@ final class Topics {
         admin.describeCluster().nodes().get().forEach(each -> brokers.add(each.id()));
         long wanted = found.partitions().stream().mapToInt(each -> each.replicas().size()).sum();
         // The brokers learn of partitions a moment after the controller has answered.
-        World.until("every replica in a log directory", () -> replicas(brokers) == wanted);
+        Testbed.until("every replica in a log directory", () -> replicas(brokers) == wanted);
         return "and describeLogDirs";
     }
 
@@ -171,13 +171,13 @@ final class Topics {
 
     private String alterConfigs() throws Exception {
         alter("retention.ms", "7654321", AlterConfigOp.OpType.SET);
-        World.until("the new value", () -> entry("retention.ms").value().equals("7654321"));
+        Testbed.until("the new value", () -> entry("retention.ms").value().equals("7654321"));
         alter("retention.ms", null, AlterConfigOp.OpType.DELETE);
-        World.until("the default", () -> entry("retention.ms").value().equals(WEEK));
+        Testbed.until("the default", () -> entry("retention.ms").value().equals(WEEK));
         alter("cleanup.policy", "compact", AlterConfigOp.OpType.APPEND);
-        World.until("two policies", () -> entry("cleanup.policy").value().equals("delete,compact"));
+        Testbed.until("two policies", () -> entry("cleanup.policy").value().equals("delete,compact"));
         alter("cleanup.policy", "compact", AlterConfigOp.OpType.SUBTRACT);
-        World.until("one policy", () -> entry("cleanup.policy").value().equals("delete"));
+        Testbed.until("one policy", () -> entry("cleanup.policy").value().equals("delete"));
         return "set, delete, append, subtract";
     }
 
@@ -187,7 +187,7 @@ final class Topics {
     }
 
     private String listOffsets() throws Exception {
-        world.fill(topic, 2, 0, 40);
+        testbed.fill(topic, 2, 0, 40);
         Steps.equal(offset(0, OffsetSpec.earliest()).offset(), 0L, "the earliest");
         Steps.equal(offset(0, OffsetSpec.latest()).offset(), 20L, "the latest");
         Steps.equal(offset(4, OffsetSpec.latest()).offset(), 0L, "the latest of an empty partition");
@@ -205,17 +205,17 @@ final class Topics {
                 .lowWatermarks().get(partition).get().lowWatermark();
         Steps.equal(low, 7L, "the low watermark");
         Steps.equal(offset(0, OffsetSpec.earliest()).offset(), 7L, "the earliest");
-        try (KafkaConsumer<String, String> consumer = world.consumer(Map.of())) {
+        try (KafkaConsumer<String, String> consumer = testbed.consumer(Map.of())) {
             consumer.assign(List.of(partition));
             consumer.seekToBeginning(List.of(partition));
-            Steps.equal(World.poll(consumer, 13).get(0).offset(), 7L, "the first offset that is read");
+            Steps.equal(Testbed.poll(consumer, 13).get(0).offset(), 7L, "the first offset that is read");
         }
         return null;
     }
 
     private String delete() throws Exception {
         admin.deleteTopics(List.of(topic)).all().get();
-        World.until("gone", () -> !admin.listTopics().names().get().contains(topic));
+        Testbed.until("gone", () -> !admin.listTopics().names().get().contains(topic));
         return null;
     }
 }

@@ -6,19 +6,19 @@ final class Vanishing {
     private Vanishing() {}
 
     /** Start the member's process. */
-    static Process start(World world, String group, String topic) throws Exception {
+    static Process start(Testbed testbed, String group, String topic) throws Exception {
         return new ProcessBuilder(
                         ProcessHandle.current().info().command().orElse("java"),
                         "-Xmx64m", "-cp", System.getProperty("java.class.path"),
-                        "Vanishing", world.bootstrap, group, topic)
+                        "Vanishing", testbed.bootstrap, group, topic)
                 .redirectOutput(ProcessBuilder.Redirect.DISCARD)
                 .redirectError(ProcessBuilder.Redirect.DISCARD)
                 .start();
     }
 
     public static void main(String[] arguments) {
-        try (World world = new World(arguments[0], "", 1);
-                Member member = new Member(world, arguments[1], arguments[2], Map.of())) {
+        try (Testbed testbed = new Testbed(arguments[0], "", 1);
+                Member member = new Member(testbed, arguments[1], arguments[2], Map.of())) {
             Thread watcher = new Thread(() -> {
                 try {
                     System.in.read();

@@ -16,8 +16,8 @@ final class Worker implements AutoCloseable {
 
     private final KafkaShareConsumer<String, String> consumer;
 
-    Worker(World world, String group, String topic, Map<String, ?> more) {
-        Map<String, Object> all = world.settings(more);
+    Worker(Testbed testbed, String group, String topic, Map<String, ?> more) {
+        Map<String, Object> all = testbed.settings(more);
         all.put("group.id", group);
         all.put("share.acknowledgement.mode", "explicit");
         consumer = new KafkaShareConsumer<>(all, new StringDeserializer(), new StringDeserializer());
@@ -31,14 +31,14 @@ final class Worker implements AutoCloseable {
 
     List<ConsumerRecord<String, String>> poll() {
         List<ConsumerRecord<String, String>> found = new ArrayList<>();
-        consumer.poll(World.POLL).forEach(found::add);
+        consumer.poll(Testbed.POLL).forEach(found::add);
         return found;
     }
 
     /** Wait for the next records, and leave them unacknowledged. */
     List<ConsumerRecord<String, String>> hold() throws Exception {
         List<ConsumerRecord<String, String>> found = new ArrayList<>();
-        World.until("a record", () -> found.addAll(poll()));
+        Testbed.until("a record", () -> found.addAll(poll()));
         return found;
     }
 

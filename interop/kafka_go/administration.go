@@ -12,12 +12,12 @@ const describedPartitions = 2
 
 // administration has the steps for groups and for the cluster.
 type administration struct {
-	*world
+	*testbed
 	topicName, group string
 }
 
-func walkAdministration(w *world, report reporter) {
-	a := &administration{world: w, group: w.name("described")}
+func walkAdministration(tb *testbed, report reporter) {
+	a := &administration{testbed: tb, group: tb.name("described")}
 	one, err := a.member(context.Background())
 	if err != nil {
 		panic(err)
@@ -28,7 +28,7 @@ func walkAdministration(w *world, report reporter) {
 	report.step("delete_group_nonempty", a.deleteGroup(a.group))
 	one.leave()
 	report.step("delete_group", a.delete)
-	report.step("delete_group_unknown", a.deleteGroup(w.name("unknown")))
+	report.step("delete_group_unknown", a.deleteGroup(tb.name("unknown")))
 	report.step("elect_leaders", a.elect)
 	report.step("list_reassignments", a.reassignments)
 	report.step("acls", a.acls)
@@ -46,7 +46,7 @@ func (a *administration) member(ctx context.Context) (*member, error) {
 	if err := a.fill(ctx, topic, 0, 10); err != nil {
 		return nil, err
 	}
-	one, err := join(a.world, a.group, topic)
+	one, err := join(a.testbed, a.group, topic)
 	if err != nil {
 		return nil, err
 	}

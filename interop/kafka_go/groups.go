@@ -16,41 +16,41 @@ const (
 
 // scene holds a topic with records, and two members of a group.
 type scene struct {
-	*world
+	*testbed
 	topicName, group string
 	first, second    *member
 }
 
-func walkGroups(w *world, report reporter) {
+func walkGroups(tb *testbed, report reporter) {
 	lacks := func(why string) func(context.Context) (string, error) {
 		return func(context.Context) (string, error) { return "", unsupported(why) }
 	}
-	report.step("group_two_members", func(ctx context.Context) (string, error) { return "", twoMembers(ctx, w) })
+	report.step("group_two_members", func(ctx context.Context) (string, error) { return "", twoMembers(ctx, tb) })
 	report.step("rebalance_on_leave", func(ctx context.Context) (string, error) {
-		return goes(ctx, w, "leave", (*member).leave, 0, 5*time.Second)
+		return goes(ctx, tb, "leave", (*member).leave, 0, 5*time.Second)
 	})
 	report.step("rebalance_on_close_without_leave", func(ctx context.Context) (string, error) {
-		return goes(ctx, w, "vanish", (*member).vanish, 3*time.Second, 10*time.Second)
+		return goes(ctx, tb, "vanish", (*member).vanish, 3*time.Second, 10*time.Second)
 	})
 	report.step("static_membership", lacks("it has no group.instance.id"))
 	report.step("cooperative_rebalance", lacks("it has no cooperative assignor"))
 	report.step("next_gen_group", lacks("it has not KIP-848"))
-	report.step("commit_and_resume", func(ctx context.Context) (string, error) { return "", commitAndResume(ctx, w) })
+	report.step("commit_and_resume", func(ctx context.Context) (string, error) { return "", commitAndResume(ctx, tb) })
 }
 
-func newScene(ctx context.Context, w *world, what string, members int) (*scene, error) {
-	topic, err := w.topic(ctx, what, groupPartitions)
+func newScene(ctx context.Context, tb *testbed, what string, members int) (*scene, error) {
+	topic, err := tb.topic(ctx, what, groupPartitions)
 	if err != nil {
 		return nil, err
 	}
-	s := &scene{world: w, topicName: topic, group: w.name(what)}
-	if err = w.fill(ctx, topic, 0, groupCount); err != nil {
+	s := &scene{testbed: tb, topicName: topic, group: tb.name(what)}
+	if err = tb.fill(ctx, topic, 0, groupCount); err != nil {
 		return nil, err
 	}
-	if s.first, err = join(w, s.group, topic); err != nil || members == 1 {
+	if s.first, err = join(tb, s.group, topic); err != nil || members == 1 {
 		return s, err
 	}
-	if s.second, err = join(w, s.group, topic); err != nil {
+	if s.second, err = join(tb, s.group, topic); err != nil {
 		return nil, err
 	}
 	return s, until(ctx, "two partitions each", func() (bool, error) {
@@ -95,8 +95,8 @@ func (s *scene) arrive(ctx context.Context, members ...*member) error {
 	)
 }
 
-func twoMembers(ctx context.Context, w *world) error {
-	s, err := newScene(ctx, w, "two", 2)
+func twoMembers(ctx context.Context, tb *testbed) error {
+	s, err := newScene(ctx, tb, "two", 2)
 	if err != nil {
 		return err
 	}
@@ -106,8 +106,8 @@ func twoMembers(ctx context.Context, w *world) error {
 }
 
 // goes stops one of two members, and checks the time until the other member owns all partitions.
-func goes(ctx context.Context, w *world, what string, end func(*member), least, most time.Duration) (string, error) {
-	s, err := newScene(ctx, w, what, 2)
+func goes(ctx context.Context, tb *testbed, what string, end func(*member), least, most time.Duration) (string, error) {
+	s, err := newScene(ctx, tb, what, 2)
 	if err != nil {
 		return "", err
 	}
@@ -124,8 +124,8 @@ func goes(ctx context.Context, w *world, what string, end func(*member), least, 
 	return fmt.Sprintf("after %v", took), s.arrive(ctx, s.first)
 }
 
-func commitAndResume(ctx context.Context, w *world) error {
-	s, err := newScene(ctx, w, "resume", 1)
+func commitAndResume(ctx context.Context, tb *testbed) error {
+	s, err := newScene(ctx, tb, "resume", 1)
 	if err != nil {
 		return err
 	}
@@ -142,7 +142,7 @@ func commitAndResume(ctx context.Context, w *world) error {
 		return err
 	}
 	s.first.leave()
-	second, err := join(w, s.group, s.topicName)
+	second, err := join(tb, s.group, s.topicName)
 	if err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func commitAndResume(ctx context.Context, w *world) error {
 	if err := equal(len(second.values()), rest, "the number of records"); err != nil {
 		return err
 	}
-	committed, err := w.client.OffsetFetch(ctx, &kafka.OffsetFetchRequest{
+	committed, err := tb.client.OffsetFetch(ctx, &kafka.OffsetFetchRequest{
 		GroupID: s.group, Topics: map[string][]int{s.topicName: {1}},
 	})
 	if err != nil {

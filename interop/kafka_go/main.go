@@ -20,8 +20,8 @@ var names = map[kafka.Error]string{
 	91: "RESOURCE_NOT_FOUND", 29: "TOPIC_AUTHORIZATION_FAILED", 58: "SASL_AUTHENTICATION_FAILED",
 }
 
-// world holds the cluster under test, and creates its clients.
-type world struct {
+// testbed holds the cluster under test, and creates its clients.
+type testbed struct {
 	*target
 	client *kafka.Client
 }
@@ -31,15 +31,15 @@ func main() {
 		walkCases(file, "github.com/segmentio/kafka-go", reporter{errorName}, attempt)
 		return
 	}
-	w := &world{target: commandLine()}
-	w.client = &kafka.Client{Addr: kafka.TCP(w.bootstrap...), Timeout: 10 * time.Second}
+	tb := &testbed{target: commandLine()}
+	tb.client = &kafka.Client{Addr: kafka.TCP(tb.bootstrap...), Timeout: 10 * time.Second}
 	report := reporter{errorName}
 	report.library("github.com/segmentio/kafka-go")
-	walkRecords(w, report)
-	walkGroups(w, report)
-	walkTransactions(w, report)
-	walkTopics(w, report)
-	walkAdministration(w, report)
+	walkRecords(tb, report)
+	walkGroups(tb, report)
+	walkTransactions(tb, report)
+	walkTopics(tb, report)
+	walkAdministration(tb, report)
 }
 
 func errorName(err error) string {
@@ -62,17 +62,17 @@ func firstOf(errors ...error) error {
 func value(number int) string { return fmt.Sprintf("v%d", number) }
 
 // topic creates a topic that no other step uses, and waits until every broker names its leaders.
-func (w *world) topic(ctx context.Context, what string, partitions int) (string, error) {
-	name := w.unused(what)
-	made, err := w.client.CreateTopics(ctx, &kafka.CreateTopicsRequest{
-		Topics: []kafka.TopicConfig{{Topic: name, NumPartitions: partitions, ReplicationFactor: w.replication}},
+func (tb *testbed) topic(ctx context.Context, what string, partitions int) (string, error) {
+	name := tb.unused(what)
+	made, err := tb.client.CreateTopics(ctx, &kafka.CreateTopicsRequest{
+		Topics: []kafka.TopicConfig{{Topic: name, NumPartitions: partitions, ReplicationFactor: tb.replication}},
 	})
 	if err = firstOf(err, errorOf(made, name)); err != nil {
 		return "", err
 	}
 	// The library's transport caches metadata, and the writer takes the partitions from that cache.
 	return name, until(ctx, "the topic's leaders", func() (bool, error) {
-		found, err := w.metadata(ctx, name)
+		found, err := tb.metadata(ctx, name)
 		return err == nil && len(found.Partitions) == partitions, nil
 	})
 }
@@ -84,8 +84,8 @@ func errorOf(made *kafka.CreateTopicsResponse, name string) error {
 	return made.Errors[name]
 }
 
-func (w *world) metadata(ctx context.Context, name string) (kafka.Topic, error) {
-	found, err := w.client.Metadata(ctx, &kafka.MetadataRequest{Topics: []string{name}})
+func (tb *testbed) metadata(ctx context.Context, name string) (kafka.Topic, error) {
+	found, err := tb.client.Metadata(ctx, &kafka.MetadataRequest{Topics: []string{name}})
 	if err != nil {
 		return kafka.Topic{}, err
 	}
@@ -93,9 +93,9 @@ func (w *world) metadata(ctx context.Context, name string) (kafka.Topic, error) 
 }
 
 // writer sends each message to the partition that the message's header names.
-func (w *world) writer(topic string) *kafka.Writer {
+func (tb *testbed) writer(topic string) *kafka.Writer {
 	return &kafka.Writer{
-		Addr: kafka.TCP(w.bootstrap...), Topic: topic, RequiredAcks: kafka.RequireAll, BatchTimeout: 20 * time.Millisecond,
+		Addr: kafka.TCP(tb.bootstrap...), Topic: topic, RequiredAcks: kafka.RequireAll, BatchTimeout: 20 * time.Millisecond,
 		Balancer: kafka.BalancerFunc(func(message kafka.Message, partitions ...int) int {
 			number, _ := strconv.Atoi(string(message.Headers[0].Value))
 			return partitions[number%len(partitions)]
@@ -108,8 +108,8 @@ func number(of int) []kafka.Header {
 }
 
 // fill writes values v<first>, … round-robin to the topic's partitions.
-func (w *world) fill(ctx context.Context, topic string, first, count int) error {
-	writer := w.writer(topic)
+func (tb *testbed) fill(ctx context.Context, topic string, first, count int) error {
+	writer := tb.writer(topic)
 	defer writer.Close()
 	var messages []kafka.Message
 	for each := first; each < first+count; each++ {
@@ -118,9 +118,9 @@ func (w *world) fill(ctx context.Context, topic string, first, count int) error 
 	return writer.WriteMessages(ctx, messages...)
 }
 
-func (w *world) reader(topic string, partition int) *kafka.Reader {
+func (tb *testbed) reader(topic string, partition int) *kafka.Reader {
 	return kafka.NewReader(kafka.ReaderConfig{
-		Brokers: w.bootstrap, Topic: topic, Partition: partition, MaxWait: 100 * time.Millisecond,
+		Brokers: tb.bootstrap, Topic: topic, Partition: partition, MaxWait: 100 * time.Millisecond,
 		ReadBatchTimeout: 5 * time.Second,
 	})
 }

@@ -12,11 +12,11 @@ import (
 // member is a group member that reads the partitions of each generation.
 type member struct {
 	network
-	world *world
-	topic string
-	group *kafka.ConsumerGroup
-	stop  context.CancelFunc
-	ended chan struct{}
+	testbed *testbed
+	topic   string
+	group   *kafka.ConsumerGroup
+	stop    context.CancelFunc
+	ended   chan struct{}
 
 	guard      sync.Mutex
 	generation *kafka.Generation
@@ -24,10 +24,10 @@ type member struct {
 	received   []string
 }
 
-func join(w *world, group, topic string) (*member, error) {
-	m := &member{world: w, topic: topic, ended: make(chan struct{}), partitions: map[int]bool{}}
+func join(tb *testbed, group, topic string) (*member, error) {
+	m := &member{testbed: tb, topic: topic, ended: make(chan struct{}), partitions: map[int]bool{}}
 	joined, err := kafka.NewConsumerGroup(kafka.ConsumerGroupConfig{
-		ID: group, Brokers: w.bootstrap, Topics: []string{topic},
+		ID: group, Brokers: tb.bootstrap, Topics: []string{topic},
 		Dialer:            &kafka.Dialer{DialFunc: m.dial, ClientID: "someone", Timeout: 10 * time.Second},
 		GroupBalancers:    []kafka.GroupBalancer{kafka.RangeGroupBalancer{}},
 		HeartbeatInterval: 500 * time.Millisecond, SessionTimeout: 6 * time.Second,
@@ -66,7 +66,7 @@ func (m *member) work(ctx context.Context) {
 }
 
 func (m *member) read(ctx context.Context, from kafka.PartitionAssignment) {
-	reader := m.world.reader(m.topic, from.ID)
+	reader := m.testbed.reader(m.topic, from.ID)
 	defer reader.Close()
 	if err := reader.SetOffset(from.Offset); err != nil {
 		return

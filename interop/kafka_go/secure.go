@@ -50,7 +50,7 @@ func attempt(ctx context.Context, c secureCase) error {
 		message, err := reader.ReadMessage(ctx)
 		return firstOf(err, equal(string(message.Value), c["value"], "the value"))
 	}
-	w := &world{client: &kafka.Client{Addr: address, Transport: transport, Timeout: 10 * time.Second}}
-	found, err := w.metadata(ctx, c["topic"])
+	tb := &testbed{client: &kafka.Client{Addr: address, Transport: transport, Timeout: 10 * time.Second}}
+	found, err := tb.metadata(ctx, c["topic"])
 	return firstOf(err, equal(len(found.Partitions), 1, "the number of partitions"))
 }

@@ -11,24 +11,24 @@ const week = "604800000"
 
 // topics has the steps for topics, their configuration and their offsets.
 type topics struct {
-	*world
+	*testbed
 	own string
 }
 
-func walkTopics(w *world, report reporter) {
-	t := &topics{w, w.name("topic")}
+func walkTopics(tb *testbed, report reporter) {
+	t := &topics{tb, tb.name("topic")}
 	report.step("create_topic", t.create)
-	report.step("create_topic_exists", t.createOther(t.own, w.replication))
-	report.step("create_topic_bad_replication", t.createOther(w.name("many"), 10))
-	report.step("create_topic_bad_name", t.createOther(w.name("a/b"), w.replication))
+	report.step("create_topic_exists", t.createOther(t.own, tb.replication))
+	report.step("create_topic_bad_replication", t.createOther(tb.name("many"), 10))
+	report.step("create_topic_bad_name", t.createOther(tb.name("a/b"), tb.replication))
 	report.step("create_topic_bad_config", t.createOther(
-		w.name("bad"), w.replication, kafka.ConfigEntry{ConfigName: "retention.ms", ConfigValue: "abc"}))
+		tb.name("bad"), tb.replication, kafka.ConfigEntry{ConfigName: "retention.ms", ConfigValue: "abc"}))
 	report.step("create_partitions", t.createPartitions)
 	report.step("create_partitions_fewer", func(ctx context.Context) (string, error) { return "", t.setPartitions(ctx, 2) })
 	report.step("describe_cluster", t.describeCluster)
 	report.step("describe_topics", t.describe)
 	report.step("describe_topic_unknown", func(ctx context.Context) (string, error) {
-		_, err := w.metadata(ctx, w.name("unknown"))
+		_, err := tb.metadata(ctx, tb.name("unknown"))
 		return "", err
 	})
 	report.step("describe_configs", t.describeConfigs)
@@ -42,7 +42,7 @@ func walkTopics(w *world, report reporter) {
 	})
 	report.step("delete_topic", t.delete)
 	report.step("delete_topic_unknown", func(ctx context.Context) (string, error) {
-		return "", t.deleteTopic(ctx, w.name("unknown"))
+		return "", t.deleteTopic(ctx, tb.name("unknown"))
 	})
 }
 

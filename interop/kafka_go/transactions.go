@@ -7,40 +7,40 @@ import (
 )
 
 // walkTransactions runs few steps: the library has the coordinator's requests, but no transactional producer.
-func walkTransactions(w *world, report reporter) {
+func walkTransactions(tb *testbed, report reporter) {
 	lacks := func(why string) func(context.Context) (string, error) {
 		return func(context.Context) (string, error) { return "", unsupported(why) }
 	}
 	for _, step := range []string{"transactions_copy", "transaction_abort", "read_committed"} {
 		report.step(step, lacks("its writer has no transactions"))
 	}
-	report.step("fenced_producer", func(ctx context.Context) (string, error) { return fenced(ctx, w) })
+	report.step("fenced_producer", func(ctx context.Context) (string, error) { return fenced(ctx, tb) })
 	report.step("list_transactions", lacks("it has no such request"))
 	report.step("describe_transactions", lacks("it has no such request"))
 	report.step("describe_transaction_unknown", lacks("it has no such request"))
 }
 
 // fenced returns the coordinator's error for the first of two producers, using raw requests.
-func fenced(ctx context.Context, w *world) (string, error) {
-	topic, err := w.topic(ctx, "fenced", 1)
+func fenced(ctx context.Context, tb *testbed) (string, error) {
+	topic, err := tb.topic(ctx, "fenced", 1)
 	if err != nil {
 		return "", err
 	}
-	id := w.name("twice")
-	first, err := begin(ctx, w, id, topic)
+	id := tb.name("twice")
+	first, err := begin(ctx, tb, id, topic)
 	if err != nil {
 		return "", err
 	}
-	if _, err := begin(ctx, w, id, topic); err != nil {
+	if _, err := begin(ctx, tb, id, topic); err != nil {
 		return "", err
 	}
-	return "AddPartitionsToTxn", add(ctx, w, id, topic, first)
+	return "AddPartitionsToTxn", add(ctx, tb, id, topic, first)
 }
 
-func begin(ctx context.Context, w *world, id, topic string) (*kafka.ProducerSession, error) {
+func begin(ctx context.Context, tb *testbed, id, topic string) (*kafka.ProducerSession, error) {
 	var session *kafka.ProducerSession
 	err := until(ctx, "a producer id", func() (bool, error) {
-		made, err := w.client.InitProducerID(ctx, &kafka.InitProducerIDRequest{
+		made, err := tb.client.InitProducerID(ctx, &kafka.InitProducerIDRequest{
 			TransactionalID: id, TransactionTimeoutMs: 15_000, ProducerID: -1, ProducerEpoch: -1,
 		})
 		if err != nil {
@@ -57,7 +57,7 @@ func begin(ctx context.Context, w *world, id, topic string) (*kafka.ProducerSess
 		return nil, err
 	}
 	return session, until(ctx, "a partition in the transaction", func() (bool, error) {
-		err := add(ctx, w, id, topic, session)
+		err := add(ctx, tb, id, topic, session)
 		if err == kafka.ConcurrentTransactions {
 			return false, nil
 		}
@@ -65,8 +65,8 @@ func begin(ctx context.Context, w *world, id, topic string) (*kafka.ProducerSess
 	})
 }
 
-func add(ctx context.Context, w *world, id, topic string, session *kafka.ProducerSession) error {
-	done, err := w.client.AddPartitionsToTxn(ctx, &kafka.AddPartitionsToTxnRequest{
+func add(ctx context.Context, tb *testbed, id, topic string, session *kafka.ProducerSession) error {
+	done, err := tb.client.AddPartitionsToTxn(ctx, &kafka.AddPartitionsToTxnRequest{
 		TransactionalID: id, ProducerID: session.ProducerID, ProducerEpoch: session.ProducerEpoch,
 		Topics: map[string][]kafka.AddPartitionToTxn{topic: {{Partition: 0}}},
 	})

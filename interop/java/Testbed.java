@@ -19,7 +19,7 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /** Holds the cluster under test, and creates its clients. */
-final class World implements AutoCloseable {
+final class Testbed implements AutoCloseable {
     static final int SECONDS = 25;
     static final Duration POLL = Duration.ofMillis(100);
 
@@ -29,7 +29,7 @@ final class World implements AutoCloseable {
     final String bootstrap;
     private int topics;
 
-    World(String bootstrap, String prefix, int replicas) {
+    Testbed(String bootstrap, String prefix, int replicas) {
         this.bootstrap = bootstrap;
         this.prefix = prefix;
         this.replicas = (short) replicas;
