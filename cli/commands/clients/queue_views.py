@@ -171,8 +171,8 @@ def replay_view(plan: LetterReplay, *, executed: bool) -> Iterator[Block]:
     """A line for each destination, and for the removal."""
     send, remove = ("sent", "removed") if executed else ("would send", "would remove")
     if not plan.count:
-        yield f"{plan.topic} has no letter to replay"
+        yield f"{plan.topic} has no dead letter to replay"
     for topic, tasks in plan.destinations.items():
         yield f"{send} {counted(tasks, 'task')} to {topic} again"
     if plan.removed:
-        yield f"{remove} {counted(plan.removed, 'letter')} from {plan.topic}"
+        yield f"{remove} {counted(plan.removed, 'dead letter')} from {plan.topic}"

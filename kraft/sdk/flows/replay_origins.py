@@ -43,7 +43,7 @@ class ReplayOrigins:
                 await self._check(origin)
             self._verdicts[origin] = self._given is None or origin in self._given
             if not self._verdicts[origin]:
-                _log.warning("the replay of %s skips the letters that name %r", self._topic, origin)
+                _log.warning("the replay of %s skips the dead letters that name %r", self._topic, origin)
         return self._verdicts[origin]
 
     async def _check(self, origin: str) -> None:
@@ -56,8 +56,9 @@ class ReplayOrigins:
             if queue != self._topic and await self._topics_of(queue) == [origin]:
                 return
         raise UsageError(
-            f"A letter of {self._topic!r} names the origin {origin!r}, which its writer may have made up. "
-            "Pass the topics whose letters belong there as origins=, or one topic for all letters as to=."
+            f"A dead letter of {self._topic!r} names the origin {origin!r}, which its writer may have "
+            "made up. Pass the topics whose dead letters belong there as origins=, or one topic for all "
+            "dead letters as to=."
         )
 
     async def _has_acls(self) -> bool:

@@ -161,8 +161,8 @@ async def test_a_replay_reads_bare_dead_letters_from_the_topic_and_removes_only_
     assert (rest["count"], rest["removed"]) == (2, 1)
     assert [note.split(" will ")[0] for note in rest["notes"]] == [
         "1 record of other queues",
-        "2 letters",
-        "1 replayed letter",
+        "2 dead letters",
+        "1 replayed dead letter",
         "1 other group",
     ]
     assert [value for _, value, _ in (await stored(target, queue))[5:]] == ["task-3", "task-4", "copied"]

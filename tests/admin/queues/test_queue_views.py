@@ -111,7 +111,7 @@ async def test_top_shows_a_queue_and_replays_its_dead_letters(cli, target, boots
         await seat.press("escape", "r")
         await seat.sees("would send 1 task", "x ")
         await seat.press("x")
-        await seat.sees("removed 1 letter")
+        await seat.sees("removed 1 dead letter")
 
 
 @only_kraft

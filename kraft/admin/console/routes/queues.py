@@ -58,10 +58,10 @@ class _OneQueue(RouteArguments, frozen=True):
 
 
 class _LetterReplay(_OneQueue, frozen=True):
-    limit: Annotated[int, msgspec.Meta(ge=1, le=MAX_RECORDS, description="Only the oldest letters.")] = (
+    limit: Annotated[int, msgspec.Meta(ge=1, le=MAX_RECORDS, description="Only the oldest dead letters.")] = (
         MAX_RECORDS
     )
-    keep: Annotated[bool, msgspec.Meta(description="Leave the letters in the dead letter topic.")] = False
+    keep: Annotated[bool, msgspec.Meta(description="Leave the dead letters in their topic.")] = False
 
 
 async def get_queues(call: ApiCall, given: SampleChoice) -> QueuesPage:

@@ -48,8 +48,8 @@ def dead_letters(evidence: Evidence) -> Iterator[Finding]:
             f"{counted(len(failing), 'queue')} cannot write dead letters.",
             failing,
             "kraft-node keeps the failed tasks unfinished meanwhile, and Apache Kafka drops them. "
-            "`kraft queues alter QUEUE --dead-letters TOPIC` prepares the topic, and makes you the letters' "
-            "sponsor.",
+            "`kraft queues alter QUEUE --dead-letters TOPIC` prepares the topic, and makes you the sponsor "
+            "of the dead letters.",
         )
     growing = {name: f"{each.recent:,} in {each.name}" for name, each in topics.items() if each.recent}
     if growing:

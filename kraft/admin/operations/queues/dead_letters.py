@@ -102,7 +102,7 @@ async def dead_letter_topic(target: Target, queue: str) -> str:
 async def latest_dead_letters(target: Target, queue: str, last: int, max_text: int | None) -> DeadLetterPage:
     """The `last` dead letters, with keys and values of at most `max_text` characters."""
     if not 0 < last <= MAX_PAGE:
-        raise invalid(f"cannot show the last {last:,} dead letters", f"Ask for 1 to {MAX_PAGE:,} letters.")
+        raise invalid(f"cannot show the last {last:,} dead letters", f"Ask for 1 to {MAX_PAGE:,} of them.")
     await share_group(target, queue)
     topic = await dead_letter_topic(target, queue)
     own = RecordFilter(headers=(f"{GROUP_HEADER}={queue}",))
@@ -198,9 +198,10 @@ class _Sorter:
         if self.foreign:
             yield f"{counted(self.foreign, 'record')} of other queues will stay"
         if self.orphans:
-            yield f"{counted(self.orphans, 'letter')} will stay: the task or its topic is gone or left out"
+            orphans = counted(self.orphans, "dead letter")
+            yield f"{orphans} will stay: the task or its topic is gone or left out"
         if staying := self.destinations.total() - (0 if keeps_letters else self.removable):
-            yield f"{counted(staying, 'replayed letter')} will stay, and another replay sends them again"
+            yield f"{counted(staying, 'replayed dead letter')} will stay, and another replay sends them again"
 
 
 async def require_one_topic(target: Target, queue: str) -> None:
@@ -225,7 +226,7 @@ async def plan_dead_letter_replay(
 ) -> LetterReplay:
     """Preview the replay of all dead letters, or of the oldest `limit`. `only` has patterns of topics."""
     if limit is not None and limit < 1:
-        raise invalid(f"the limit is {limit}", "Ask for one letter or more.")
+        raise invalid(f"the limit is {limit}", "Ask for one dead letter or more.")
     names = (await share_group(target, queue)).topics
     for pattern in only:
         if not any(fnmatchcase(each, pattern) for each in names):
@@ -234,7 +235,9 @@ async def plan_dead_letter_replay(
     topics = await fetch_topics(target, chosen)
     topic = await require_topic(target, await dead_letter_topic(target, queue))
     if not keeps_letters and await lacks_on_topic(target, topic.name, AclOperation.DELETE):
-        raise denial(ErrorCode.TOPIC_AUTHORIZATION_FAILED, "DELETE", f"replayed letters leave {topic.name}")
+        raise denial(
+            ErrorCode.TOPIC_AUTHORIZATION_FAILED, "DELETE", f"replayed dead letters leave {topic.name}"
+        )
     sorter = _Sorter(queue, (await list_offsets(target, topics, EARLIEST)).complete())
     scan = await TopicScan.prepare(target, RecordQuery(topic.name, max_seconds=max_seconds))
     require_online(topic.name, scan.resolved.offline)
@@ -250,7 +253,7 @@ async def plan_dead_letter_replay(
         *await _other_readers(target, queue, sorter.destinations),
     ]
     if scan.cursor and sorter.destinations.total() != limit:
-        notes.append(f"the search stopped after {scan.done:,} of {scan.total:,} letters; the rest stays")
+        notes.append(f"the search stopped after {scan.done:,} of {scan.total:,} dead letters; the rest stays")
     return LetterReplay(
         queue,
         topic.name,
@@ -282,7 +285,7 @@ async def apply_dead_letter_replay(
     require_online(plan.topic, scan.resolved.offline)
     ranges = parse_cursor(plan.cursor)
     if (topic_id_of(scan.resolved.topic), scan.resolved.ranges) != (plan.topic_id, ranges):
-        reason = f"letters of {plan.topic} were removed after the preview"
+        reason = f"dead letters of {plan.topic} were removed after the preview"
         raise OperationError(FailureKind.CONFLICT, reason, "Preview the replay again.")
     topics = await fetch_topics(target, plan.destinations)
     sorter = _Sorter(plan.queue, (await list_offsets(target, topics, EARLIEST)).complete())
@@ -301,7 +304,7 @@ async def apply_dead_letter_replay(
             await apply_truncation(target, TruncationPlan(plan.topic, plan.topic_id, removed, cuts))
         except OperationError as error:
             error.reason = (
-                f"{counted(count, 'task')} sent again, but letters stay in {plan.topic}: {error.reason}"
+                f"{counted(count, 'task')} sent again, but dead letters stay in {plan.topic}: {error.reason}"
             )
             raise
     return replace(plan, count=count, removed=removed, destinations=dict(sorter.destinations))

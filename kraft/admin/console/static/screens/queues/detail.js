@@ -25,7 +25,7 @@ const SETTINGS = {
   "share.partition.max.record.locks": "Locks in a partition",
   "share.isolation.level": "Isolation level",
   "errors.deadletterqueue.topic.name": "Dead letter topic",
-  "errors.deadletterqueue.copy.record.enable": "Letters copy the task",
+  "errors.deadletterqueue.copy.record.enable": "Dead letters copy the task",
 };
 
 /** @type {Column<Api.QueuePartition>[]} */

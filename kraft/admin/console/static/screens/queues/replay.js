@@ -15,18 +15,18 @@ export function openDeadLetterReplay(queue) {
     verb: "Replay",
     fields: () => [
       field(
-        "Letters",
+        "Dead letters",
         input("limit", { type: "number", min: 1, placeholder: "All" }),
         "The oldest go first.",
       ),
-      checkbox("Keep the letters in the dead letter topic", { name: "keep" }),
+      checkbox("Keep the dead letters in their topic", { name: "keep" }),
     ],
     async preview(values, signal) {
       const options = { limit: optionalNumber(values.limit), keep: Boolean(values.keep) };
       /** @type {{ id: string, plan: Api.LetterReplay }} */
       const { id, plan } = await post(apiUrl("queues", { queue }, "replay"), options, signal);
       const view = () => [
-        figures(["Tasks to send again", count(plan.count)], ["Letters to remove", count(plan.removed)]),
+        figures(["Tasks to send again", count(plan.count)], ["Dead letters to remove", count(plan.removed)]),
         plan.notes.map((note) => notice("warn", prose(sentence(note)))),
       ];
       /** @param {Api.LetterReplay} done */
