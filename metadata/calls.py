@@ -30,7 +30,7 @@ METADATA_FEED = "metadata.feed"
 """
 
 KNOWN_QUORUM = "quorum.whereabouts"
-"""Call without an argument; every controller replies with its `quorum_entry.Whereabouts`."""
+"""Call without an argument; every controller replies with its `quorum_entry.KnownQuorum`."""
 
 QUORUM_VOTERS = "quorum.voters"
 """Call without an argument; every controller replies with a list of [node id, host, port].
