@@ -299,3 +299,14 @@ async def test_a_node_whose_authority_has_ended_fails_its_probes_until_the_rollo
         await starting
         await until_ready(port)
         await kraft("users", "list", TIMEOUT, *as_admin(a))
+
+
+async def test_a_serving_broker_whose_only_certificate_has_ended_is_not_healthy(tmp_path: Path) -> None:
+    """The node's own links have no TLS here, so only the certificate fails the probe."""
+    past = CertificateFolder(tmp_path / "certificates", datetime.now(UTC) - timedelta(days=9))
+    ended = past.issue("node", "node", [HOST], days=1)
+    flags = "--set", "ssl.keystore.type=PEM", "--set", f"ssl.keystore.location={ended.path}"
+    async with machines(tmp_path, "a", "SSL") as (a,):
+        await a.start("--node-id", 1, *flags, environment={"KRAFT_CLUSTER_SECRET": "0" * 16})
+        async with aiohttp.ClientSession() as http, http.get(f"http://{a.node_listener}/health") as health:
+            assert health.status == 503
