@@ -359,6 +359,7 @@ async def test_what_is_too_large_for_the_log_is_refused_and_nothing_else_is_lost
     with pytest.raises(KafkaError) as refusal:
         refused.result()
     assert refusal.value.code is ErrorCode.POLICY_VIOLATION
+    assert "too many partitions or configs" in refusal.value.message
     assert node.service.image.configs == before.configs
     assert node.service.image.brokers == before.brokers
     assert result_of(await quorum.reply_of(node.service.execute(create("invoices")))) is ErrorCode.NONE

@@ -165,6 +165,11 @@ def test_a_cluster_of_an_earlier_release_keeps_its_admin_until_told_otherwise() 
     assert (dropped["super.users"], dropped["sasl.enabled.mechanisms"]) == ("User:ops", "SCRAM-SHA-512")
 
 
+@pytest.mark.parametrize("secure", [False, True])
+def test_only_a_secure_member_demands_tls_of_added_listeners(secure: bool) -> None:
+    assert enter("--init --secure" if secure else "--init").requires_tls is secure
+
+
 def test_a_secure_directory_never_starts_open() -> None:
     enter("--init --secure")
     authority = Path("data/certificates/ca.pem").read_text()

@@ -187,7 +187,9 @@ def test_the_largest_topic_is_created_at_once_by_small_records(cluster: Cluster)
     ids=lambda command: type(command).__name__,
 )
 def test_a_command_has_a_limited_number_of_items(cluster: Cluster, command: Command) -> None:
-    assert cluster.refused(command).code is ErrorCode.POLICY_VIOLATION
+    refusal = cluster.refused(command)
+    assert refusal.code is ErrorCode.POLICY_VIOLATION
+    assert f"{MAX_ITEMS + 1} items, and the limit is {MAX_ITEMS}" in refusal.message
 
 
 def test_the_reply_to_the_largest_command_is_small(cluster: Cluster) -> None:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
@@ -14,9 +16,18 @@ from kafkawire.errors import ErrorCode
 from kraft.admin.operations.access.acl_selection import AclSelection
 from kraft.admin.operations.access.explanation import explain_access
 from kraft.admin.operations.target import Target
-from kraft.launch.local_cluster import plan_cluster
+from kraft.launch.local_cluster import ClusterPlan, plan_cluster
 from tests.forked_nodes import forked_cluster
-from tests.node.shares.share_members import BROKER, TOPIC, Member, Queue, batch_of, configure, create_topic
+from tests.node.shares.share_members import (
+    BROKER,
+    TOPIC,
+    Member,
+    Queue,
+    await_share_groups,
+    batch_of,
+    configure,
+    create_topic,
+)
 from tests.security.access.guarded import (
     SETTINGS,
     TOPIC_DENIED,
@@ -32,13 +43,10 @@ pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("deeds")]
 ENABLED = {"errors_deadletterqueue_group_enable": "true"}
 
 
-@pytest.fixture(scope="module")
-def shared_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[GuardedNode]:
-    """A node that checks retention often."""
-    directory = tmp_path_factory.mktemp("deeds")
+@contextlib.contextmanager
+def started(plan: ClusterPlan, settings: dict[str, str]) -> Iterator[GuardedNode]:
     with asyncio.Runner() as runner:
-        settings = SETTINGS | {"log.retention.check.interval.ms": "100"}
-        cluster = forked_cluster(plan_cluster(1, 1, directory), settings)
+        cluster = forked_cluster(plan, settings, "0" * 32)
         (process,) = cluster.processes.values()
         try:
             addresses = runner.run(cluster.start())[1]
@@ -46,9 +54,18 @@ def shared_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[GuardedNod
             admin = logged_in(addresses.kafka, "admin")
             yield GuardedNode(addresses.kafka, addresses.node, process.log_path, admin)
             admin.close()
+            assert runner.run(process.terminate()) == 0
             assert "Traceback" not in process.log_path.read_text()
         finally:
             process.kill_now()
+
+
+@pytest.fixture(scope="module")
+def shared_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[GuardedNode]:
+    """A node that checks retention often."""
+    plan = plan_cluster(1, 1, tmp_path_factory.mktemp("deeds"))
+    with started(plan, SETTINGS | {"log.retention.check.interval.ms": "100"}) as node:
+        yield node
 
 
 class Sponsored:
@@ -107,6 +124,25 @@ def test_whoever_sets_a_key_of_the_dead_letters_becomes_their_sponsor(node: Guar
     scene.await_reason("needs READ")
     configure(node.admin, scene.queue.group, errors_deadletterqueue_topic_name=scene.dead_letter_topic)
     scene.await_dead_letter()
+
+
+def test_a_group_without_a_sponsor_keeps_its_dead_letters(tmp_path: Path) -> None:
+    """Keys that are set without an authorizer are stored as 0.5.0 stores them."""
+    plan = plan_cluster(1, 1, tmp_path)
+    with started(plan, SETTINGS | {"authorizer.class.name": ""}) as node:
+        await_share_groups(node.admin)
+        create_topic(node.admin, "dlq.old", **ENABLED)
+        with contextlib.closing(logged_in(node.address, "stranger")) as stranger:
+            configure(stranger, "old", errors_deadletterqueue_topic_name="dlq.old")
+    with started(plan, SETTINGS) as node:
+        queue = Queue(node.admin)
+        queue.group = "old"
+        queue.start_at(0).send(b"bad")
+        member = Member(node.admin, queue)
+        member.acquire()
+        assert member.acknowledge((0, 0, REJECT)) is ErrorCode.NONE
+        eventually(lambda: queue.stored() == (1, 0))
+        assert len(node.admin.read("dlq.old", max_wait_ms=100)) == 1
 
 
 @pytest.mark.parametrize("may_hold", [False, True])

@@ -19,6 +19,7 @@ from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlte
 from kraft.credentials.certificates import Validity
 from kraft.launch.local_cluster import HOST, reserve_port
 from kraft.process import line_budget
+from kraft.server.config import Address
 from kraft.server.node import NodeFailureError
 from kraft.server.security.open_listeners import warn_if_reachable, without_login
 from kraft.server.security.tls import clients
@@ -260,6 +261,15 @@ async def test_one_line_names_the_listeners_that_are_open_to_other_machines(
     config = tls_config(tmp_path, given)
     warn_if_reachable(without_login(config, NodeTls(config)))
     assert [each["listeners"] for each in log.of("listener.open")] == named
+
+
+async def test_a_starting_node_looks_for_open_listeners(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    examined: list[dict[str, Address]] = []
+    monkeypatch.setattr("kraft.server.node.warn_if_reachable", examined.append)
+    async with running(tls_config(tmp_path, settings())):
+        assert [set(each) for each in examined] == [{"MAYBE", "OPEN"}]
 
 
 async def test_required_certificates_are_never_waived(tmp_path: Path, log: Log) -> None:
