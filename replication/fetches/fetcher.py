@@ -330,6 +330,15 @@ class ReplicaFetcher:
         if reply.error:
             self.reset()
             return
+        declared = 0
+        for fetched in reply.partitions:
+            declared += fetched.size
+        if declared != len(
+            payload
+        ):  # one short read on the leader shifts the records of all later partitions
+            raise KafkaError(
+                ErrorCode.CORRUPT_MESSAGE, "a replica fetch reply does not have its declared size"
+            )
         self._session_id = reply.session_id
         self._applied += 1
         session_epoch = reply.session_epoch or self._session_epoch
@@ -337,10 +346,6 @@ class ReplicaFetcher:
         for fetched in reply.partitions:
             records = payload[position : position + fetched.size]
             position += fetched.size
-            if len(records) != fetched.size:
-                raise KafkaError(
-                    ErrorCode.CORRUPT_MESSAGE, "a replica fetch reply is shorter than its declared size"
-                )
             may_wait_for_disk = fetched.adjust_to >= 0  # more than an append, such as a truncation
             is_beyond_first_step = position > _BYTES_FOR_ONE_STEP
             if may_wait_for_disk or is_beyond_first_step:

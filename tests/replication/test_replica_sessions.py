@@ -321,6 +321,18 @@ def test_a_reply_that_is_shorter_than_it_says_is_corrupt(many: Any) -> None:
     assert many.log_of(2) == []
 
 
+def test_a_short_read_gives_no_partition_the_records_of_another(many: Any) -> None:
+    """The leader's file of partition 0 was cut, so all later bytes of the reply come too early."""
+    many.fetch(2, 1)
+    for index in (0, 0, 1, 1, 2, 2):
+        many.produce(1, index=index)
+    exchange = many.ask(2, 1)
+    shifted = exchange.content[len(exchange.content) // 3 :]
+    with pytest.raises(KafkaError):
+        many.deliver(2, 1, dataclasses.replace(exchange, content=shifted))
+    assert [many.log_of(2, index) for index in range(3)] == [[], [], []]
+
+
 def test_a_request_travels_as_it_is(many: Any) -> None:
     request = many.ask(2, 1).request
     assert ReplicaFetch.from_wire(request.to_wire()) == request
