@@ -511,12 +511,15 @@ class BrokerServer:
         self._apply_latest()
 
     def _apply_latest(self) -> None:
-        # Metadata about this broker from before its registration describe an earlier incarnation.
+        # Metadata from before this registration, or from a later one on, describe another incarnation.
         image, epoch = self._latest, self.controller.broker_epoch
         if image is None or epoch < 0 or image.offset < epoch:
             return
         if not self._base.directories.memory.accepts(image):
             self._base.on_failure(other_metadata(self._base.identity.node_id))
+            return
+        if (own := image.brokers.get(self._base.identity.node_id)) is not None and own.epoch > epoch:
+            self._heartbeat_now()  # the refusal stops this broker, and names the reason
             return
         self._directory_watch.metadata_changed(image)
         self._base.directories.states.insist(lambda: self._base.directories.memory.record(image))
