@@ -39,7 +39,7 @@ _log = logging.getLogger(__name__)
 
 _USED_ATTEMPTS = "kraft.celery.attempts"
 _USUAL_ATTEMPTS = 5
-_PATIENCE = 30.0
+_SUSPECT_TIMEOUT = 30.0
 """Seconds for which a suspect waits for the running tasks, and for which new tasks then wait for it."""
 _LINGER = 0.01
 """Seconds after an arrival in which outcomes wait for the next fetch, if the worker has room to spare."""
@@ -237,13 +237,13 @@ class Intake:
         text = "the task at offset %d of %s-%d runs alone, in attempt %d of %d"
         _log.warning(text, suspect.offset, *suspect.partition, attempt_of(suspect), self._attempts)
         with suppress(TimeoutError):
-            async with asyncio.timeout(_PATIENCE):
+            async with asyncio.timeout(_SUSPECT_TIMEOUT):
                 await self._until(lambda: member.unsettled <= 1 + len(held_back) + len(self._successors))
                 await member.flush()
         self.ready.append(suspect)
         self._ring()
         with suppress(TimeoutError):
-            async with asyncio.timeout(_PATIENCE):
+            async with asyncio.timeout(_SUSPECT_TIMEOUT):
                 await self._until(lambda: suspect.outcome is not None)
         self._held_back = None
         self.ready.extend(held_back)
@@ -264,7 +264,7 @@ class Intake:
     def _put_back(self, delivery: Delivery, *, is_prompt: bool = False) -> None:
         # A worker that fetches beside its long suspect would get a prompt copy again at once.
         is_prompt |= self._held_back is not None
-        due_ms = 0 if is_prompt else self._runtime.clock_ms() + int(_PATIENCE * 1000)
+        due_ms = 0 if is_prompt else self._runtime.clock_ms() + int(_SUSPECT_TIMEOUT * 1000)
         self._copies.add(copy := asyncio.create_task(self._copy(delivery, due_ms)))
         copy.add_done_callback(self._copies.discard)
 

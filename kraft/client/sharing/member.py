@@ -202,9 +202,9 @@ class ShareMember:
         except KafkaError as error:
             self._fail(error)
 
-    def doubt_leaders(self) -> None:
+    def revalidate_leaders(self) -> None:
         """Look up the leaders again."""
-        self._routes.doubt()
+        self._routes.revalidate()
 
     # -- steps ------------------------------------------------------------------------------------
 

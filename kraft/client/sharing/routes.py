@@ -37,7 +37,7 @@ class Routes:
         self._names: dict[UUID, str] = {}
         self._failing: dict[PartitionId, Backoff] = {}
         self._backoff = Backoff(cluster.options.retry)
-        self._doubted_at = -math.inf
+        self._revalidated_at = -math.inf
 
     def by_leader(
         self, topics: Sequence[str], places: Sequence[PartitionId], now: float
@@ -64,7 +64,7 @@ class Routes:
             elif place not in resting:
                 led.setdefault(leader.node_id, {})[place] = name
         if not is_complete:
-            self.doubt()
+            self.revalidate()
         return led
 
     def partitions_of(self, topics: Sequence[str]) -> list[PartitionId]:
@@ -100,19 +100,19 @@ class Routes:
         backoff = self._failing.setdefault(place, Backoff(self._cluster.options.retry))
         self._cluster.events.retry(ApiKey.SHARE_FETCH, subject, code, backoff)
         backoff.fail(now)
-        self.doubt()
+        self.revalidate()
         self._on_change()
 
-    def doubt(self) -> None:
-        """Refresh the metadata in the background. Repeated doubts back off."""
+    def revalidate(self) -> None:
+        """Refresh the metadata in the background. Repeated calls back off."""
         if self.refreshing is None and self._topics:
             self.refreshing = asyncio.create_task(self._refresh())
 
     async def _refresh(self) -> None:
         clock = asyncio.get_running_loop().time
-        if clock() > self._doubted_at + _CALM:
+        if clock() > self._revalidated_at + _CALM:
             self._backoff.reset()
-        self._doubted_at = clock()
+        self._revalidated_at = clock()
         try:
             await asyncio.sleep(self._backoff.left(clock()))
             with suppress(KafkaError, *CONNECTION_FAILURES):  # fetches and heartbeats report the failures

@@ -77,7 +77,7 @@ class SessionOwner(Protocol):
     def delivered(self, deliveries: list[Delivery], /) -> None: ...
     def lost(self, deliveries: list[Delivery], reason: str, /) -> None: ...
     def fetched(self, place: PartitionId, code: ErrorCode, /) -> None: ...
-    def doubt_leaders(self) -> None: ...
+    def revalidate_leaders(self) -> None: ...
 
 
 class _Sent(NamedTuple):
@@ -192,12 +192,12 @@ class ShareSession:
             if now >= silent_from + options.request_timeout or not (self.wanted or self.locks.partitions):
                 raise TimeoutError
             self._check_at = now + options.stall_check
-            self._owner.doubt_leaders()
+            self._owner.revalidate_leaders()
 
     def _start_over(self, cause: ErrorCode | OSError, now: float) -> None:
         self.drop(f"broker {self.broker}: {cause.name if isinstance(cause, int) else failure_reason(cause)}")
         self._rest(ApiKey.SHARE_FETCH, cause, now)
-        self._owner.doubt_leaders()
+        self._owner.revalidate_leaders()
 
     def _rest(self, key: ApiKey, cause: ErrorCode | OSError, now: float) -> None:
         subject = f"group {self._owner.options.group_id} at broker {self.broker}"
@@ -244,7 +244,7 @@ class ShareSession:
             self._owner.lost(self.locks.refuse(place, sent[place]), _EXPIRED)
         elif code in _NO_PARTITION or not may_read_again(code):
             self._owner.lost(self.locks.lose([place]), f"broker {self.broker}: {code.name}")
-            self._owner.doubt_leaders()
+            self._owner.revalidate_leaders()
         else:  # the broker could not store the acknowledgements, and has undone them
             self.locks.repeat(place, sent[place])
             self._rest(ApiKey.SHARE_ACKNOWLEDGE, code, now)

@@ -16,7 +16,7 @@ from kraft.admin.operations.requests import ask_controller, repeat_until, timeou
 from kraft.admin.operations.target import Target
 from kraft.client.admin import Quorum, Voter
 
-LEARNER_PATIENCE: Final = 3.0
+LEARNER_TIMEOUT: Final = 3.0
 """Seconds to wait for a controller that has just started."""
 _SEE_QUORUM: Final = "See `kraft quorum`."
 
@@ -37,8 +37,8 @@ async def plan_addition(target: Target, node_id: int, address: str | None = None
         is_ready = _learner(quorum, node_id, given) is not None
         return is_ready or _is_fixed(quorum) or _voter(quorum, node_id) is not None
 
-    patience = min(LEARNER_PATIENCE, target.timeout)
-    quorum = await repeat_until(lambda: fetch_quorum(target), is_decided, patience)
+    timeout = min(LEARNER_TIMEOUT, target.timeout)
+    quorum = await repeat_until(lambda: fetch_quorum(target), is_decided, timeout)
     _check_dynamic(quorum)
     if _voter(quorum, node_id) is not None:
         raise OperationError(FailureKind.CONFLICT, "the controller is a voter already", _SEE_QUORUM)
