@@ -82,10 +82,14 @@ class CertificateFolder:
         self.next_key = path / "next-ca.key"
         self.now = now
 
+    def create(self) -> None:
+        """Make the folder if it is missing. The folder is not private, because clients read `ca.pem`."""
+        self.path.mkdir(parents=True, exist_ok=True)
+
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
         """Make the folder if it is missing, and let other writers wait until the block ends."""
-        self.path.mkdir(parents=True, exist_ok=True)
+        self.create()
         descriptor = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX)
@@ -180,6 +184,7 @@ class CertificateFolder:
         """Make the folder's first authority, or store the operator's `own`."""
         self.require_no_authority()
         authority = own or self._new_authority(days)
+        self.create()
         replace_file(self.authority_key, authority.pem)
         return self._trust([], authority)
 

@@ -15,11 +15,12 @@ PUBLIC: Final = 0o644
 def replace_file(path: Path, text: str, mode: int = PRIVATE) -> None:
     """Write a file atomically. Raises OSError.
 
-    An existing file keeps its owner, so that a node can still read what root has renewed.
+    An existing file keeps its owner, so that a node can still read what root has renewed. A new folder for
+    a private file is private too.
     """
     if path.is_symlink():
         path = Path(os.path.realpath(path))
-    path.parent.mkdir(parents=True, exist_ok=True)
+    path.parent.mkdir(0o700 if mode == PRIVATE else 0o777, parents=True, exist_ok=True)
     descriptor, draft = tempfile.mkstemp(prefix=".", suffix=".new", dir=path.parent)
     try:
         with open(descriptor, "wb") as file:

@@ -78,6 +78,7 @@ class SharedAuthority:
     def adopt(self, authority: Authority) -> None:
         """Replace the copy by another node's."""
         folder = self._folder
+        folder.create()
         replace_file(folder.authority_key, authority.key)
         replace_file(folder.trust_store, authority.trusted, PUBLIC)
         if authority.next_key:

@@ -42,6 +42,8 @@ from metadata.records import ScramMechanism, UserScramCredentialRecord
 LOCK_FILE = ".lock"
 SECURE_MARKS = ("certificates/ca.pem", "certificates/nodes/node.pem")
 """The files that `--secure` leaves in the metadata directory of each node."""
+SECURE_FILE = "secure"
+"""A secure node writes this file at its start, since 0.6.0. No configured node has that file."""
 BARRED_FILE = "barred"
 """In the metadata directory of a reverted or cloned node, with the reason why the node must not start."""
 
@@ -121,14 +123,16 @@ def claim_directories(
 def check_stays_secure(config: NodeConfig, *, is_first_start: bool = False) -> None:
     """Raise FormatError if a node without logins would serve the data of a node from `--secure`.
 
-    A configured node with TLS may have such files of its own. So TLS is enough, except for a member's first
-    start.
+    A configured node with TLS may have the `SECURE_MARKS` as files of its own. So without `SECURE_FILE`, TLS
+    is enough, except for a member's first start.
     """
     marks = (f"{config.metadata_dir}/{each}" for each in SECURE_MARKS)
     uses_tls = not is_first_start and any(each.uses_tls for each in config.network.protocols.values())
     # A plain node beside a membership goes on after an `--init --secure` that has never served.
     has_membership = os.path.exists(f"{config.metadata_dir}/{MEMBERSHIP_FILE}")
-    if not (config.needs_login or uses_tls or has_membership) and all(map(os.path.exists, marks)):
+    has_marks = not uses_tls and all(map(os.path.exists, marks))
+    was_secure = has_marks or os.path.exists(f"{config.metadata_dir}/{SECURE_FILE}")
+    if was_secure and not (config.needs_login or has_membership):
         raise FormatError(
             f"{config.metadata_dir}: has the data of a secure cluster, and this node would serve them to "
             "all. Start it with --join and a current token, or with --init --secure if it is the only node."

@@ -190,6 +190,34 @@ def test_a_secure_directory_never_starts_open() -> None:
     assert Path("data/certificates/ca.pem").read_text() == authority
 
 
+def test_tls_without_logins_opens_only_the_directory_of_a_configured_node() -> None:
+    enter("--init --secure")
+    Path("data/membership.json").unlink()
+    line = (
+        "--log-dirs data --node-id 1 --listeners SSL://localhost:9092 --set ssl.keystore.type=PEM "
+        "--set ssl.keystore.location=data/certificates/nodes/node.pem"
+    )
+    configured = gather_config(read_arguments(line.split()), {"KRAFT_CLUSTER_SECRET": "s" * 16})
+    with pytest.raises(FormatError, match="data of a secure cluster"):
+        check_stays_secure(configured)
+    Path("data/secure").unlink()  # `kraft certificates` leaves the other files too
+    check_stays_secure(configured)
+
+
+def test_only_the_folders_that_hold_nothing_but_secrets_are_private() -> None:
+    umask = os.umask(0o022)
+    try:
+        enter("--init --secure")
+        SecureFiles("data").write_clients("localhost:9092", "secret")
+        SecureFiles("joined").adopt(SecureFiles("data").authority())
+    finally:
+        os.umask(umask)
+    private = ("data/clients", "data/certificates/nodes")
+    shared = ("data", "data/certificates", "joined/certificates")
+    assert [Path(each).stat().st_mode & 0o777 for each in private] == [0o700, 0o700]
+    assert [Path(each).stat().st_mode & 0o777 for each in shared] == [0o755] * 3, "clients read ca.pem"
+
+
 def test_a_founder_keeps_its_identity_and_founds_only_while_it_is_alone() -> None:
     first, again = enter("--init"), enter("--init")
     assert (first.node_id, first.cluster.cluster_id) == (1, again.cluster.cluster_id)

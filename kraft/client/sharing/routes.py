@@ -19,7 +19,7 @@ from kraft.client.retries import Backoff, may_read_again
 from kraft.client.sharing.deliveries import PartitionId
 
 _CALM = 5.0
-"""Seconds without a doubt after which the pauses between metadata requests start anew."""
+"""Seconds without a call of `revalidate` after which the pauses between metadata requests start anew."""
 
 
 class Routes:

@@ -9,6 +9,7 @@ The clock may be wrong, so a renewal only widens: the new certificate is good wh
 from __future__ import annotations
 
 import socket
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Final
@@ -31,6 +32,7 @@ from kraft.credentials.private_files import replace_file
 from kraft.credentials.shared_authority import Authority, SharedAuthority
 from kraft.process.events import Events
 from kraft.server.config import NodeConfig
+from kraft.server.data_directories import SECURE_FILE
 from kraft.server.joining.errors import JoinError
 from kraft.server.joining.exchange import fingerprints
 from kraft.server.joining.secure_layout import ADMIN, MECHANISMS, NODE_NAME, SecureLayout
@@ -98,7 +100,9 @@ class SecureFiles:
         _hosts(config)
 
     def provide(self, config: NodeConfig) -> None:
-        """Renew before a start. Raises only JoinError, and only if the node has no certificate."""
+        """Mark the directory, and renew. Raises only JoinError, and only if the node has no certificate."""
+        with suppress(OSError):  # on a full disk, the next start writes the mark
+            Path(self._directory, SECURE_FILE).touch()
         try:
             self.renew(config)
         except (JoinError, OSError) as error:
