@@ -330,15 +330,12 @@ class ReplicaFetcher:
         if reply.error:
             self.reset()
             return
+        # One short read on the leader shifts the records of all later partitions, so the check comes first.
         declared = 0
         for fetched in reply.partitions:
             declared += fetched.size
-        if declared != len(
-            payload
-        ):  # one short read on the leader shifts the records of all later partitions
-            raise KafkaError(
-                ErrorCode.CORRUPT_MESSAGE, "a replica fetch reply does not have its declared size"
-            )
+        if declared != len(payload):
+            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "a replica fetch reply lacks its declared size")
         self._session_id = reply.session_id
         self._applied += 1
         session_epoch = reply.session_epoch or self._session_epoch
