@@ -38,6 +38,7 @@ class LogConfig(msgspec.Struct, frozen=True, dict=True):
 
     retention_ms: int = 7 * _DAY_MS
     retention_bytes: int = UNLIMITED
+    retention_keep_unfinished_tasks: bool = False
     cleanup_policy: str = "delete"
     delete_retention_ms: int = _DAY_MS
     min_compaction_lag_ms: int = 0

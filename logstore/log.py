@@ -503,10 +503,18 @@ class Log:
         self._content.advance_start(offset)
 
     def apply_retention(
-        self, now_ms: int, high_watermark: int, *, at_most: int = 2**31, urgently: bool = False
+        self,
+        now_ms: int,
+        high_watermark: int,
+        *,
+        at_most: int = 2**31,
+        urgently: bool = False,
+        finished_end: int = 0,
     ) -> int:
         """See `delete_expired_segments`."""
-        deleted = delete_expired_segments(self._content, now_ms, high_watermark, at_most, urgently=urgently)
+        deleted = delete_expired_segments(
+            self._content, now_ms, high_watermark, at_most, urgently=urgently, finished_end=finished_end
+        )
         if deleted:
             self.integrity.forget_deleted()
         return deleted

@@ -21,11 +21,18 @@ _IsExpired = Callable[[Segment], bool]
 
 
 def delete_expired_segments(
-    content: LogContent, now_ms: int, high_watermark: int, at_most: int, *, urgently: bool = False
+    content: LogContent,
+    now_ms: int,
+    high_watermark: int,
+    at_most: int,
+    *,
+    urgently: bool = False,
+    finished_end: int = 0,
 ) -> int:
     """Delete up to `at_most` expired segments, and return their number. Raises StorageError.
 
-    `urgently` also deletes the active segment if all its records are below the log start offset.
+    `urgently` also deletes the active segment if all its records are below the log start offset. In a log
+    that keeps unfinished tasks, only the segments below `finished_end` expire by age.
     """
     content.check_usable()
     content.now_ms = now_ms
@@ -36,6 +43,7 @@ def delete_expired_segments(
         high_watermark=high_watermark,
         log_start=content.start_offset,
         at_most=at_most,
+        finished_end=finished_end,
     )
     segments = content.segments
     if urgently and segments.active.size and content.end_offset <= min(content.start_offset, high_watermark):
@@ -58,11 +66,12 @@ def _expired_segments(
     high_watermark: int,
     log_start: int,
     at_most: int,
+    finished_end: int,
 ) -> int:
     """The number of leading segments that may be deleted; raises StorageError."""
     reasons = [lambda segment: _ends_before(segment, segments, log_start)]
     if config.deletes:
-        reasons += [_by_age(config, now_ms), _by_size(segments, config)]
+        reasons += [_by_age(config, now_ms, finished_end), _by_size(segments, config)]
     return max(_while_deletable(segments, high_watermark, log_start, at_most, expired) for expired in reasons)
 
 
@@ -86,9 +95,11 @@ def _ends_before(segment: Segment, segments: Sequence[Segment], log_start: int) 
     return segment is not segments[-1] and segment.next_offset <= log_start
 
 
-def _by_age(config: LogConfig, now_ms: int) -> _IsExpired:
+def _by_age(config: LogConfig, now_ms: int, finished_end: int) -> _IsExpired:
     def expired(segment: Segment) -> bool:
         if config.retention_ms < 0:
+            return False
+        if config.retention_keep_unfinished_tasks and segment.next_offset > finished_end:
             return False
         youngest = NO_TIMESTAMP
         with contextlib.suppress(KafkaError):  # a corrupt segment must still expire

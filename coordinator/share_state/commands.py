@@ -72,12 +72,33 @@ class FindArchiving(msgspec.Struct, frozen=True):
     shard: int
 
 
+class FindStarts(msgspec.Struct, frozen=True):
+    """Reply with the start offsets of the shard's share partitions. Needs `cluster.version` 8."""
+
+    shard: int
+
+
+class StoredStart(NamedTuple):
+    """The start offset of a share partition, which belongs to the log of the leader epoch `log_epoch`."""
+
+    name: bytes
+    offset: int
+    log_epoch: int
+
+
 StateCommand: TypeAlias = (
-    WriteState | ReadState | ReadSummary | InitializeState | ResetState | DeleteState | FindArchiving
+    WriteState
+    | ReadState
+    | ReadSummary
+    | InitializeState
+    | ResetState
+    | DeleteState
+    | FindArchiving
+    | FindStarts
 )
 Archiving: TypeAlias = list[tuple[bytes, int]]
 """Names, each with the oldest offset that awaits a dead letter."""
-Outcome: TypeAlias = ErrorCode | PackedState | Archiving | None
+Outcome: TypeAlias = ErrorCode | PackedState | Archiving | list[StoredStart] | None
 """A command's error, or its reply. A change has the reply None."""
 
 
@@ -98,6 +119,8 @@ def encode_command(shard: int, command: StateCommand) -> tuple[int, int, bytes, 
             return 5, shard, name, (state_epoch, None)
         case FindArchiving():
             return 6, shard, b"", None
+        case FindStarts():
+            return 7, shard, b"", None
 
 
 def decode_command(value: Any) -> tuple[int, StateCommand | None]:
@@ -119,6 +142,8 @@ def decode_command(value: Any) -> tuple[int, StateCommand | None]:
             command = DeleteState(name, state_epoch)
         case 6, _:
             command = FindArchiving(shard)
+        case 7, _:
+            command = FindStarts(shard)
     return shard, command
 
 
@@ -136,4 +161,6 @@ def decode_outcome(command: StateCommand, value: Any) -> Outcome:
             return PackedState(*value)
         case FindArchiving():
             return [(name, offset) for name, offset in value]
+        case FindStarts():
+            return [StoredStart(*each) for each in value]
     return None

@@ -18,7 +18,7 @@ import msgspec
 
 from coordinator.decision import FOREVER, LogRecord, ShardDecision, TransactionMarker
 from coordinator.share_state.batches import has_archiving, merge, pack, unpack
-from coordinator.share_state.commands import Archiving, PackedState
+from coordinator.share_state.commands import Archiving, PackedState, StoredStart
 from coordinator.share_state.formats import (
     SNAPSHOT_KEY,
     UPDATE_KEY,
@@ -154,6 +154,10 @@ class ShareStateShard:
                     oldest.setdefault(name, first)
         self._archiving = dict.fromkeys(oldest)
         return list(oldest.items())
+
+    def find_starts(self) -> list[StoredStart]:
+        """The start offset of each share partition."""
+        return [StoredStart(name, each.start_offset, each.log_epoch) for name, each in self._shares.items()]
 
     def initialize(
         self, name: bytes, start_offset: int, now: float, now_ms: int

@@ -15,6 +15,9 @@ class TaskCounts(msgspec.Struct, frozen=True):
 
     The counters begin when the leader loads the share partition for a worker, and are unknown without a
     worker. `failed` counts the tasks that were rejected, or have reached the delivery limit.
+
+    `deleted` counts the unfinished tasks that the leader's retention has deleted lately, also without a
+    worker. That number is an upper bound.
     """
 
     in_flight: int | None = None
@@ -24,6 +27,7 @@ class TaskCounts(msgspec.Struct, frozen=True):
     failed: int | None = None
     dead_lettered: int | None = None
     dead_letter_problem: str = ""
+    deleted: int | None = None
 
 
 class PartitionTasks(msgspec.Struct, frozen=True):

@@ -31,6 +31,8 @@ COMPRESSION_TYPES: Final = ("uncompressed", "zstd", "lz4", "snappy", "gzip", "pr
 TIMESTAMP_TYPES: Final = ("CreateTime", "LogAppendTime")
 CLEANUP_POLICIES: Final = ("compact", "delete")
 
+KEEPS_UNFINISHED_TASKS: Final = "retention.keep.unfinished.tasks"
+
 RETENTION: Final = (
     ConfigKey(
         "cleanup.policy",
@@ -59,6 +61,13 @@ RETENTION: Final = (
         -1,
         "Partition size above which the `delete` policy removes the oldest segments; -1 is no limit.",
         synonyms=(Synonym("log.retention.bytes"),),
+    ),
+    ConfigKey(
+        KEEPS_UNFINISHED_TASKS,
+        _BOOLEAN,
+        False,
+        "Keeps records beyond `retention.ms` until each share group of the topic has finished them. A topic "
+        "without a share group keeps all records. `retention.bytes` still applies. Not in Kafka.",
     ),
     ConfigKey(
         "file.delete.delay.ms",

@@ -171,3 +171,14 @@ def test_epochs_start_where_the_log_does(open_log: OpenLog) -> None:
     assert log.start_offset == 4
     assert [log.epoch_at(offset) for offset in (3, 4, 5, 6)] == [-1, 2, 2, 3]
     assert log.end_offset_for_epoch(1) == (1, 4)
+
+
+def test_unfinished_tasks_outlast_the_retention_time_but_not_the_size_limit(open_log: OpenLog) -> None:
+    log = open_log(
+        segment_bytes=202, retention_ms=HOUR, retention_bytes=808, retention_keep_unfinished_tasks=True
+    )
+    fill(log, 10)
+    assert (log.apply_retention(NOW_MS + 10**10, 10), log.start_offset) == (1, 2)
+    assert (log.apply_retention(NOW_MS + 10**10, 10, finished_end=5), log.start_offset) == (1, 4)
+    log.advance_start(8)
+    assert log.apply_retention(NOW_MS + 10**10, 10) == 2

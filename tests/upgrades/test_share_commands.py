@@ -8,6 +8,7 @@ import pytest
 from coordinator.share_state.commands import (
     DeleteState,
     FindArchiving,
+    FindStarts,
     InitializeState,
     Outcome,
     PackedState,
@@ -15,6 +16,7 @@ from coordinator.share_state.commands import (
     ReadSummary,
     ResetState,
     StateCommand,
+    StoredStart,
     WriteState,
     decode_command,
     decode_outcome,
@@ -36,6 +38,7 @@ SHARD, NAME, STATE = 7, b"n", PackedState(1, 2, 3, -1, b"b")
         (ResetState(NAME, 1, 3), "84 04 07 416e 82 01 03", ErrorCode.NOT_COORDINATOR, "10"),
         (DeleteState(NAME, 1), "84 05 07 416e 82 01 f6", None, "f6"),
         (FindArchiving(SHARD), "84 06 07 40 f6", [(NAME, 3)], "81 82 416e 03"),
+        (FindStarts(SHARD), "84 07 07 40 f6", [StoredStart(NAME, 3, 2)], "81 83 416e 03 02"),
     ],
 )
 def test_a_command_and_its_outcome_keep_their_bytes(
@@ -49,7 +52,7 @@ def test_a_command_and_its_outcome_keep_their_bytes(
 
 
 def test_a_command_of_a_later_version_is_unknown() -> None:
-    assert decode_command([7, SHARD, NAME, None]) == (SHARD, None)
+    assert decode_command([99, SHARD, NAME, None]) == (SHARD, None)
 
 
 def test_an_error_code_of_a_later_version_is_a_server_error() -> None:

@@ -553,7 +553,7 @@ class BrokerServer:
         self.lifecycle.heartbeat_now()
 
     async def _find_spared(self) -> SparedRecords:
-        return await self.context.shares.manager.resume_dead_letters()
+        return await self.context.shares.retention.find_spared()
 
     def _share_states_pending(self, group_id: str) -> None:
         self.context.shares.groups.apply_pending(group_id)

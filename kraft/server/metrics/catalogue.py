@@ -417,6 +417,11 @@ class QueueMetrics:
     DEAD_LETTERED = plain(
         "kraft_queue_dead_lettered_total", "Dead letters that were written.", *_SHARE_PARTITION
     )
+    DELETED = plain(
+        "kraft_queue_deleted_tasks",
+        "Unfinished tasks that retention has deleted, at most. Returns to 0 a day after the last deletion.",
+        *_SHARE_PARTITION,
+    )
     DEAD_LETTERS = plain(
         "kraft_queue_dead_letters", "Records in the queue's dead letter topic.", "queue", "topic"
     )

@@ -29,6 +29,7 @@ from metadata.configs.keys import (
 )
 from metadata.configs.network_keys import parse_address_limits
 from metadata.configs.sponsors import SPONSOR_KEY, note_sponsor
+from metadata.configs.topic_keys import KEEPS_UNFINISHED_TASKS
 from metadata.configs.types import INT_MAX
 from metadata.controller.commands.all_commands import (
     AlterConfigOp,
@@ -161,7 +162,7 @@ def _alter(
         if len(after) > MAX_KEYS:
             raise KafkaError(ErrorCode.INVALID_CONFIG, f"A resource can have at most {MAX_KEYS} configs.")
     if target.type is ConfigResourceType.TOPIC:
-        validate_topic_configs(after)
+        check_topic_configs(view, after)
         if target.name not in view.image.topics:  # Kafka reports a bad value first
             raise KafkaError(
                 ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"The topic '{target.name}' does not exist."
@@ -201,6 +202,13 @@ def _check_cordons(view: View, target: ConfigResource, values: Mapping[str, str]
             ErrorCode.INVALID_REQUEST, "Log directories are cordoned per broker. Name a broker id."
         )
     _require_level(view, Level.SELF_MANAGEMENT, CORDONED_LOG_DIRS)
+
+
+def check_topic_configs(view: View, overrides: Mapping[str, str]) -> None:
+    """Raise KafkaError(INVALID_CONFIG) for a wrong override, or for a key that some node may not obey."""
+    validate_topic_configs(overrides)
+    if KEEPS_UNFINISHED_TASKS in overrides:
+        _require_level(view, Level.BEST_COPY, KEEPS_UNFINISHED_TASKS)
 
 
 def _require_level(view: View, level: Level, name: str) -> None:

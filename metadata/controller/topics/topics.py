@@ -10,7 +10,7 @@ from uuid import UUID
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
-from metadata.configs.keys import TOPIC_KEYS, resolve, validate_topic_configs
+from metadata.configs.keys import TOPIC_KEYS, resolve
 from metadata.controller.commands.all_commands import (
     CreatePartitions,
     CreatePartitionsReply,
@@ -36,6 +36,7 @@ from metadata.controller.decision import (
     step_is_full,
 )
 from metadata.controller.partitions.replica_moves import assignment_of
+from metadata.controller.settings.configs import check_topic_configs
 from metadata.controller.topics.assignment import check_replicas, numbered
 from metadata.controller.topics.mutations import MutationCharges
 from metadata.controller.topics.origins import default_factor, origin_and_configs, placed_at_creation
@@ -160,7 +161,7 @@ class Topics:
                 _check_unique(topic.name, repeated)
                 _check_new_name(view.image, topic.name, taken)
                 replicas = self._replicas(view, topic, placed.get(topic.name, []))
-                overrides = _overrides(topic)
+                overrides = _overrides(view, topic)
                 charges.charge(len(replicas))
             except KafkaError as error:
                 results.append(CreateTopicResult(topic.name, error.code, shorten_message(error)))
@@ -367,14 +368,14 @@ def _check_new_name(image: MetadataImage, name: str, taken: TakenNames) -> None:
     taken.check(name)
 
 
-def _overrides(topic: NewTopic) -> dict[str, str]:
+def _overrides(view: View, topic: NewTopic) -> dict[str, str]:
     """The configs of a new topic. Raises KafkaError(INVALID_CONFIG)."""
     overrides = dict(INTERNAL_TOPIC_CONFIGS.get(topic.name, {}))
     for name, value in topic.configs:
         if value is None:
             raise KafkaError(ErrorCode.INVALID_CONFIG, f"Null value not supported for topic configs: {name}")
         overrides[name] = value
-    validate_topic_configs(overrides)
+    check_topic_configs(view, overrides)
     return overrides
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
+from typing import Protocol
 
 import msgspec
 
@@ -48,12 +49,23 @@ class DurabilitySettings(msgspec.Struct, frozen=True):
     producers: float = 600.0
 
 
+class UnfinishedTasks(Protocol):
+    """The progress of the share groups, as it was before a round of retention."""
+
+    def finished_end(self, partition: LocalReplica) -> int:
+        """The offset below which each share group has finished all records; 0 if that is unknown."""
+
+    def note_deletion(self, partition: LocalReplica, offsets: range) -> None:
+        """Report the unfinished tasks among the offsets that retention has deleted."""
+
+
 class SparedRecords(msgspec.Struct, frozen=True):
     """The offsets from which retention spares each log, because dead letters wait."""
 
     offsets: Mapping[TopicIdPartition, int]
     is_complete: bool = True
     """False if other logs may have such records too. Retention then waits, except on a nearly full disk."""
+    tasks: UnfinishedTasks | None = None
 
 
 class Durability(Part):
@@ -193,6 +205,21 @@ class Durability(Part):
             return min(end, partition.log.start_offset)
         return min(end, spared.offsets.get(partition.key, end))
 
+    def _delete_some(self, partition: LocalReplica, spared: SparedRecords, now_ms: int) -> int:
+        """Delete the segments of one step, and return their number."""
+        log, tasks = partition.log, spared.tasks
+        start = log.start_offset
+        count = log.apply_retention(
+            now_ms,
+            self._deletable_end(partition, spared),
+            at_most=SEGMENTS_AT_ONCE,
+            urgently=self._is_urgent(partition),
+            finished_end=0 if tasks is None else tasks.finished_end(partition),
+        )
+        if count and tasks is not None:
+            tasks.note_deletion(partition, range(start, log.start_offset))
+        return count
+
     async def _retain(self) -> None:
         spared = await self._find_spared()
         now_ms = self._directories.expiry.now_ms()
@@ -205,14 +232,7 @@ class Durability(Part):
             while (
                 deleted < present
                 and self._exists(partition)
-                and (
-                    count := partition.log.apply_retention(
-                        now_ms,
-                        self._deletable_end(partition, spared),
-                        at_most=SEGMENTS_AT_ONCE,
-                        urgently=self._is_urgent(partition),
-                    )
-                )
+                and (count := self._delete_some(partition, spared, now_ms))
             ):
                 deleted += count
                 await asyncio.sleep(0)

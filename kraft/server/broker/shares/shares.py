@@ -9,6 +9,7 @@ from kraft.server.broker.shares.groups.task_counts import TASKS, TaskCounter
 from kraft.server.broker.shares.leader.context import LeaderContext
 from kraft.server.broker.shares.leader.dead_letter_appends import WRITE_DEAD_LETTERS, receive_dead_letters
 from kraft.server.broker.shares.leader.manager import SharePartitionManager
+from kraft.server.broker.shares.leader.retention import TaskRetention
 from kraft.server.broker.shares.state.coordinator import APPLY, ShareCoordinator
 from kraft.server.broker.shares.state.persister import StatePersister
 from kraft.server.stepping.owned_tasks import OwnedTasks
@@ -29,7 +30,8 @@ class Shares(Part):
         self.manager = SharePartitionManager(
             LeaderContext(context, persister, tasks, self.groups.report_missing)
         )
-        self.task_counter = TaskCounter(context, persister, self.manager)
+        self.retention = TaskRetention(context, persister, self.manager)
+        self.task_counter = TaskCounter(context, persister, self.manager, self.retention)
 
     def register(self, handlers: Handlers) -> None:
         """See `Part`."""

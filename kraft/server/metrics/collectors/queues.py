@@ -40,6 +40,7 @@ def _values(tasks: PartitionTasks) -> dict[MetricSpec, float | None]:
         QueueMetrics.REDELIVERIES: counts.redeliveries,
         QueueMetrics.FAILED: counts.failed,
         QueueMetrics.DEAD_LETTERED: counts.dead_lettered,
+        QueueMetrics.DELETED: counts.deleted,
     }
 
 

@@ -25,6 +25,7 @@ from kafkawire.private.queues import GroupTasks, PartitionTasks, TaskCounts
 from kraft.server.broker.shares.context import ShareContext
 from kraft.server.broker.shares.leader.manager import SharePartitionManager
 from kraft.server.broker.shares.leader.oldest import timestamp_at
+from kraft.server.broker.shares.leader.retention import TaskRetention
 from kraft.server.broker.shares.state.persister import StatePersister
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
@@ -58,11 +59,16 @@ class TaskCounter:
     """Both ends of the call TASKS."""
 
     def __init__(
-        self, context: ShareContext, persister: StatePersister, manager: SharePartitionManager
+        self,
+        context: ShareContext,
+        persister: StatePersister,
+        manager: SharePartitionManager,
+        retention: TaskRetention,
     ) -> None:
         self._context = context
         self._persister = persister
         self._manager = manager
+        self._retention = retention
 
     async def count(
         self, group_ids: Sequence[str], is_visible: Callable[[str], bool] = lambda _: True
@@ -161,6 +167,11 @@ class TaskCounter:
         return answers
 
     def _answer(self, replica: LocalReplica, question: _Question) -> PartitionTasks:
+        tasks = self._unfinished(replica, question)
+        deleted = self._retention.deleted_tasks(question.group_id, replica.key)
+        return replace(tasks, counts=replace(tasks.counts, deleted=deleted))
+
+    def _unfinished(self, replica: LocalReplica, question: _Question) -> PartitionTasks:
         context, now_ms = self._context, self._context.clock.wall_ms()
         if (summary := self._manager.summary(question.group_id, replica.key)) is not None:
             return _of_loaded(summary, now_ms)

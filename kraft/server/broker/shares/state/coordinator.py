@@ -10,6 +10,7 @@ from typing import Any, Final
 from coordinator.share_state.commands import (
     DeleteState,
     FindArchiving,
+    FindStarts,
     InitializeState,
     Outcome,
     ReadState,
@@ -90,6 +91,8 @@ class ShareCoordinator:
                 return observe(index, lambda shard, *_: shard.summary(name))
             case FindArchiving():
                 return observe(index, lambda shard, *_: shard.find_archiving())
+            case FindStarts():
+                return observe(index, lambda shard, *_: shard.find_starts())
             case DeleteState(name, seen):
                 return submit(index, lambda shard, *now: shard.replace(name, seen, None, *now))
             case InitializeState(name) | ResetState(name) if not topics.find(topic_of(name)):

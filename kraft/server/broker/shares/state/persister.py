@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache, partial
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -21,6 +21,7 @@ from coordinator.share_state.batches import pack, unpack
 from coordinator.share_state.commands import (
     DeleteState,
     FindArchiving,
+    FindStarts,
     InitializeState,
     Outcome,
     PackedState,
@@ -28,6 +29,7 @@ from coordinator.share_state.commands import (
     ReadSummary,
     ResetState,
     StateCommand,
+    StoredStart,
     WriteState,
     decode_outcome,
     encode_command,
@@ -178,12 +180,19 @@ class StatePersister:
 
     async def find_archiving(self) -> tuple[dict[ShareKey, int], bool]:
         """The oldest offsets that await dead letters, and whether all coordinators have answered."""
+        found, is_complete = await self._ask_shards(FindArchiving)
+        return {key_of(name): offset for name, offset in found}, is_complete
+
+    async def find_starts(self) -> tuple[list[StoredStart], bool]:
+        """The start offsets of all share partitions, and whether all coordinators have answered."""
+        return await self._ask_shards(FindStarts)
+
+    async def _ask_shards(self, command: type[FindArchiving | FindStarts]) -> tuple[list[Any], bool]:
         topic = self._context.metadata.image.topics.get(SHARE_GROUP_STATE)
         shards = range(0 if topic is None else len(topic.partitions))
-        outcomes = await self._ask_all([FindArchiving(shard) for shard in shards])
+        outcomes = await self._ask_all([command(shard) for shard in shards])
         replies = [each for each in outcomes if isinstance(each, list)]
-        oldest = {key_of(name): offset for reply in replies for name, offset in reply}
-        return oldest, len(replies) == len(outcomes)
+        return [each for reply in replies for each in reply], len(replies) == len(outcomes)
 
     async def change(self, new: Mapping[ShareKey, int], old: Mapping[ShareKey, int | None]) -> set[ShareKey]:
         """Initialize `new` and replace `old` at the same time, so that neither holds up the other.
@@ -231,7 +240,7 @@ class StatePersister:
 
 
 def _shard_of(command: StateCommand, shards: int) -> int:
-    if isinstance(command, FindArchiving):
+    if isinstance(command, FindArchiving | FindStarts):
         return command.shard % shards
     return (_cached_place if len(command.name) <= _LONGEST_CACHED_NAME else _place)(command.name, shards)
 
