@@ -22,12 +22,12 @@ from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import plan_cluster
 from kraft.process.clock import SystemClock
-from kraft.server.broker.replication.before_0_5 import FETCH
 from kraft.server.broker.replication.fetch_server import FetchServer
 from kraft.server.controller.endpoints import FEED_ITEM
 from kraft.server.node import MAX_METADATA_BATCH
 from kraft.server.quorum.config import MAX_CARRIED_BYTES
 from kraft.server.transport import DEFAULT_LIMITS
+from kraft.server.transport.before_0_5 import FETCH
 from logstore.config import LogConfig
 from logstore.disk.storage import LocalStorage
 from logstore.log import Log
@@ -92,7 +92,7 @@ class Leading:
         log = Log.open(storage, str(directory / "leader"), config, now_ms=NOW_MS)
         self.partition = LocalReplica("t", KEY, log, 7, ReplicationSettings(), PendingWork(lambda: None))
         self.partition.update(PartitionImage((7, 3), (7, 3), 7, 0, 0), lambda broker_id: 0, 0.0)
-        self.server = FetchServer(self, SystemClock(), 1, pytest.fail)  # type: ignore[arg-type]
+        self.server = FetchServer(self, SystemClock(), 1, pytest.fail, lambda _: None)  # type: ignore[arg-type]
 
     def up_to_date(self, key: tuple[bytes, int]) -> LocalReplica | None:
         return self.partition if key == KEY else None

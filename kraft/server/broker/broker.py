@@ -60,7 +60,6 @@ from kraft.server.broker.network.unsupported_clients import UnsupportedClients
 from kraft.server.broker.part import Job, Part, Stage
 from kraft.server.broker.quotas.client_quotas import ClientQuotas
 from kraft.server.broker.replication.fetch_server import FetchServer
-from kraft.server.broker.replication.fetch_service import FetchService
 from kraft.server.broker.replication.fetch_streams import FetchSettings
 from kraft.server.broker.replication.fetcher_manager import ReplicaFetcherManager
 from kraft.server.broker.replication.isr_updates import IsrUpdates
@@ -83,7 +82,7 @@ from replication.outbox import PendingWork
 from replication.replicas import Replicas
 
 TICK_INTERVAL = 0.1
-"""Seconds between checks of the partitions' deadlines."""
+"""Seconds between calls of `Part.tick`."""
 STALL_THRESHOLD = 3.0
 STALL_COOLDOWN = 10.0
 """Seconds for which other brokers lead after a disk operation has hung longer than STALL_THRESHOLD."""
@@ -113,7 +112,14 @@ def _replication(
         followers=ReplicaFetcherManager(
             base.controller, base.broker_links.peer, clock, settings, base.on_failure
         ),
-        fetch_server=FetchServer(replicas, clock, clock.wall_ms(), base.on_failure, replicas.note_presence),
+        fetch_server=FetchServer(
+            replicas,
+            clock,
+            clock.wall_ms(),
+            base.on_failure,
+            base.broker_links.check_registered,
+            replicas.note_presence,
+        ),
         copy_server=CopyServer(replicas, base.on_failure),
         changes=ReplicaChanges(replicas, clock, publish, on_roles_changed),
     )
@@ -197,12 +203,15 @@ class _Liveness(msgspec.Struct, frozen=True):
     full_disks: FullDisks
 
 
-def _liveness(base: BrokerBase, fetch_server: FetchServer, heartbeat_now: Callable[[], None]) -> _Liveness:
+def _liveness(
+    base: BrokerBase,
+    replication: _Replication,
+    heartbeat_now: Callable[[], None],
+    roles_changed: Callable[[], None],
+) -> _Liveness:
     node_id, configuration = base.identity.node_id, base.configuration
     session_timeout = configuration.seconds("broker.session.timeout.ms")
-    full_disks = FullDisks(
-        base.directories, base.identity.log_dirs, base.replicas, configuration, heartbeat_now
-    )
+    full_disks = FullDisks(base, heartbeat_now, replication.changes.open_postponed)
     sources = HeartbeatSources(
         metadata_offset=lambda: base.metadata.image.offset,
         limps=lambda: base.stalls.in_cooldown(base.clock.monotonic()),
@@ -216,13 +225,19 @@ def _liveness(base: BrokerBase, fetch_server: FetchServer, heartbeat_now: Callab
         node_id,
         isolation_timeout(configuration),
         base.controller,
-        fetch_server,
+        replication.fetch_server,
         base.metadata,
         base.broker_links.peer,
         base.clock.monotonic,
     )
     contact = ContactWatch(
-        isolation, lifecycle, base.replicas, base.metadata, base.broker_links.peer, session_timeout
+        isolation,
+        lifecycle,
+        base.replicas,
+        base.metadata,
+        base.broker_links.peer,
+        session_timeout,
+        roles_changed,
     )
     return _Liveness(lifecycle, isolation, contact, full_disks)
 
@@ -365,8 +380,7 @@ class BrokerServer:
         )
         self._replication = _replication(base, self._publish, self._roles_changed)
         self._maintenance = _maintenance(base, self._replication.followers, self._find_spared)
-        self._liveness = _liveness(base, self._replication.fetch_server, self._heartbeat_now)
-        self._directory_watch = _directory_watch(base, self._replication.changes, self.lifecycle)
+        self._liveness = _liveness(base, self._replication, self._heartbeat_now, self._roles_changed)
         self._coordination = _coordination(base, self._liveness.isolation, self._share_states_pending)
         self._feed = MetadataFeed(links.peers, self, self._leader_changed, links.follow)
         self._latest: MetadataImage | None = None
@@ -394,12 +408,15 @@ class BrokerServer:
         )
         return (
             Housekeeping(base, maintenance.durability, maintenance.moves),  # closes the logs last
+            base.stalls,
+            _directory_watch(base, replication.changes, self.lifecycle),
             base.broker_links,
             Job(Stage.STARTED, self.loop_watch.run),
-            FetchService(replication.fetch_server, base.broker_links),
+            replication.fetch_server,
             replication.copy_server,
             replication.followers,
-            replication.changes,
+            self._liveness.contact,
+            replication.changes,  # may publish an image at once, so the parts that prepare stand before
             replication.isr_updates,
             maintenance.durability,
             maintenance.cleaner,
@@ -521,12 +538,8 @@ class BrokerServer:
         if (own := image.brokers.get(self._base.identity.node_id)) is not None and own.epoch > epoch:
             self._heartbeat_now()  # the refusal stops this broker, and names the reason
             return
-        self._directory_watch.metadata_changed(image)
-        self._base.directories.states.insist(lambda: self._base.directories.memory.record(image))
-        if image.brokers is not self.metadata.image.brokers:
-            self._base.broker_links.update_links(image)
-            self._replication.fetch_server.forget_missing(image.brokers)
-        self._replication.changes.take(image)
+        for part in self.parts:
+            part.metadata_received(image)
 
     def _roles_changed(self) -> None:
         for part in self.parts:
@@ -573,12 +586,5 @@ class BrokerServer:
 
     def _tick(self) -> None:
         now = self._base.clock.monotonic()
-        self._base.stalls.check(now)
-        self._directory_watch.check(now)
-        was_cut_off = self.replicas.is_cut_off
-        self._liveness.contact.tick(now)
-        if self.replicas.is_cut_off != was_cut_off:
-            self._roles_changed()
-        self._replication.changes.request_deadline_check(now)
-        if self.replicas.postponed and self._liveness.full_disks.has_room:
-            self._replication.changes.open_postponed()
+        for part in self.parts:
+            part.tick(now)

@@ -18,6 +18,7 @@ from enum import Enum, auto
 
 from kraft.server.transport.server.handlers import Handlers
 from metadata.delta import MetadataDelta
+from metadata.image import MetadataImage
 
 
 class Stage(Enum):
@@ -47,6 +48,12 @@ class Part:
 
     async def run(self) -> None:
         """Work in a task of the part's own, until done or cancelled. An exception stops the node."""
+
+    def tick(self, now: float) -> None:
+        """Check deadlines, ten times a second from the start on. `now` is monotonic seconds."""
+
+    def metadata_received(self, image: MetadataImage) -> None:
+        """Prepare for an image of this incarnation. `ReplicaChanges` begins to apply the image here."""
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
         """Follow an image that was just published. The local replicas have their new roles already."""

@@ -39,3 +39,12 @@ async def in_turns(items: Iterable[T], clock: Clock) -> AsyncIterator[T]:
     for item in items:
         await pace.pause()
         yield item
+
+
+async def apply_in_turns(steps: Iterable[object], clock: Clock) -> None:
+    """Take steps as `in_turns` does, at a lower cost for each step."""
+    turn_ends = clock.monotonic() + BACKGROUND_TURN
+    for _ in steps:
+        if clock.monotonic() >= turn_ends:
+            await asyncio.sleep(0)
+            turn_ends = clock.monotonic() + BACKGROUND_TURN

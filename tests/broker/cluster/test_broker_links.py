@@ -50,20 +50,20 @@ async def test_nobody_dials_a_broker_that_was_unregistered() -> None:
 
     broker_links = BrokerLinks(1, make_peer, 0.5, asyncio.get_running_loop().time)
     image = registered(registered(EMPTY_IMAGE, 1, port), 2, port)
-    broker_links.update_links(image)
+    broker_links.metadata_received(image)
     assert broker_links.peer(1) is None
     before = broker_links.peer(2)
     assert before is not None
     async with asyncio.timeout(10):
         await dialled.acquire()
     image = unregistered(image, 2)
-    broker_links.update_links(image)
+    broker_links.metadata_received(image)
     assert broker_links.peer(2) is None
     assert broker_links.lost_at(2) is None
     assert before._task is not None
     async with asyncio.timeout(10):
         await asyncio.wait((before._task,))
-    broker_links.update_links(registered(image, 2, port))
+    broker_links.metadata_received(registered(image, 2, port))
     assert broker_links.peer(2) not in (None, before)
     await broker_links.close()
     server.close()
@@ -100,7 +100,7 @@ async def test_a_broker_that_refuses_a_ping_is_alive() -> None:
     up = asyncio.Event()
     peer = Peer(1, "cluster", b"secret", 2, ("127.0.0.1", port), on_up=up.set)
     broker_links = BrokerLinks(1, lambda *_: peer, 0.5, lambda: 0.0)
-    broker_links.update_links(registered(EMPTY_IMAGE, 2, port))
+    broker_links.metadata_received(registered(EMPTY_IMAGE, 2, port))
     try:
         await asyncio.wait_for(up.wait(), 60)
         await broker_links.ping([2])

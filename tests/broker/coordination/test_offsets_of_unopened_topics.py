@@ -80,7 +80,7 @@ class Broker:
     def take(self, *topics: TopicImage) -> None:
         self._offset += 1
         found = TopicsImage({each.name: each for each in topics}, {each.topic_id: each for each in topics})
-        self.changes.take(MetadataImage(offset=self._offset, topics=found))
+        self.changes.metadata_received(MetadataImage(offset=self._offset, topics=found))
 
     async def ask(self, question: Callable[[GroupShard], R]) -> R:
         return await self.groups.runtime.observe(0, lambda shard, *_: question(shard))

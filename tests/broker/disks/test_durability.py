@@ -356,7 +356,7 @@ async def test_many_syncs_that_take_long_together_are_no_stall() -> None:
 
         def sync(self, path: str, inode: Any) -> None:
             self.now += 1
-            broker.stalls.check(self.now)
+            broker.stalls.tick(self.now)
             super().sync(path, inode)
 
     storage = OneSecondEach(random.Random(1))

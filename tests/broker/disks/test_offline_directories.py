@@ -181,12 +181,12 @@ def test_no_report_outlives_its_topic_17190(machine: Machine) -> None:
 
 
 def test_the_node_stops_without_a_confirmation(machine: Machine) -> None:
-    machine.watch.check(math.inf)
+    machine.watch.tick(math.inf)
     machine.fail(SECOND)
     with pytest.raises(StorageError, match=r"disk-2: has failed.*log\.dir\.failure\.timeout\.ms"):
-        machine.watch.check(math.inf)
+        machine.watch.tick(math.inf)
     machine.settle()
-    machine.watch.check(math.inf)
+    machine.watch.tick(math.inf)
 
 
 @pytest.mark.parametrize("after", range(9))

@@ -19,7 +19,7 @@ class Watched:
         self.computed = 0.0
         self.stalls: list[float] = []
         self.detector = StallDetector(THRESHOLD, COOLDOWN, self.stalls.append, lambda: self.computed)
-        self.detector.check(self.now)
+        self.detector.tick(self.now)
 
     @property
     def in_cooldown(self) -> bool:
@@ -29,7 +29,7 @@ class Watched:
         """Advance time, checking for stalls at each tick."""
         for _ in range(round(seconds / TICK)):
             self.now += TICK
-            self.detector.check(self.now)
+            self.detector.tick(self.now)
             yield
 
     def wait(self, seconds: float) -> None:
@@ -80,7 +80,7 @@ def test_a_process_that_was_paused_does_not_blame_its_disk() -> None:
     watched = Watched()
     watched.detector.begin()
     watched.now += 1000.0
-    watched.detector.check(watched.now)
+    watched.detector.tick(watched.now)
     assert not watched.in_cooldown
 
 
@@ -91,7 +91,7 @@ def test_a_long_write_on_the_event_loop_is_a_stall_but_computation_is_not() -> N
     watched.computed += 1.5
     watched.detector.measured(began, watched.now)
     assert not watched.in_cooldown
-    watched.detector.check(watched.now)
+    watched.detector.tick(watched.now)
     began = watched.now
     watched.now += THRESHOLD + 1.0
     watched.computed += 0.5

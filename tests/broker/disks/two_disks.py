@@ -74,7 +74,7 @@ class Machine:
 
     def apply(self) -> None:
         """Apply the latest metadata."""
-        self.watch.metadata_changed(self.cluster.image)
+        self.watch.metadata_received(self.cluster.image)
         self.states.insist(lambda: self.directories.memory.record(self.cluster.image))
         self.replicas.apply(self.cluster.image, 0.0)
 

@@ -66,7 +66,7 @@ class Cluster:
         endpoints = (Endpoint("PLAINTEXT", "127.0.0.1", 9092),)
         epoch = EMPTY_IMAGE.next_offset
         record = RegisterBrokerRecord(2, UUID(int=1), epoch, endpoints, node, fenced=False)
-        self.broker_links.update_links(replay(EMPTY_IMAGE, [record], epoch))
+        self.broker_links.metadata_received(replay(EMPTY_IMAGE, [record], epoch))
         await self.until_link(True)
 
     async def kill(self) -> None:

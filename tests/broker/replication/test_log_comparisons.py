@@ -25,7 +25,7 @@ async def exchange(bench: Bench, before_fetch: Callable[[], object] = lambda: No
     """Run one comparison and one fetch of the follower, without a socket or a backoff."""
     clock: Any = SimpleNamespace(monotonic=count().__next__)  # every step uses up its turn
     failures: list[BaseException] = []
-    server: Any = FetchServer(bench.brokers[LEADER].replicas, clock, 1, failures.append)
+    server: Any = FetchServer(bench.brokers[LEADER].replicas, clock, 1, failures.append, lambda _: None)
 
     async def call(method: str, value: object, **_: object) -> SimpleNamespace:
         value = cbor2.loads(cbor2.dumps(value))
@@ -42,7 +42,7 @@ async def exchange(bench: Bench, before_fetch: Callable[[], object] = lambda: No
     controller.broker_epoch = bench.brokers[FOLLOWER].epoch
     manager = ReplicaFetcherManager(controller, lambda _: peer, clock, FetchSettings(), failures.append)
     bench.lose_connection(FOLLOWER, LEADER)
-    await manager._calls.exchange(bench.brokers[FOLLOWER].replicas.fetchers[LEADER], peer)
+    await manager._call(bench.brokers[FOLLOWER].replicas.fetchers[LEADER], peer)
     assert not failures
 
 

@@ -79,7 +79,7 @@ class Broker:
     def take(self, *topics: TopicImage) -> None:
         self._offset += 1
         found = TopicsImage({each.name: each for each in topics}, {each.topic_id: each for each in topics})
-        self.changes.take(MetadataImage(offset=self._offset, topics=found))
+        self.changes.metadata_received(MetadataImage(offset=self._offset, topics=found))
 
     async def until_all_is_published(self) -> None:
         while not self.published or self.published[-1].offset < self._offset:

@@ -43,7 +43,7 @@ class Leading:
         self.partition.update(image, lambda broker_id: 0, 0.0)
         self.append(RECORDS)
         self.failures: list[BaseException] = []
-        self.server = FetchServer(self, SystemClock(), 1, self.failures.append)  # type: ignore[arg-type]
+        self.server = FetchServer(self, SystemClock(), 1, self.failures.append, lambda _: None)  # type: ignore[arg-type]
         self.link = Link(PeerSession(bytes(16), b"", Identity(FOLLOWER, "a-cluster", "broker")), lambda: None)
 
     def append(self, count: int) -> None:

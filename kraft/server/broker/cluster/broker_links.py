@@ -21,7 +21,7 @@ from kraft.server.transport.errors import PeerTimeout, PeerUnavailable
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import CallHandler
 from kraft.server.transport.server.link import Link
-from metadata.image import MetadataImage
+from metadata.image import EMPTY_IMAGE, MetadataImage
 
 PING = "broker.ping"
 PING_TIMEOUT = 0.1
@@ -39,6 +39,7 @@ class BrokerLinks(Part):
         self._suspicion = suspicion
         self._monotonic = monotonic
         self._peers: dict[int, Peer] = {}
+        self._brokers = EMPTY_IMAGE.brokers
         self._registered: dict[int, str] = {}
         """The incarnation of each broker."""
         self._lost_at: dict[int, float] = {}
@@ -48,8 +49,11 @@ class BrokerLinks(Part):
         """The link to a broker, if it is registered."""
         return self._peers.get(broker_id)
 
-    def update_links(self, image: MetadataImage) -> None:
+    def metadata_received(self, image: MetadataImage) -> None:
         """Update the links from the registered brokers and their addresses."""
+        if image.brokers is self._brokers:
+            return
+        self._brokers = image.brokers
         self._registered = {each: broker.incarnation.hex for each, broker in image.brokers.items()}
         for broker_id, broker in image.brokers.items():
             if broker_id == self._local_id:

@@ -16,6 +16,7 @@ from kraft.process.events import Events
 from kraft.server.broker.cluster.isolation import Isolation
 from kraft.server.broker.cluster.lifecycle import BrokerLifecycle
 from kraft.server.broker.metadata.cache import MetadataCache
+from kraft.server.broker.part import Part
 from kraft.server.system.loop_watch import LONG_STALL
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.limits import DEFAULT_LIMITS
@@ -27,8 +28,8 @@ REDIAL: Final = 1.0
 """Least seconds for which a link is down before it is reported. A link that was only reset is back sooner."""
 
 
-class ContactWatch:
-    """Call `tick` several times a second."""
+class ContactWatch(Part):
+    """Calls `roles_changed` when the broker is cut off, and when the broker is back."""
 
     def __init__(
         self,
@@ -38,7 +39,9 @@ class ContactWatch:
         metadata: MetadataCache,
         peer_of: Callable[[int], Peer | None],
         session_timeout: float,
+        roles_changed: Callable[[], None],
     ) -> None:
+        self._roles_changed = roles_changed
         self._isolation = isolation
         self._lifecycle = lifecycle
         self._replicas = replicas
@@ -66,12 +69,15 @@ class ContactWatch:
         cut_off = self._isolation.cut_off_because(now, ran)
         reason = cut_off or self._unreachable_because(image)
         is_aside = reason is not None and self._has_replicated_partitions(image)
+        was_cut_off = self._replicas.is_cut_off
         self._replicas.set_cut_off(is_aside and cut_off is not None)
         if is_aside and not self.is_aside:
             self._events.warning("broker.stepped_aside", reason=reason)
         elif self.is_aside and not is_aside:
             self._events.info("broker.returned")
         self.is_aside = is_aside
+        if self._replicas.is_cut_off != was_cut_off:
+            self._roles_changed()
 
     def _report_links(self, image: MetadataImage, ran: float) -> None:
         self._down_for = {

@@ -20,6 +20,7 @@ from kafkawire.aliases import TopicIdPartition
 from kraft.process.clock import Clock
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.disks.log_directories import LogDirectories
+from kraft.server.broker.part import Part
 from logstore.disk.storage import StorageError
 from metadata.configs.broker_keys import CORDONED_LOG_DIRS
 from metadata.controller.commands.all_commands import LogDirsReport, OfflineReplica
@@ -29,7 +30,7 @@ from metadata.levels import Level, allows
 _TIMEOUT: Final = "log.dir.failure.timeout.ms"
 
 
-class DirectoryWatch:
+class DirectoryWatch(Part):
     """Passes each new report to `send`; None means that the metadata agree with the directories.
 
     `stop_replicas` is called with the replicas whose logs have gone offline.
@@ -56,7 +57,7 @@ class DirectoryWatch:
         self._unconfirmed_since: float | None = None
         directories.on_offline_logs.append(self._logs_went_offline)
 
-    def metadata_changed(self, image: MetadataImage) -> None:
+    def metadata_received(self, image: MetadataImage) -> None:
         """Follow an image of this incarnation, before the replicas get the image. Raises StorageError."""
         before, self._image = self._image, image
         self._states.follow(self._node_id, image.topics)
@@ -69,8 +70,9 @@ class DirectoryWatch:
             assert isinstance(names, tuple)
             self._states.cordon(names)
         self._revise_report()
+        self._states.insist(lambda: self._directories.memory.record(image))
 
-    def check(self, now: float) -> None:
+    def tick(self, now: float) -> None:
         """Raise StorageError if the controller has not confirmed a failure in time."""
         since = self._unconfirmed_since
         if since is not None and now - since > self._configuration.seconds(_TIMEOUT):

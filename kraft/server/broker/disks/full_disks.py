@@ -3,26 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Final
-from uuid import UUID
 
-from kraft.server.broker.configuration import BrokerConfiguration
-from kraft.server.broker.disks.log_directories import LogDirectories
+from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.disks.reserve import RESERVE_KEY
 from kraft.server.broker.part import Part, Stage
 from metadata.delta import MetadataDelta
 from metadata.disk_use import DiskUse
 from metadata.image import INTERNAL_TOPICS
 from replication.partition import LocalReplica
-from replication.replicas import Replicas
 
 REVIEW_INTERVAL: Final = 1.0
 """Seconds between reviews while a directory is full. Logs may move, and the feature level may rise."""
 
 
 class FullDisks(Part):
-    """Applies the measurements of `directories.reserve`. `ids` are the ids of the log directories.
+    """Applies the measurements of `directories.reserve`.
 
     `on_change` is called when a directory has become full, or has room again.
     """
@@ -30,26 +27,23 @@ class FullDisks(Part):
     runs_from = Stage.STARTED
 
     def __init__(
-        self,
-        directories: LogDirectories,
-        ids: Sequence[UUID],
-        replicas: Replicas,
-        configuration: BrokerConfiguration,
-        on_change: Callable[[], None],
+        self, base: BrokerBase, on_change: Callable[[], None], open_postponed: Callable[[], None]
     ) -> None:
-        self._directories = directories
-        self._reserve = directories.reserve
-        self._ids = dict(zip(directories.paths, ids, strict=False))
-        self._replicas = replicas
-        self._configuration = configuration
+        self._directories = base.directories
+        self._reserve = base.directories.reserve
+        self._ids = dict(zip(base.directories.paths, base.identity.log_dirs, strict=False))
+        self._replicas = base.replicas
+        self._configuration = base.configuration
+        self._open_postponed = open_postponed
         self._has_full = asyncio.Event()
         self._reserve.observers += (self._mark_replicas, on_change)
         self._mark_replicas()
 
-    @property
-    def has_room(self) -> bool:
-        """Whether a log directory is not full."""
-        return not all(self._reserve.volumes[path].is_full for path in self._directories.states.online)
+    def tick(self, now: float) -> None:  # noqa: ARG002 - see `Part`
+        """Create the logs for which no disk had room, as soon as a log directory is not full."""
+        volumes, online = self._reserve.volumes, self._directories.states.online
+        if self._replicas.postponed and not all(volumes[path].is_full for path in online):
+            self._open_postponed()
 
     def disk_use(self) -> tuple[DiskUse, ...]:
         """The report for a heartbeat, without the directories of which nothing is known."""

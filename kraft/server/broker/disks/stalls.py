@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from kraft.server.broker.part import Part
+
 MAX_GAP = 1.0
 """The most seconds counted between two checks. A longer gap means that the process was paused."""
 
@@ -37,7 +39,7 @@ class DiskWork:
         return self.hanging
 
 
-class StallDetector:
+class StallDetector(Part):
     """Calls `stalled` once per stall.
 
     `threshold` and `cooldown` are seconds. `processor_time` returns the CPU seconds of the event loop's
@@ -63,7 +65,7 @@ class StallDetector:
     def measured(self, began: float, ended: float) -> None:
         """Check a write on the event loop from `began` to `ended` (monotonic seconds), less its CPU time."""
         if ended - began > self._threshold:
-            # `check` has not run since `began`, so this CPU time bounds the computation in between.
+            # `tick` has not run since `began`, so this CPU time bounds the computation in between.
             waited = ended - began - (self._processor_time() - self._computed)
             if waited > self._threshold:
                 self._start_cooldown(waited, ended)
@@ -78,8 +80,8 @@ class StallDetector:
         """Stop watching finished work."""
         del self._in_flight[work]
 
-    def check(self, now: float) -> None:
-        """Check for operations that hang. Call several times a second."""
+    def tick(self, now: float) -> None:
+        """Check for operations that hang."""
         passed = min(now - self._checked_at, MAX_GAP)
         self._checked_at = now
         self._computed = self._processor_time()

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Any
 
 from kraft.process.clock import Clock
-from kraft.server.broker.replication.before_0_5 import FetchCallServer
-from kraft.server.broker.replication.fetch_streams import StreamSender
+from kraft.server.broker.part import Part
+from kraft.server.broker.replication.fetch_streams import STREAM, StreamSender
+from kraft.server.broker.replication.fetcher_manager import CHECKSUMS
 from kraft.server.stepping.pace import in_turns
+from kraft.server.transport.before_0_5 import FETCH, NUDGE, FetchCallServer
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.channel import ServedChannel
+from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
 from logstore.disk.storage import StorageError
+from metadata.image import EMPTY_IMAGE, MetadataImage
 from replication.fetches.fetch_messages import decode_as
 from replication.fetches.sessions import ReplicaSessions
 from replication.fetches.streams import ReplyStream
@@ -20,8 +24,8 @@ from replication.replicas import Replicas
 from replication.reused_epochs import ComparedBatch, leader_checksum
 
 
-class FetchServer:
-    """Answers the followers of the partitions that this broker leads."""
+class FetchServer(Part):
+    """Answers followers. Registrations change, so `check_registered` is asked at each fetch of a stream."""
 
     def __init__(
         self,
@@ -29,10 +33,13 @@ class FetchServer:
         clock: Clock,
         first_session_id: int,
         on_storage_failure: Callable[[BaseException], None],
+        check_registered: Callable[[Link], None],
         on_presence: Callable[[int, bool], None] = lambda _follower, _present: None,
     ) -> None:
         self._replicas = replicas
         self._clock = clock
+        self._check_registered = check_registered
+        self._brokers = EMPTY_IMAGE.brokers
         self.fetched_at: dict[int, float] = {}
         """The time of each follower's last fetch."""
         self._links: dict[int, Link] = {}
@@ -43,15 +50,21 @@ class FetchServer:
         self._on_storage_failure = on_storage_failure
         self.calls = FetchCallServer(self._sessions, replicas, clock, self._note_fetch, on_storage_failure)
 
-    def stream(self, check_registered: Callable[[Link], None], channel: ServedChannel) -> StreamSender:
-        """Handle `STREAM`. Registrations change, so `check_registered` is asked at each fetch."""
+    def register(self, handlers: Handlers) -> None:
+        """See `Part`."""
+        handlers.handle(FETCH, self.calls.fetch)
+        handlers.handle(CHECKSUMS, self.checksums)
+        handlers.handle_channel(STREAM, self.stream)
+        handlers.handle_notify(NUDGE, self.calls.nudge)
 
-        def admit(link: Link, now: float) -> None:
-            check_registered(link)
-            self._note_fetch(link, now)
-
+    def stream(self, channel: ServedChannel) -> StreamSender:
+        """Handle `STREAM`."""
         stream = ReplyStream(self._sessions, self._replicas.up_to_date)
-        return StreamSender(channel, stream, self._clock, admit, self._on_storage_failure)
+        return StreamSender(channel, stream, self._clock, self._admit, self._on_storage_failure)
+
+    def _admit(self, link: Link, now: float) -> None:
+        self._check_registered(link)
+        self._note_fetch(link, now)
 
     def _note_fetch(self, link: Link, now: float) -> None:
         follower = link.peer_id
@@ -84,6 +97,8 @@ class FetchServer:
             raise
         return CallResult(found)
 
-    def forget_missing(self, brokers: Mapping[int, object]) -> None:
+    def metadata_received(self, image: MetadataImage) -> None:
         """End the sessions of brokers that are not registered any more."""
-        self._sessions.retain(tuple(brokers))
+        if image.brokers is not self._brokers:
+            self._brokers = image.brokers
+            self._sessions.retain(tuple(image.brokers))

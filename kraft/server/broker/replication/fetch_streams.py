@@ -15,7 +15,7 @@ import msgspec
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.clock import Clock
-from kraft.server.stepping.budgets import BACKGROUND_TURN
+from kraft.server.stepping.pace import apply_in_turns
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerTimeout, ProtocolError
 from kraft.server.transport.server.channel import ServedChannel
@@ -49,15 +49,6 @@ class FetchSettings(msgspec.Struct, frozen=True):
     max_bytes: int = 10 * 1024 * 1024
     partition_bytes: int = 1024 * 1024
     timeout: float = 5.0
-
-
-async def apply_in_turns(steps: LogSteps[None], clock: Clock) -> None:
-    """Run the steps of a reply. `in_turns` would make every partition costlier."""
-    turn_ends = clock.monotonic() + BACKGROUND_TURN
-    for _ in steps:
-        if clock.monotonic() >= turn_ends:
-            await asyncio.sleep(0)
-            turn_ends = clock.monotonic() + BACKGROUND_TURN
 
 
 class StreamSender:

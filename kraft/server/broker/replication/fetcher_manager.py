@@ -14,9 +14,9 @@ from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.part import Part, Stage
-from kraft.server.broker.replication.before_0_5 import CallFetcher
 from kraft.server.broker.replication.fetch_streams import FetchSettings, StreamReceiver
 from kraft.server.stepping.pace import in_turns
+from kraft.server.transport.before_0_5 import CallFetcher
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerError
 from logstore.disk.storage import StorageError
@@ -53,7 +53,7 @@ class ReplicaFetcherManager(Part):
         self._settings = settings
         self._on_storage_failure = on_storage_failure
         self._wakes: dict[int, asyncio.Event] = {}
-        self._calls = CallFetcher(controller, clock, settings, self._compared)
+        self._calls = CallFetcher(clock)
         self._group: asyncio.TaskGroup | None = None
         self._events = Events("fetcher")
 
@@ -89,7 +89,7 @@ class ReplicaFetcherManager(Part):
                 if peer.has_channels:
                     await self._stream(fetcher, peer, wake)
                 else:
-                    await self._calls.exchange(fetcher, peer)
+                    await self._call(fetcher, peer)
             except PeerError as error:
                 self._events.info("fetch.failed", leader=leader_id, reason=str(error))
                 fetcher.reset()
@@ -126,6 +126,17 @@ class ReplicaFetcherManager(Part):
             fetcher, wake, self._clock, next_fetch, partial(self._compared, fetcher, peer)
         )
         await receiver.run(peer, settings.wait + settings.timeout)
+
+    async def _call(self, fetcher: ReplicaFetcher, peer: Peer) -> None:
+        """Fetch once from a leader that knows no streams; see `before_0_5`."""
+        settings, now = self._settings, self._clock.monotonic()
+        max_bytes = min(settings.max_bytes, settings.partition_bytes)  # the leader knows only one limit
+        request = fetcher.next_request(
+            self._controller.broker_epoch, now, round(settings.wait * 1000), max_bytes
+        )
+        if fetcher.uncompared:  # only logs of an earlier process
+            request = await self._compared(fetcher, peer, request)
+        await self._calls.exchange(fetcher, peer, request, settings.wait + settings.timeout)
 
     async def _compared(self, fetcher: ReplicaFetcher, peer: Peer, request: _Fetch) -> _Fetch:
         """Compare the request's uncompared logs. Returns the request without the logs that still differ."""

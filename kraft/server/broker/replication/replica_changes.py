@@ -67,7 +67,7 @@ class ReplicaChanges(Part):
         self._unopened = asyncio.Event()
         self._events = Events("broker")
 
-    def take(self, image: MetadataImage) -> None:
+    def metadata_received(self, image: MetadataImage) -> None:
         """Start applying an image. Small changes complete at once. Raises StorageError."""
         self._image = image
         changed = self._replicas.begin(image, self._clock.monotonic())
@@ -96,8 +96,8 @@ class ReplicaChanges(Part):
         self._replicas.resume_postponed()
         self._unopened.set()
 
-    def request_deadline_check(self, now: float) -> None:
-        """Trigger a check of the partitions' deadlines. Call several times a second."""
+    def tick(self, now: float) -> None:
+        """Trigger a check of the partitions' deadlines."""
         if self._replicas.outbox.awake:
             self._deadlines_due.set()
         else:
