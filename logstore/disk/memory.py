@@ -203,7 +203,7 @@ class MemoryStorage:
     def __init__(self, rng: CrashRandomness, *, capacity: int | None = None) -> None:
         self._rng = rng
         self.capacity = capacity
-        self.on_full: MakeRoom | None = None
+        self.on_full: tuple[MakeRoom, ...] = ()
         self.lifetime = 0
         self._files: dict[str, _Inode] = {}
         self._directories: dict[str, set[str]] = {"": set()}
@@ -226,7 +226,7 @@ class MemoryStorage:
     def kill(self) -> None:
         """Lose the process only: every byte stays (synced or not), every open handle is dead."""
         self.lifetime += 1
-        self.on_full = None
+        self.on_full = ()
 
     def fail_writes(self, count: int = 1, *, path: str = "") -> None:
         """The next `count` writes and truncations of files whose path contains `path` raise StorageError."""
@@ -261,7 +261,7 @@ class MemoryStorage:
         if self.capacity is not None:
             growth = max(0, position + len(data) - len(inode.content))
             while growth > (room := max(0, self.capacity - self._used)):
-                if self.on_full is None or not self.on_full(path, len(data)):
+                if not any(make_room(path, len(data)) for make_room in self.on_full):
                     self._grow(inode, position, data[: max(0, len(data) - (growth - room))])
                     raise StorageFullError(path, "No space left on device")
         self._grow(inode, position, data)

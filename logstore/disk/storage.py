@@ -84,8 +84,8 @@ class File(Syncable, Protocol):
 class Storage(Protocol):
     """A tree of directories and files, addressed by `/`-joined paths."""
 
-    on_full: MakeRoom | None
-    """Called when an operation finds no space. The operation is repeated for as long as this frees some."""
+    on_full: tuple[MakeRoom, ...]
+    """Called when an operation finds no space. The operation is repeated for as long as space is freed."""
 
     def open(self, path: str, *, create: bool = False) -> File:
         """Open for reading and writing; FileNotFoundError if the file is missing and `create` is false."""
@@ -232,14 +232,14 @@ class LocalFile:
 class LocalStorage:
     """The disk of this machine; see `Storage`."""
 
-    on_full: MakeRoom | None = None
+    on_full: tuple[MakeRoom, ...] = ()
 
     def repeat(self, operation: Callable[[], T], error: OSError, path: str, size: int = 0) -> T:
         """Repeat an operation that failed with `error`, while `on_full` frees space. Raises StorageError.
 
         Each attempt asks for twice as much, since another program may take the space first.
         """
-        while error.errno in _NO_SPACE and self.on_full is not None and self.on_full(path, size):
+        while error.errno in _NO_SPACE and any(make_room(path, size) for make_room in self.on_full):
             try:
                 return operation()
             except OSError as again:

@@ -1,6 +1,6 @@
 """A node's parts get their callbacks when they are made. A forgotten later assignment would be silent.
 
-An optional observer appends itself to a list instead.
+An optional observer adds itself to a list or tuple instead.
 """
 
 from __future__ import annotations
@@ -13,12 +13,6 @@ import pytest
 from tests.repository.test_tidy import nodes, parsed, sources
 
 pytestmark = pytest.mark.xdist_group("sources")
-
-ASSIGNED_LATER = {
-    "when_lost": "belongs to one connection or response",
-    "when_sent": "belongs to one response",
-    "before_sending": "belongs to one response",
-}
 
 
 def late_callbacks(tree: ast.Module) -> Iterator[tuple[int, str]]:
@@ -45,10 +39,8 @@ def test_no_callback_is_assigned_later() -> None:
         f"{file}:{line}": name
         for file, path in sources("kraft/server")
         for line, name in late_callbacks(parsed(path))
-        if (file, name) != ("kraft/server/broker/disks/reserve.py", "on_full")  # set as the reserve is made
     }
-    assert {place: name for place, name in found.items() if name not in ASSIGNED_LATER} == {}
-    assert ASSIGNED_LATER.keys() <= set(found.values())
+    assert found == {}
 
 
 @pytest.mark.parametrize(
@@ -59,6 +51,8 @@ def test_no_callback_is_assigned_later() -> None:
         ("self.done = lambda: None", True),
         ("driver.on_failure = self._fail", True),
         ("self.links.search = partial(discover, servers)", True),
+        ("slot.on_lost = (self._leave,)", True),
+        ("slot.on_lost += (self._leave,)", False),
         ("self._on_failure = on_failure", False),
         ("self.observers: list[Callable[[], None]] = []", False),
     ],

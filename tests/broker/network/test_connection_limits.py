@@ -313,7 +313,7 @@ async def test_a_handler_is_notified_when_its_client_disconnects(
     writer.write(framed(b"l0") + framed(b"h1"))
     await responses.until_begun(2)
     notified = asyncio.Event()
-    responses.waiting[b"h1"].when_lost = notified.set
+    responses.waiting[b"h1"].on_lost += (notified.set,)
     writer.close()
     await asyncio.wait_for(notified.wait(), 10)
 

@@ -107,7 +107,7 @@ class DiskReserve:
         self.volumes = {path: Volume(path, Ballast(storage, path)) for path in paths}
         self.observers: list[Callable[[], None]] = []
         """Called on the event loop when a directory becomes full, exhausted or tight, or ceases to be."""
-        storage.on_full = self._make_room
+        storage.on_full += (self._make_room,)
         for volume in self.volumes.values():
             self._take(volume, *self._measure(volume, None))
 

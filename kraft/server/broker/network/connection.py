@@ -124,10 +124,10 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._next_turn: asyncio.Handle | None = None
         self._idle_since: float | None = None
         """None after any traffic, until `idle_since` reads the clock."""
-        self.when_lost: Callable[[], object] | None = None
-        """Called when the connection is gone."""
-        self.before_sending: Amend | None = None
-        """Applies to each response that is deferred while this is set."""
+        self.on_lost: list[Callable[[], object]] = []
+        """Called when the connection is gone, the newest observer first."""
+        self.before_sending: list[Amend] = []
+        """An amendment applies to each response that is deferred while the amendment is listed."""
         self._mute_ends: asyncio.TimerHandle | None = None
 
     @property
@@ -167,10 +167,9 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._waiting.clear()
         self._outgoing.close()
         for slot in waiting:
-            if slot.when_lost is not None:
-                slot.when_lost()
-        if self.when_lost is not None:
-            self.when_lost()
+            slot.lose()
+        while self.on_lost:
+            self.on_lost.pop()()
         self.unmute()
         self._process_leftovers()
 
@@ -228,7 +227,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def defer(self, *, hold: bool) -> ResponseSlot:
         """Reserve the slot of a later response. With `hold`, later requests wait for that response."""
-        slot = ResponseSlot(self, self.before_sending, holds=hold)
+        slot = ResponseSlot(self, tuple(self.before_sending), holds=hold)
         self._waiting.append(slot)
         if hold:
             self._flow.hold()

@@ -221,7 +221,7 @@ class Listeners:
 
         def connect() -> ClientConnection:
             connection = self.connection(listener)
-            connection.when_lost = lost
+            connection.on_lost.append(lost)
             return connection
 
         begin: Callable[[], asyncio.BufferedProtocol] = connect

@@ -20,20 +20,22 @@ class ResponseOrder(Protocol):
 
 
 class ResponseSlot:
-    """The place of a deferred response in the connection's response order."""
+    """The place of a deferred response in the connection's response order.
 
-    __slots__ = ("_connection", "_parts", "before_sending", "holds", "when_lost", "when_sent")
+    An observer adds itself with `+=`. Most slots have no observer, and an empty tuple costs nothing.
+    """
+
+    __slots__ = ("_connection", "_parts", "before_sending", "holds", "on_lost")
 
     def __init__(
-        self, connection: ResponseOrder, before_sending: Amend | None = None, *, holds: bool
+        self, connection: ResponseOrder, before_sending: tuple[Amend, ...] = (), *, holds: bool
     ) -> None:
         self._connection = connection
         self._parts: Sequence[ResponsePart] | None = None
         self.before_sending = before_sending
         self.holds = holds
-        self.when_lost: Callable[[], object] | None = None
+        self.on_lost: tuple[Callable[[], object], ...] = ()
         """Called if the connection closes before the response, so that the handler can stop."""
-        self.when_sent: Callable[[], object] | None = None
 
     @property
     def parts(self) -> Sequence[ResponsePart] | None:
@@ -48,7 +50,13 @@ class ResponseSlot:
     def send(self, parts: Sequence[ResponsePart]) -> None:
         """Set the response. It is written after all earlier responses."""
         assert self._parts is None, "a request is answered once"
-        self._parts = parts if self.before_sending is None else self.before_sending(parts)
-        if self.when_sent is not None:
-            self.when_sent()
+        for amend in self.before_sending:
+            parts = amend(parts)
+        self._parts, self.on_lost = parts, ()
         self._connection.response_ready(self)
+
+    def lose(self) -> None:
+        """Tell the observers that the connection has closed."""
+        observers, self.on_lost = self.on_lost, ()  # an observer refers to this slot
+        for observer in observers:
+            observer()

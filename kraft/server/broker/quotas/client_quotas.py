@@ -124,12 +124,14 @@ class ClientQuotas:
         elif header.api_key == ApiKey.PRODUCE and not self._admit_produce(request, account, began):
             return None
         earlier = connection.last_deferred()
-        finish = connection.before_sending = partial(self._finish, connection, account, header[:2])
+        finish = partial(self._finish, connection, account, header[:2])
+        connection.before_sending.append(finish)
         self._handled = connection
         try:
             response = handler(request)
         finally:
-            self._handled = connection.before_sending = None
+            self._handled = None
+            connection.before_sending.pop()
         is_unanswered = header.api_key == ApiKey.PRODUCE and connection.last_deferred() is earlier
         if response is not None or not is_unanswered:  # as in Kafka, acks=0 costs no request time
             self._charge_time(account, self._now() - began)

@@ -67,17 +67,20 @@ class _Meter:
         if slot is None or slot is earlier or slot.parts is not None:  # no response is still to come
             self._record_time(began, self._times.stride)
         else:
-            slot.when_sent = partial(self._record_time, began, self._times.stride)
+            slot.before_sending += (partial(self._record_time, began, self._times.stride),)
         return response
 
-    def _record_time(self, began: float, stride_at_start: int) -> None:
-        """Add a request's time to the sample, unless the sample was thinned out while the request waited.
+    def _record_time(
+        self, began: float, stride_at_start: int, parts: Sequence[ResponsePart] = ()
+    ) -> Sequence[ResponsePart]:
+        """Add a request's time to the sample, unless the sample was thinned out meanwhile. Returns `parts`.
 
         A full sample is thinned out, and its stride grows. Requests that were picked at the smaller stride
         are then too many: thousands of waiting fetches would fill the sample again and again.
         """
         if stride_at_start >= self._times.stride:
             self._times.add((self._now() - began) * 1000)
+        return parts
 
 
 class RequestCollector:

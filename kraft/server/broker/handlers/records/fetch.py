@@ -339,7 +339,7 @@ class _DelayedFetch:
 
     def _defer(self, slot: ResponseSlot) -> None:
         self._slot = slot
-        self._slot.when_lost = self._leave
+        slot.on_lost += (self._leave,)
         self._began = self._loop.time()
 
     def _watch(self, index: int, part: FetchPartition) -> None:

@@ -123,7 +123,7 @@ class FetchCoalescer:
         if coalesced is None or coalesced.head.fetched.size or not self._may_read(request, session, wanted):
             return False
         slot = connection.defer(hold=True)
-        slot.when_lost = partial(coalesced.joined.pop, connection, None)
+        slot.on_lost += (partial(coalesced.joined.pop, connection, None),)
         deadline = asyncio.get_running_loop().time() + max_wait
         asker = Request(connection, request.header, NO_BODY)
         coalesced.joined[connection] = JoinedFetch(asker, fetch, session, wanted, slot, deadline)

@@ -70,7 +70,7 @@ class DelayedShareFetch(DelayedAcknowledge):
         self.is_over = False
         self.successor: DelayedShareFetch | None = None
         """The connection's next fetch, whose response could not overtake this response."""
-        slot.when_lost = self._stop
+        slot.on_lost += (self._stop,)
 
     def name_all_partitions(self) -> None:
         """Put each partition of the share session into the response, also one without news."""
@@ -192,7 +192,6 @@ class DelayedShareFetch(DelayedAcknowledge):
     def _stop(self) -> None:
         """Stop waiting, because the response is due or the client has left."""
         self.is_over = True
-        self._slot.when_lost = None
         if self._timer is not None:
             self._timer.cancel()
         for driver in self._watched:

@@ -7,7 +7,7 @@ own response can leave. A later fetch that only wants to wait starts after the e
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import Final, cast
 from uuid import UUID
@@ -159,22 +159,19 @@ class ShareRequestHandler:
         response = encode_share_response(request.header[:3], 0, {}, error=error)
         is_full = error.code is ErrorCode.SHARE_SESSION_LIMIT_REACHED
         if is_full and isinstance(message, ShareFetchRequest) and (wait := longest_wait(message)):
-            slot.when_lost = asyncio.get_running_loop().call_later(wait, slot.send, response).cancel
+            slot.on_lost += (asyncio.get_running_loop().call_later(wait, slot.send, response).cancel,)
         else:
             slot.send(response)
 
     def _watch(self, connection: ClientConnection) -> None:
         if connection not in self._latest:
             self._latest[connection] = None
-            connection.when_lost = partial(self._lost, connection, connection.when_lost)
+            connection.on_lost.append(partial(self._lost, connection))
 
-    def _lost(self, connection: ClientConnection, then: Callable[[], object] | None) -> None:
+    def _lost(self, connection: ClientConnection) -> None:
         del self._latest[connection]
-        connection.when_lost = then
         for session in self._manager.sessions.of_origin(connection):
             self._manager.close_session(session, is_lost=True)
-        if then is not None:
-            then()
 
 
 def _bytes_of(topic_id: UUID | None) -> bytes:
