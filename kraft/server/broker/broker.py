@@ -364,7 +364,9 @@ class BrokerServer:
         # The controller counts a link as broken until the next heartbeat, and its grace time is short.
         links = ControllerLinks(identity.node_id, network.controllers, make_peer, self._heartbeat_now)
         session_timeout = configuration.seconds("broker.session.timeout.ms")
-        outbox = PendingWork(self._outbox_filled, directories.log_truncated, directories.cut_records.keep)
+        outbox = PendingWork(
+            self._outbox_filled, directories.checkpoints.log_truncated, directories.cut_records.keep
+        )
         base = self._base = BrokerBase(
             identity=identity,
             configuration=configuration,

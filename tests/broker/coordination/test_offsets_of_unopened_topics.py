@@ -61,7 +61,7 @@ class Broker:
         self.storage.make_directory(ROOT)
         clock = SystemClock()
         directories = LogDirectories(self.storage, [ROOT], clock)
-        outbox = PendingWork(lambda: None, directories.log_truncated)
+        outbox = PendingWork(lambda: None, directories.checkpoints.log_truncated)
         configuration = BrokerConfiguration(1, {})
         self.failures: list[BaseException] = []
         self.metadata = MetadataCache()

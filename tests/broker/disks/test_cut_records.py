@@ -37,7 +37,7 @@ def with_ten_committed(storage: MemoryStorage) -> LocalReplica:
     log, _ = place.open("orders", TOPIC_ID, 0, LogConfig(segment_bytes=3 * len(BATCH)))
     for _ in range(10):
         log.append_as_leader(BATCH, 0, 0)
-    outbox = PendingWork(lambda: None, place.log_truncated, place.cut_records.keep)
+    outbox = PendingWork(lambda: None, place.checkpoints.log_truncated, place.cut_records.keep)
     return LocalReplica(
         "orders", (TOPIC_ID.bytes, 0), log, 1, ReplicationSettings(), outbox, high_watermark=10
     )

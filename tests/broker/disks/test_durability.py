@@ -22,7 +22,8 @@ from kraft.server.broker.disks.durability import (
     DurabilitySettings,
     SparedRecords,
 )
-from kraft.server.broker.disks.log_directories import Deleted, LogDirectories
+from kraft.server.broker.disks.log_directories import LogDirectories
+from kraft.server.broker.disks.deleted_logs import Deleted, DeletedLogs
 from kraft.server.broker.disks.log_syncs import LOGS_PER_SYNC, LogSyncs
 from kraft.server.broker.disks.stalls import StallDetector
 from logstore.checkpoints import RECOVERY_POINTS, read_offsets
@@ -73,13 +74,13 @@ class Hosted:
         return []
 
 
-class PausedDirectories(LogDirectories):
+class PausedRemovals(DeletedLogs):
     """Blocks the removal of deleted logs until released."""
 
-    def remove_deleted(self, deleted: Iterable[Deleted] | None = None) -> None:
+    def remove(self, deleted: Iterable[Deleted] | None = None) -> None:
         self.loop.call_soon_threadsafe(self.removing.set)
         assert self.may_remove.wait(TIMEOUT)
-        super().remove_deleted(deleted)
+        super().remove(deleted)
 
 
 class SlowStorage(MemoryStorage):
@@ -126,10 +127,11 @@ class Broker:
     ) -> None:
         self.storage = storage or MemoryStorage(random.Random(1))
         self.storage.make_directory(ROOT)
-        self.directories = PausedDirectories(self.storage, [ROOT], SystemClock())
-        self.directories.loop = asyncio.get_running_loop()
-        self.directories.removing = asyncio.Event()
-        self.directories.may_remove = threading.Event()
+        self.directories = LogDirectories(self.storage, [ROOT], SystemClock())
+        self.deleted = self.directories.deleted = PausedRemovals(self.storage, SystemClock())
+        self.deleted.loop = asyncio.get_running_loop()
+        self.deleted.removing = asyncio.Event()
+        self.deleted.may_remove = threading.Event()
         self.hosted = Hosted(self.directories)
         self.failures: list[BaseException] = []
         self.stalls = StallDetector(STALL, NEVER, lambda _: None, lambda: 0.0)
@@ -149,7 +151,7 @@ class Broker:
 
     def failed(self, failure: BaseException) -> None:
         self.failures.append(failure)
-        self.directories.removing.set()
+        self.deleted.removing.set()
 
     def host(self, topic: str, number: int, *, awaited: bool = False) -> LocalReplica:
         """Add a partition whose records are all past retention. Its acknowledgements may wait for syncs."""
@@ -157,7 +159,7 @@ class Broker:
         log, _ = self.directories.open(topic, topic_id, 0, CONFIG)
         for _ in range(9):
             log.append_as_leader(build_batch([(1_000, None, b"x" * 60)]), 0, 1_000)
-        outbox = PendingWork(lambda: None, self.directories.log_truncated)
+        outbox = PendingWork(lambda: None, self.directories.checkpoints.log_truncated)
         settings = ReplicationSettings(sync_before_acknowledging=awaited)
         partition = LocalReplica(topic, (topic_id.bytes, 0), log, 1, settings, outbox, high_watermark=9)
         self.hosted.partitions[partition.key] = partition
@@ -171,7 +173,7 @@ async def running(broker: Broker) -> AsyncIterator[None]:
         async with asyncio.timeout(TIMEOUT):
             yield
     finally:
-        broker.directories.may_remove.set()
+        broker.deleted.may_remove.set()
         task.cancel()
         with contextlib.suppress(asyncio.CancelledError):
             await task
@@ -182,7 +184,7 @@ async def test_retention_leaves_a_log_alone_that_was_deleted_meanwhile() -> None
     here, gone = broker.host("here", 1), broker.host("gone", 2)
     broker.hosted.leaving.append(gone)
     async with running(broker):
-        await broker.directories.removing.wait()
+        await broker.deleted.removing.wait()
     assert broker.failures == []
     assert (here.log.start_offset, gone.log.start_offset) == (9, 0)
 
@@ -211,7 +213,7 @@ async def test_deleted_segments_do_not_wait_for_the_next_retention_check() -> No
     here = broker.host("here", 1)
     async with running(broker):
         await storage.removed.wait()
-        assert (here.log.start_offset, broker.directories.may_remove.is_set()) == (9, False)
+        assert (here.log.start_offset, broker.deleted.may_remove.is_set()) == (9, False)
     assert broker.failures == []
 
 
@@ -219,11 +221,11 @@ async def test_a_log_that_was_removed_while_its_sync_waited_is_not_synced() -> N
     broker = Broker()
     here, gone = broker.host("here", 1), broker.host("gone", 2)
     async with running(broker):
-        await broker.directories.removing.wait()
+        await broker.deleted.removing.wait()
         syncing = asyncio.create_task(broker.durability.sync([here, gone]))
         await asyncio.wait({syncing}, timeout=0)
         broker.hosted.leave(gone)
-        broker.directories.may_remove.set()
+        broker.deleted.may_remove.set()
         await syncing
     assert here.log.recovery_point == here.log.end_offset
     assert not broker.storage.exists(f"{ROOT}/gone-0")
@@ -316,11 +318,11 @@ async def test_a_truncation_overrides_a_checkpoint_in_progress(steps_before: int
     broker = Broker()
     partition = broker.host("here", 1)
     await broker.durability.sync([partition])
-    steps = broker.directories.recovery_point_steps([partition])
+    steps = broker.directories.checkpoints.recovery_point_steps([partition])
     for step in islice(steps, steps_before):
         step()
     partition.log.truncate_to(4)
-    broker.directories.log_truncated(partition)
+    broker.directories.checkpoints.log_truncated(partition)
     run(steps)
     assert read_offsets(broker.storage, ROOT, RECOVERY_POINTS) == {("here", 0): 4}
 
@@ -330,11 +332,11 @@ async def test_a_checkpoint_that_is_collected_in_steps_vouches_for_no_later_reco
     broker = Broker()
     partition = broker.host("here", 1)
     await broker.durability.sync([partition])
-    steps = broker.directories.recovery_point_steps([partition] * 3000)
+    steps = broker.directories.checkpoints.recovery_point_steps([partition] * 3000)
     assert next(steps) is None
     if change == "truncated":
         partition.log.truncate_to(4)
-        broker.directories.log_truncated(partition)
+        broker.directories.checkpoints.log_truncated(partition)
     else:
         broker.hosted.leave(partition)
         partition = broker.host("here", 2)
@@ -347,7 +349,7 @@ async def test_a_deleted_topic_does_not_wait_for_the_next_retention_check() -> N
     broker = Broker(removal=0.001, retention=NEVER)
     broker.hosted.leave(broker.host("gone", 1))
     async with running(broker):
-        await broker.directories.removing.wait()
+        await broker.deleted.removing.wait()
 
 
 async def test_many_syncs_that_take_long_together_are_no_stall() -> None:
@@ -384,5 +386,5 @@ async def test_retention_spares_the_records_of_dead_letters(is_complete: bool, s
     broker.hosted.leave(broker.host("gone", 3))
     broker.spared = SparedRecords({queue.key: 0}, is_complete)
     async with running(broker):
-        await broker.directories.removing.wait()
+        await broker.deleted.removing.wait()
     assert (queue.log.start_offset, other.log.start_offset, broker.failures) == (0, start, [])

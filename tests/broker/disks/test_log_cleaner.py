@@ -14,6 +14,7 @@ from kafkawire.records import build_batch, headers, records
 from kraft.process.clock import Clock, SystemClock
 from kraft.server.broker.disks.log_cleaner import CleanerSettings, LogCleaner
 from kraft.server.broker.disks.log_directories import LogDirectories
+from kraft.server.broker.disks.offset_checkpoints import OffsetCheckpoints
 from kraft.server.stepping.spread import spread
 from logstore.checkpoints import CLEANED_OFFSETS, read_offsets
 from logstore.config import LogConfig
@@ -62,7 +63,7 @@ class Hosted:
         return self.partitions.get(key)
 
 
-class WatchedDirectories(LogDirectories):
+class WatchedCheckpoints(OffsetCheckpoints):
     """Signals the offset checkpoint that ends each cleaning."""
 
     def cleaned_offset_steps(self, partitions: Iterable[LocalReplica]) -> LogSteps[None]:
@@ -76,8 +77,10 @@ class Broker:
     def __init__(self, settings: CleanerSettings = SETTINGS, clock: Clock | None = None) -> None:
         self.storage = MemoryStorage(random.Random(1))
         self.storage.make_directory(ROOT)
-        self.directories = WatchedDirectories(self.storage, [ROOT], CountingClock())
-        self.directories.cleaned = asyncio.Event()
+        self.directories = LogDirectories(self.storage, [ROOT], CountingClock())
+        self.checkpoints = WatchedCheckpoints(self.storage, self.directories.states, ())
+        self.directories.checkpoints = self.checkpoints
+        self.checkpoints.cleaned = asyncio.Event()
         self.hosted = Hosted()
         self.failures: list[BaseException] = []
         self.synced: Callable[[], None] = lambda: None
@@ -105,7 +108,7 @@ class Broker:
         for number in range(count):
             batch = build_batch([(NOW_MS, b"k%d" % (number % 3), b"%d" % number)])
             log.append_as_leader(batch, 0, NOW_MS)
-        outbox = PendingWork(lambda: None, self.directories.log_truncated)
+        outbox = PendingWork(lambda: None, self.directories.checkpoints.log_truncated)
         partition = LocalReplica(
             topic, (topic_id.bytes, 0), log, 1, ReplicationSettings(), outbox, high_watermark=count
         )
@@ -115,8 +118,8 @@ class Broker:
     async def cleaned(self) -> None:
         """Wait for the next cleaning to end."""
         async with asyncio.timeout(PATIENCE):
-            await self.directories.cleaned.wait()
-        self.directories.cleaned.clear()
+            await self.checkpoints.cleaned.wait()
+        self.checkpoints.cleaned.clear()
 
 
 def offsets(log: Log) -> list[int]:
@@ -165,7 +168,7 @@ async def test_a_topic_that_is_deleted_meanwhile_leaves_nothing() -> None:
     async with running(broker.cleaner.run()):
         await broker.cleaned()
     assert other.log.compaction.cleaned_to == 6
-    broker.directories.remove_deleted()
+    broker.directories.deleted.remove()
     assert [name for name in broker.storage.list(ROOT) if name.startswith("doomed")] == []
     assert broker.failures == []
 
@@ -188,7 +191,7 @@ async def test_a_topic_that_is_deleted_in_the_middle_is_given_up(after: int) -> 
     broker.hosted.by_key = by_key  # type: ignore[method-assign]
     async with running(broker.cleaner.run()):
         await broker.cleaned()
-    broker.directories.remove_deleted()
+    broker.directories.deleted.remove()
     names = [name for name in broker.storage.list(f"{ROOT}/anew-0") if name.endswith((".cleaned", ".swap"))]
     assert (names, broker.failures) == ([], [])
 

@@ -90,7 +90,7 @@ def test_a_missing_last_segment_is_reported(caplog: pytest.LogCaptureFixture) ->
     log = opened(place)
     append(log, 3)
     sync(log)
-    place.checkpoint_recovery_points([hosted(log)])
+    place.checkpoints.write_recovery_points([hosted(log)])
     storage.remove(f"{log.directory}/{0:020}.log")
     caplog.clear()
     assert opened(directories(storage)).end_offset == 0
@@ -108,7 +108,7 @@ def test_recovery_truncates_and_reports_an_unsynced_tail(
     sync(log)
     append(log, 3 - synced)
     last = log.read(2, 10_000, up_to=3).bytes()
-    place.checkpoint_recovery_points([hosted(log)])
+    place.checkpoints.write_recovery_points([hosted(log)])
     damage_last_byte(storage, log)
     caplog.clear()
     again = opened(directories(storage))
@@ -130,12 +130,12 @@ def test_a_log_that_is_being_synced_may_be_deleted() -> None:
     place = directories(storage)
     log = opened(place)
     append(log, 3)
-    under_way = [*place.take_unsynced_directories(), *log.files_to_sync()]
+    under_way = [*place.placement.take_unsynced_directories(), *log.files_to_sync()]
     place.delete(log)
     for part in under_way:
         part.sync()
     assert not storage.exists(f"{ROOT}/orders-0")
-    place.remove_deleted()
+    place.deleted.remove()
     assert not [name for name in storage.list(ROOT) if name.startswith("orders")]
 
 
@@ -145,7 +145,7 @@ def test_logs_deleted_by_an_earlier_process_are_removed() -> None:
     place.delete(opened(place))
     after = directories(storage)
     assert any(name.endswith("-delete") for name in storage.list(ROOT))
-    after.remove_deleted()
+    after.deleted.remove()
     assert not any(name.endswith("-delete") for name in storage.list(ROOT))
 
 
@@ -157,7 +157,7 @@ def test_a_replica_may_leave_come_back_and_leave_again_before_the_first_is_remov
         assert log.end_offset == 0
         append(log, 3)
         place.delete(log)
-    place.remove_deleted()
+    place.deleted.remove()
     assert not [name for name in storage.list(ROOT) if name.startswith("orders")]
 
 
@@ -207,11 +207,11 @@ def test_the_recovery_point_on_disk_follows_a_cut_at_once() -> None:
     storage = storage_with_root()
     place = directories(storage)
     log = opened(place)
-    outbox = PendingWork(lambda: None, place.log_truncated)
+    outbox = PendingWork(lambda: None, place.checkpoints.log_truncated)
     partition = LocalReplica("orders", (TOPIC_ID.bytes, 0), log, 1, ReplicationSettings(), outbox)
     append(log, 5)
     sync(log)
-    place.checkpoint_recovery_points([partition])
+    place.checkpoints.write_recovery_points([partition])
     assert read_offsets(storage, ROOT, RECOVERY_POINTS) == {("orders", 0): 5}
     log.truncate_to(2)
     outbox.on_truncated(partition)
@@ -222,7 +222,7 @@ def test_checkpoints_of_a_truncated_tail_do_not_apply_to_new_records() -> None:
     """Otherwise a log that restarts behind its leader would be dropped entirely, or never compacted."""
     storage = storage_with_root()
     place = directories(storage)
-    outbox = PendingWork(lambda: None, place.log_truncated)
+    outbox = PendingWork(lambda: None, place.checkpoints.log_truncated)
     log = opened(place)
     partition = LocalReplica("orders", (TOPIC_ID.bytes, 0), log, 1, ReplicationSettings(), outbox)
     append(log, 9)
@@ -263,7 +263,7 @@ def test_a_power_cut_after_a_kill_leaves_what_was_synced_in_between() -> None:
     storage.kill()
     place = directories(storage)
     log = opened(place)
-    for name in place.take_unsynced_directories():
+    for name in place.placement.take_unsynced_directories():
         name.sync()
     sync(log)
     storage.crash()
@@ -281,7 +281,7 @@ def test_a_log_that_was_empty_at_a_clean_stop_keeps_synced_records_through_a_pow
         place = directories(storage)
         log = opened(place)
         append(log, 2)
-        for name in place.take_unsynced_directories():
+        for name in place.placement.take_unsynced_directories():
             name.sync()
         sync(log)
         storage.crash()
@@ -292,8 +292,8 @@ def test_names_of_new_logs_are_synced_once() -> None:
     storage = storage_with_root()
     place = directories(storage)
     opened(place)
-    assert len(place.take_unsynced_directories()) == 1
-    assert place.take_unsynced_directories() == []
+    assert len(place.placement.take_unsynced_directories()) == 1
+    assert place.placement.take_unsynced_directories() == []
 
 
 def test_a_log_deleted_before_its_first_sync_leaves_no_state() -> None:
@@ -301,9 +301,9 @@ def test_a_log_deleted_before_its_first_sync_leaves_no_state() -> None:
     place = directories(storage)
     for number in range(3):
         place.delete(opened(place, UUID(int=number)))
-        place.remove_deleted()
+        place.deleted.remove()
     kept = opened(place)
-    (name,) = place.take_unsynced_directories()
+    (name,) = place.placement.take_unsynced_directories()
     assert name._directory == kept.directory  # type: ignore[attr-defined]
 
 
@@ -313,7 +313,7 @@ def test_a_log_lies_where_it_was_asked_for() -> None:
     storage.make_directory("other")
     place = LogDirectories(storage, [ROOT, "other"], SystemClock())
     assert opened(place).directory == f"{ROOT}/orders-0"
-    place.prefer("orders", 1, ROOT)
+    place.placement.prefer("orders", 1, ROOT)
     preferred = place.open("orders", TOPIC_ID, 1, LogConfig())[0]
     assert preferred.directory == f"{ROOT}/orders-1"
     assert place.open("orders", TOPIC_ID, 2, LogConfig())[0].directory == "other/orders-2"
@@ -327,9 +327,9 @@ def hosted(log: Log, topic_id: UUID = TOPIC_ID) -> LocalReplica:
 
 
 def checkpoint_all(place: LogDirectories, partition: LocalReplica) -> None:
-    run(place.high_watermark_steps([partition]))
-    place.checkpoint_recovery_points([partition])
-    run(place.cleaned_offset_steps([partition]))
+    run(place.checkpoints.high_watermark_steps([partition]))
+    place.checkpoints.write_recovery_points([partition])
+    run(place.checkpoints.cleaned_offset_steps([partition]))
 
 
 def old_topic(place: LogDirectories) -> LocalReplica:
@@ -407,9 +407,9 @@ def test_checkpoints_keep_what_they_say_of_logs_that_are_not_open_yet() -> None:
     old_topic(directories(storage))
     storage.kill()
     waiting = directories(storage)
-    run(waiting.high_watermark_steps([]))
-    waiting.checkpoint_recovery_points([])
-    run(waiting.cleaned_offset_steps([]))
+    run(waiting.checkpoints.high_watermark_steps([]))
+    waiting.checkpoints.write_recovery_points([])
+    run(waiting.checkpoints.cleaned_offset_steps([]))
     storage.kill()
     log, high_watermark = directories(storage).open("orders", TOPIC_ID, 0, LogConfig())
     assert (log.start_offset, log.end_offset, high_watermark) == (5, 5, 5)
@@ -422,7 +422,7 @@ def test_checkpoints_forget_what_was_set_aside() -> None:
     storage.kill()
     place = directories(storage)
     place.set_strays_aside()
-    place.checkpoint_recovery_points([])
+    place.checkpoints.write_recovery_points([])
     assert read_offsets(storage, ROOT, RECOVERY_POINTS) == {}
 
 

@@ -48,7 +48,7 @@ def filled(seed: int = 1, **configs: str) -> Machine:
     machine.write(5)
     machine.replica().log.advance_start(1)
     machine.sync()
-    machine.directories.checkpoint_recovery_points(machine.replicas)
+    machine.directories.checkpoints.write_recovery_points(machine.replicas)
     return machine
 
 
@@ -225,7 +225,7 @@ async def test_the_checkpoints_of_an_earlier_stay_do_not_return_8362() -> None:
     await machine.finish_moves()
     log = machine.replica().log
     log.reset_to(0)
-    machine.directories.log_truncated(machine.replica())
+    machine.directories.checkpoints.log_truncated(machine.replica())
     machine.replica().high_watermark = 0
     machine.write(2)
     machine.moves.request(machine.replica(), FIRST)

@@ -12,8 +12,8 @@ from msgspec.structs import replace
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.clock import SystemClock
 from kraft.server.broker.disks.directory_states import AmbiguousLogError, DirectoryStates
-from kraft.server.broker.disks.log_directories import MAX_PREFERENCES
 from kraft.server.broker.disks.log_syncs import LogSyncs
+from kraft.server.broker.disks.placement import MAX_PREFERENCES
 from kraft.server.broker.disks.stalls import StallDetector
 from logstore.disk.storage import StorageError, StorageFullError
 from metadata.controller.commands.all_commands import (
@@ -204,7 +204,7 @@ def test_a_new_log_goes_to_the_next_directory_8526(after: int) -> None:
 
 def test_a_returning_disk_has_the_log_of_an_earlier_topic_of_the_name(machine: Machine) -> None:
     machine.replica().log.advance_start(4)
-    machine.directories.checkpoint_recovery_points(machine.replicas)
+    machine.directories.checkpoints.write_recovery_points(machine.replicas)
     machine.fail(SECOND)
     machine.cluster.ask(DeleteTopics(("t",)))
     machine.create("t", FIRST)
@@ -309,7 +309,7 @@ def test_a_cordoned_broker_keeps_its_replicas_and_gets_no_others_20832(machine: 
 def test_the_oldest_wish_for_a_directory_is_forgotten() -> None:
     machine = Machine()
     for name in ("t", "u", *map(str, range(MAX_PREFERENCES - 1))):
-        machine.directories.prefer(name, 0, SECOND)
+        machine.directories.placement.prefer(name, 0, SECOND)
     machine.cluster.create("u", (1,))
     machine.settle()
     machine.create("v", FIRST)

@@ -14,6 +14,7 @@ from kafkawire.records import build_batch
 from kraft.process.clock import SystemClock
 from kraft.server.broker.disks import reserve as reserve_module
 from kraft.server.broker.disks.ballast import BALLAST, Ballast, Write, kind_of
+from kraft.server.broker.disks.directory_states import DirectoryStates
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.offset_checkpoints import OffsetCheckpoints
 from kraft.server.broker.disks.reserve import (
@@ -215,7 +216,7 @@ def test_a_checkpoint_that_cannot_be_lowered_is_removed(storage: MemoryStorage) 
 def test_the_log_starts_outlast_a_rewrite_without_a_free_byte(storage: MemoryStorage) -> None:
     write_offsets(storage, ROOT, LOG_STARTS, {("t", 0): 9, ("deleted", 0): 5})
     take_last_byte(storage)
-    OffsetCheckpoints(storage, [ROOT]).forget(("deleted", 0), lambda key: key[0] == "t")
+    OffsetCheckpoints(storage, DirectoryStates([ROOT]), ()).forget(("deleted", 0), lambda key: key[0] == "t")
     assert read_offsets(storage, ROOT, LOG_STARTS) == {("t", 0): 9}
 
 

@@ -180,7 +180,7 @@ def test_a_topic_may_be_deleted_while_a_new_process_opens_its_log(storage, root)
     with pytest.raises(StopIteration) as end:
         next(steps)
     place.delete(end.value.value[0])
-    place.remove_deleted()
+    place.deleted.remove()
     assert not [name for name in storage.list(root) if "orders" in name]
 
 
@@ -189,7 +189,7 @@ def test_a_deleted_topic_is_gone_wherever_it_lies(storage, root):
     process.write("orders", 5)
     process.place.delete(process.logs["orders"])
     anew, _ = process.place.open("orders", OTHER, 0, LogConfig())
-    process.place.remove_deleted()
+    process.place.deleted.remove()
     assert storage.exists(anew.directory)
     assert [name for name in storage.list(root) if name.startswith("orders")] == ["orders-0"]
 
@@ -317,7 +317,7 @@ def test_a_log_that_lost_records_is_reported_until_the_controllers_know(storage,
     process.place.close([], -1)  # without the checkpoints, as after a kill
     storage.remove(f"{root}/.kafka_cleanshutdown")
     if not kept:
-        process.place.checkpoint_recovery_points(process.partitions)
+        process.place.checkpoints.write_recovery_points(process.partitions)
     segment = storage.open(f"{root}/orders-0/{0:020}.log")
     segment.truncate(kept % segment.size())
     segment.close()

@@ -51,7 +51,7 @@ class Machine:
         clock, configuration, cluster = SystemClock(), BrokerConfiguration(1, SETTINGS), self.cluster
         self.states = DirectoryStates(paths, may_go_offline=True)
         directories = self.directories = LogDirectories(self.storage, paths, clock, states=self.states)
-        outbox: PendingWork[LocalReplica] = PendingWork(lambda: None, directories.log_truncated)
+        outbox: PendingWork[LocalReplica] = PendingWork(lambda: None, directories.checkpoints.log_truncated)
         self.replicas = Replicas(1, directories, configuration, outbox, lambda _: None)
         self.moves = LogMoves(self.replicas, directories, clock, lambda: self.rate)
         self.report: LogDirsReport | None = None
@@ -96,7 +96,7 @@ class Machine:
 
     def create(self, name: str, path: str, *others: int, **configs: str) -> None:
         """Create a topic with one partition, whose log on this broker lies in `path`."""
-        self.directories.prefer(name, 0, path)
+        self.directories.placement.prefer(name, 0, path)
         self.cluster.create(name, (1, *others), **SMALL_SEGMENTS, **configs)
         self.settle()
 
@@ -136,7 +136,7 @@ class Machine:
 
     def logs(self, path: str) -> list[str]:
         """The logs in a directory, without their topic ids, and without deleted logs."""
-        self.directories.remove_deleted()
+        self.directories.deleted.remove()
         names = [name for name in self.storage.list(path) if name.startswith("t-")]
         return [name[:3] + name[36:] for name in names]
 

@@ -65,7 +65,7 @@ class Broker:
         self.storage.make_directory(ROOT)
         clock = SteppingClock()
         directories = LogDirectories(self.storage, [ROOT], clock)
-        outbox = PendingWork(lambda: None, directories.log_truncated)
+        outbox = PendingWork(lambda: None, directories.checkpoints.log_truncated)
         self.replicas = Replicas(1, directories, BrokerConfiguration(1, {}), outbox, lambda _: None)
         self.published: list[MetadataImage] = []
         self.changes = ReplicaChanges(self.replicas, clock, self._publish, lambda: None)

@@ -16,7 +16,8 @@ import msgspec
 from kafkawire.aliases import TopicIdPartition
 from kraft.process.clock import Clock
 from kraft.process.events import Events
-from kraft.server.broker.disks.log_directories import Deleted, LogDirectories
+from kraft.server.broker.disks.log_directories import LogDirectories
+from kraft.server.broker.disks.deleted_logs import Deleted, DeletedLogs
 from kraft.server.broker.disks.log_syncs import LogSyncs
 from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.budgets import LOGS_PER_INTERVAL, LOGS_PER_STEP
@@ -163,14 +164,14 @@ class Durability(Part):
                 await work()
 
     async def _checkpoint_watermarks(self) -> None:
-        await spread(self._directories.high_watermark_steps(self._replicas), self._clock)
+        await spread(self._directories.checkpoints.high_watermark_steps(self._replicas), self._clock)
 
     async def _flush_closed_segments(self) -> None:
         """Sync closed segments, so that a restart need not recover them."""
         stale = [partition for partition in self._replicas if partition.log.has_unsynced_closed_segments]
         if stale:
             await self.sync(stale)
-        await spread(self._directories.recovery_point_steps(self._replicas), self._clock)
+        await spread(self._directories.checkpoints.recovery_point_steps(self._replicas), self._clock)
 
     async def _expire_producers(self) -> None:
         now_ms = self._directories.expiry.now_ms()
@@ -245,11 +246,11 @@ class Durability(Part):
                     start=partition.log.start_offset,
                 )
             await asyncio.sleep(0)
-        await self._remove_logs(self._directories.take_deleted())
+        await self._remove_logs(self._directories.deleted.take())
 
     async def _remove_logs(self, gone: list[Deleted]) -> None:
         await self._syncs.settled()  # an earlier sync may still use the files
-        await in_disk_thread(partial(self._directories.remove_deleted, gone))
+        await in_disk_thread(partial(self._directories.deleted.remove, gone))
 
     async def _remove_expired_files(self) -> None:
         """Remove the files of deleted segments and logs, in a thread: freeing a large file is slow."""
@@ -262,7 +263,7 @@ class Durability(Part):
         if expired:
             await self._syncs.settled()
             await in_disk_thread(partial(_remove_all, expired))
-        if gone := self._directories.take_deleted(self._clock.monotonic()):
+        if gone := self._directories.deleted.take(self._clock.monotonic()):
             await self._remove_logs(gone)
 
 

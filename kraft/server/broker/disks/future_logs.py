@@ -10,16 +10,20 @@ A stop at any point of a swap leaves one complete log that the next start resume
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 from uuid import UUID
 
 from kafkawire.aliases import PartitionName, TopicIdPartition
+from kraft.server.broker.disks.deleted_logs import DeletedLogs
+from kraft.server.broker.disks.directory_states import DirectoryStates
 from kraft.server.broker.disks.log_names import deleted_name, parent_of, stem_of
-from kraft.server.broker.disks.partition_metadata import read_topic_ids, write_topic_id
+from kraft.server.broker.disks.offset_checkpoints import OffsetCheckpoints
+from kraft.server.broker.disks.partition_metadata import has_topic_id, read_topic_ids, write_topic_id
+from kraft.server.broker.disks.placement import Placement
 from kraft.server.broker.disks.stray_logs import STRAY, move_directory
 from logstore.checkpoints import LOG_STARTS, write_offsets
-from logstore.disk.storage import Storage, StorageFullError
+from logstore.disk.storage import Storage, StorageError, StorageFullError
 from logstore.moving import LogCopy
 from logstore.steps import LogSteps, in_thread
 from replication.partition import LocalReplica
@@ -35,8 +39,21 @@ class NoRoomForSwapError(StorageFullError):
 class FutureLogs:
     """The future logs in a broker's log directories. All methods raise StorageError."""
 
-    def __init__(self, storage: Storage) -> None:
+    def __init__(
+        self,
+        storage: Storage,
+        states: DirectoryStates,
+        checkpoints: OffsetCheckpoints,
+        placement: Placement,
+        deleted: DeletedLogs,
+        on_failed_swap: Callable[[PartitionName, str], None],
+    ) -> None:
         self._storage = storage
+        self._states = states
+        self._checkpoints = checkpoints
+        self._placement = placement
+        self._deleted = deleted
+        self._on_failed_swap = on_failed_swap
         self._found: list[tuple[TopicIdPartition, str]] = []
         self._leftovers: dict[PartitionName, list[tuple[str, str]]] = {}
 
@@ -64,7 +81,44 @@ class FutureLogs:
         )
         yield from copy.steps()
 
-    def prepare_swap(self, replica: LocalReplica, future: str) -> None:
+    def discard(self, directory: str) -> None:
+        """Delete a directory that holds no replica's log. Its files are removed in the background."""
+        if parent_of(directory) in self._states.online and self._storage.exists(directory):
+            renamed = deleted_name(self._storage, directory.removesuffix(FUTURE))
+            try:
+                move_directory(self._storage, directory, renamed)
+            except StorageFullError:
+                self._storage.remove_directory(directory)
+            else:
+                self._deleted.add(None, renamed)
+
+    def enter(self, replica: LocalReplica, future: str) -> bool:
+        """Let a replica go on in its future log, an exact and synced copy. False if the name is taken.
+
+        A failed swap may leave two copies that count. The replica then goes offline, so that both stay equal.
+        """
+        log, key = replica.log, (replica.topic, replica.index)
+        old, target = log.directory, parent_of(future)
+        directory = f"{target}/{key[0]}-{key[1]}"
+        if has_topic_id(self._storage, directory):
+            return False
+        self.discard(directory)  # left from an interrupted creation
+        self._checkpoints.enter(target, key, log)
+        self._prepare_swap(replica, future)
+        try:
+            remains = self._swap(replica, future)
+        except NoRoomForSwapError:
+            raise
+        except StorageError as error:
+            self._note_failed_swap(replica, parent_of(old), target)
+            self._on_failed_swap(key, str(error))
+            raise
+        self._deleted.add(None, remains, log.config.file_delete_delay_ms)
+        self._placement.remove(old)
+        self._placement.add(target)
+        return True
+
+    def _prepare_swap(self, replica: LocalReplica, future: str) -> None:
         """Store the log start in the future log, as a stray log carries its checkpoints."""
         log = replica.log
         if log.start_offset > log.first_segment_offset:
@@ -74,7 +128,7 @@ class FutureLogs:
         else:
             self._storage.remove(f"{future}/{LOG_STARTS}")
 
-    def swap(self, replica: LocalReplica, future: str) -> str:
+    def _swap(self, replica: LocalReplica, future: str) -> str:
         """Let the replica's log go on in `future`; returns the new name of the old directory."""
         storage, log = self._storage, replica.log
         source, target = parent_of(log.directory), parent_of(future)
@@ -98,7 +152,7 @@ class FutureLogs:
         move_directory(self._storage, old, new)
         self._storage.sync_directory(parent_of(new))
 
-    def note_failed_swap(self, replica: LocalReplica, source: str, target: str) -> None:
+    def _note_failed_swap(self, replica: LocalReplica, source: str, target: str) -> None:
         """Remember where a failed swap between two log directories may have left the replica's log."""
         name, stem = f"{replica.topic}-{replica.index}", _stem(replica, target)
         self._leftovers[replica.topic, replica.index] = [
@@ -108,7 +162,7 @@ class FutureLogs:
         ]
 
     def take_leftovers(self, key: PartitionName) -> Iterator[tuple[str, str]]:
-        """The directories of `note_failed_swap`, each with the stem of its name as a stray log."""
+        """The directories of `_note_failed_swap`, each with the stem of its name as a stray log."""
         while leftovers := self._leftovers.get(key):
             yield leftovers.pop()
         self._leftovers.pop(key, None)

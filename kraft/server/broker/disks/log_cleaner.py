@@ -204,7 +204,7 @@ class LogCleaner(Part):
                 raise
             self._events.warning("log.cleaning_aborted", **_name(partition), reason=str(error))
             return False
-        await spread(self._directories.cleaned_offset_steps(self._replicas), self._clock)
+        await spread(self._directories.checkpoints.cleaned_offset_steps(self._replicas), self._clock)
         seconds = round(self._clock.monotonic() - began, 3)
         cleaned_to = log.compaction.cleaned_to
         self._events.info(

@@ -1,4 +1,4 @@
-"""This broker's log directories: the placement of logs, checkpoints, and the clean shutdown marker.
+"""This broker's log directories: finds, opens, deletes and closes their logs.
 
 Each log is a directory `topic-partition` with Kafka's files. A log is resumed only under its own topic id
 (`partition_metadata`), which distinguishes a recreated topic. Deleted logs are renamed `….<id>-delete` at
@@ -16,10 +16,8 @@ Nothing changes before the first log is opened, so a rejected broker leaves its 
 from __future__ import annotations
 
 import contextlib
-import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cache, partial
-from itertools import chain
 from typing import NamedTuple, TypeVar
 from uuid import UUID
 
@@ -30,18 +28,19 @@ from kraft.process.events import Events
 from kraft.server.broker.disks.closed_logs import CLOSED_LOGS, ClosedLog, read_closed_logs, write_closed_logs
 from kraft.server.broker.disks.cluster_memory import ClusterMemory
 from kraft.server.broker.disks.cut_records import CutRecords
+from kraft.server.broker.disks.deleted_logs import Deleted, DeletedLogs
 from kraft.server.broker.disks.directory_states import DirectoryStates
 from kraft.server.broker.disks.found_logs import FoundLog, ambiguous, choose_log
-from kraft.server.broker.disks.future_logs import FUTURE, FutureLogs, NoRoomForSwapError
+from kraft.server.broker.disks.future_logs import FUTURE, FutureLogs
 from kraft.server.broker.disks.log_names import DELETED, deleted_name, parent_of, stem_of
 from kraft.server.broker.disks.offset_checkpoints import CHECKPOINTS, OffsetCheckpoints
 from kraft.server.broker.disks.partition_metadata import (
-    PARTITION_METADATA,
     TopicIds,
     has_topic_id,
     read_topic_ids,
     write_topic_id,
 )
+from kraft.server.broker.disks.placement import Placement
 from kraft.server.broker.disks.recovery_report import RecoveryReport
 from kraft.server.broker.disks.reserve import DiskReserve
 from kraft.server.broker.disks.shortened_logs import ShortenedLogs
@@ -58,22 +57,13 @@ from logstore.checkpoints import (
     mark_clean_shutdown,
 )
 from logstore.config import LogConfig
-from logstore.disk.storage import CrossDeviceError, File, Storage, StorageError, StorageFullError, Syncable
+from logstore.disk.storage import CrossDeviceError, File, Storage, StorageError, StorageFullError
 from logstore.log import Log
 from logstore.recovery.recovery import Recovered
 from logstore.recovery.summary import LogSummary
-from logstore.segments.segment_files import FileSync
 from logstore.steps import BlockingCall, LogSteps, run
 from replication.partition import LocalReplica
 from replication.replicas import NoRoomForLogError, OfflineLogError
-
-MAX_PREFERENCES = 10_000
-"""Limit of the remembered directories for replicas that do not exist yet. The oldest is evicted."""
-
-
-Deleted = tuple[Log | None, str | None]
-"""A deleted log (None if an earlier process deleted it), and its remaining directory, if any."""
-
 
 _Opened = TypeVar("_Opened", bound=Log | None)
 
@@ -115,9 +105,7 @@ class LogDirectories:
         self.shortened = ShortenedLogs(storage)
         self._opening: set[str] = set()
         self._recreated: set[str] = set()
-        self._preferred: dict[tuple[str, int], str] = {}
         self._live: dict[tuple[str, int], _LiveLog] = {}
-        self._unsynced: dict[str, None] = {}
         self._untouched = True
         self._summarizes = False
         self.states.insist(self._load)
@@ -129,11 +117,12 @@ class LogDirectories:
         storage, paths = self._storage, self.states.online
         self._found: dict[str, list[FoundLog]] = {}
         """The logs that were found at the start and are not open yet, by name; one for each directory."""
-        self.futures = FutureLogs(storage)
-        self._deleted: dict[Deleted, float] = {}
-        """Deleted logs, with the monotonic time at which their `file.delete.delay.ms` ends."""
-        self._counts = dict.fromkeys(self.paths, 0)
-        self._checkpoints = OffsetCheckpoints(storage, paths)
+        self.deleted = DeletedLogs(storage, self._clock)
+        self.placement = Placement(storage, self.states, self.reserve)
+        self.checkpoints = OffsetCheckpoints(storage, self.states, self._found)
+        self.futures = FutureLogs(
+            storage, self.states, self.checkpoints, self.placement, self.deleted, self._swap_failed
+        )
         self._strays = StrayLogs(storage)
         markers = {path: clean_shutdown_epoch(storage, path) for path in paths}
         epochs = set(markers.values())
@@ -149,7 +138,7 @@ class LogDirectories:
                 else:  # the topic id of an empty log was not synced
                     self._add_found(path, name, summary)
         # Controllers take a clean shutdown as proof that the broker has all its records (KIP-966).
-        synced = self._checkpoints.at_start[RECOVERY_POINTS]
+        synced = self.checkpoints.at_start[RECOVERY_POINTS]
         known = {name for name, logs in self._found.items() for found in logs if found.ids.readable}
         has_all = all(f"{topic}-{index}" in known for (topic, index), end in synced.items() if end)
         has_all = has_all and bool(synced or not known)  # without recovery points, a lost end would not show
@@ -162,7 +151,7 @@ class LogDirectories:
     def _add_found(self, path: str, name: str, summary: LogSummary | None) -> None:
         directory = f"{path}/{name}"
         if name.endswith(DELETED):
-            self._deleted[None, directory] = 0.0
+            self.deleted.add(None, directory)
         elif name.endswith(FUTURE):
             self.futures.found(directory)
         elif not has_topic_id(self._storage, directory):
@@ -178,7 +167,7 @@ class LogDirectories:
         if name in self._found and not self.states.may_go_offline:
             raise ambiguous(name, self._found[name][0].parent, found.parent)
         self._found.setdefault(name, []).append(found)
-        self._counts[found.parent] += 1
+        self.placement.add(found.parent)
 
     @property
     def log_count(self) -> int:
@@ -229,12 +218,13 @@ class LogDirectories:
         for outdated in self._strays.outdate(topic_id, index):
             self._events.warning("log.outdated", directory=outdated)
         if resumed is None:
-            parent, known, clean = self._choose_directory(key), dict.fromkeys(CHECKPOINTS, 0), self._clean
+            self._forget_checkpoints(key)
+            parent, known, clean = self.placement.choose(key), dict.fromkeys(CHECKPOINTS, 0), self._clean
         else:
             parent, known, clean = resumed
             if not clean or not known[RECOVERY_POINTS]:
                 # The directory may be unsynced: its creator was killed, or stopped while the log was empty.
-                self._unsynced[f"{parent}/{name}"] = None
+                self.placement.sync_later(f"{parent}/{name}")
         self._opening.add(name)
         try:
             restored = yield from self._restore(name, topic_id, config, known)
@@ -242,8 +232,7 @@ class LogDirectories:
                 yield from self._open_files(f"{parent}/{name}", topic_id, config, known, clean, not resumed)
             )
         except NoRoomForLogError:
-            self._counts[parent] -= 1
-            self._unsynced.pop(f"{parent}/{name}", None)
+            self.placement.remove(f"{parent}/{name}")
             raise
         finally:
             self._opening.discard(name)
@@ -257,9 +246,9 @@ class LogDirectories:
         if restored is None:  # a log with a mark gets no summary
             self.shortened.note(topic_id, index, log, known[RECOVERY_POINTS])
         log.compaction.cleaned_to = min(known[CLEANED_OFFSETS], log.end_offset)
-        self._checkpoints.lower(parent, key, log)
-        if known[LOG_STARTS] > self._checkpoints.offsets(parent, LOG_STARTS).get(key, 0):
-            self._checkpoints.enter(parent, key, log)  # a returned stray log has brought its start along
+        self.checkpoints.lower(parent, key, log)
+        if known[LOG_STARTS] > self.checkpoints.offsets(parent, LOG_STARTS).get(key, 0):
+            self.checkpoints.enter(parent, key, log)  # a returned stray log has brought its start along
         return log, known[HIGH_WATERMARKS]
 
     def _restore(
@@ -309,7 +298,7 @@ class LogDirectories:
         parent, _, name = directory.rpartition("/")
         topic, _, index = name.rpartition("-")
         key = topic, int(index)
-        return LOG_STARTS in self._checkpoints.left_for(parent, key, are_current=self._closed_together)
+        return LOG_STARTS in self.checkpoints.left_for(parent, key, are_current=self._closed_together)
 
     def _outdate_leftovers(self, key: tuple[str, int]) -> None:
         """Set aside what a failed swap has left: a new log of that name would begin with those records."""
@@ -332,12 +321,12 @@ class LogDirectories:
         if found is not None:
             if found.ids.written != topic_id:
                 self._events.warning("log.topic_id_repaired", directory=f"{found.parent}/{name}")
-            known = self._checkpoints.left_for(found.parent, key, are_current=self._closed_together)
+            known = self.checkpoints.left_for(found.parent, key, are_current=self._closed_together)
             return found.parent, {**dict.fromkeys(CHECKPOINTS, 0), **known}, self._clean
         returned = self._strays.restore(topic_id, key, CHECKPOINTS) if is_counted_on else None
         if returned is None:
             return None
-        self._counts[returned.parent] += 1
+        self.placement.add(returned.parent)
         self._forget_checkpoints(key)
         self._events.warning("log.returned", directory=f"{returned.parent}/{name}")
         return returned.parent, {**dict.fromkeys(CHECKPOINTS, 0), **returned.checkpoints}, False
@@ -359,23 +348,6 @@ class LogDirectories:
                 with self.states.tolerating():
                     self._storage.remove(f"{path}/{CLOSED_LOGS}")
                     clear_clean_shutdown(self._storage, path)
-
-    def _choose_directory(self, key: tuple[str, int]) -> str:
-        """The directory of a new log: the preferred one, else the one with the fewest logs.
-
-        Full directories come after those with room, and cordoned directories last.
-        """
-        self._forget_checkpoints(key)
-        preferred, cordoned = self._preferred.pop(key, None), self.states.cordoned
-        volumes = self.reserve.volumes
-        parent = min(
-            self.states.online,
-            key=lambda path: (path in cordoned, volumes[path].is_full, path != preferred, self._counts[path]),
-        )
-        self._counts[parent] += 1
-        # Synced later in a thread, before the first record: a thousand syncs here would block the broker.
-        self._unsynced[f"{parent}/{key[0]}-{key[1]}"] = None
-        return parent
 
     def _create(self, directory: str, topic_id: UUID, open_log: Callable[..., Log]) -> Log:
         is_empty = False
@@ -411,23 +383,6 @@ class LogDirectories:
             was_synced=lost.was_synced,
         )
 
-    def prefer(self, topic: str, index: int, path: str) -> None:
-        """Prefer the log directory `path` for a future replica. The preference ends with the process."""
-        self._preferred[topic, index] = path
-        if len(self._preferred) > MAX_PREFERENCES:
-            del self._preferred[next(iter(self._preferred))]
-
-    def take_unsynced_directories(self, logs: Iterable[Log] | None = None) -> list[Syncable]:
-        """The directories to sync before any records, so that new logs survive a power cut.
-
-        Covers `logs`, or all new logs. Each directory is returned once.
-        """
-        wanted = tuple(self._unsynced) if logs is None else [log.directory for log in logs]
-        unsynced = [directory for directory in wanted if directory in self._unsynced]
-        for directory in unsynced:
-            del self._unsynced[directory]
-        return [_NewDirectory(self._storage, directory) for directory in unsynced]
-
     def delete(self, log: Log) -> None:
         """See `LogHost`."""
         parent, _, name = log.directory.rpartition("/")
@@ -446,28 +401,8 @@ class LogDirectories:
                 self._storage.remove_directory(log.directory)
                 renamed = None
         remains = renamed if parent in self.states.online else None
-        self._deleted[log, remains] = self._clock.monotonic() + log.config.file_delete_delay_ms / 1000
-        # Without syncs, the entries of deleted topics would pile up.
-        self._unsynced.pop(log.directory, None)
-        self._counts[parent] -= 1
-
-    def take_deleted(self, due_by: float = math.inf) -> list[Deleted]:
-        """Take the deleted logs for `remove_deleted`; with `due_by` (monotonic seconds), only due logs.
-
-        Their files stay open for running syncs and fetches. Remove them only after earlier syncs end.
-        """
-        deleted = [each for each, due in self._deleted.items() if due <= due_by]
-        for each in deleted:
-            del self._deleted[each]
-        return deleted
-
-    def remove_deleted(self, deleted: Iterable[Deleted] | None = None) -> None:
-        """Remove the given deleted logs, by default all. This is slow: call it in a thread."""
-        for log, directory in self.take_deleted() if deleted is None else deleted:
-            if log is not None:
-                log.close(clean=False)
-            if directory is not None:
-                self._storage.remove_directory(directory)
+        self.deleted.add(log, remains, log.config.file_delete_delay_ms)
+        self.placement.remove(log.directory)
 
     def set_strays_aside(self) -> None:
         """Do all of `stray_steps` at once."""
@@ -492,7 +427,7 @@ class LogDirectories:
         self._recovery.advance(len(self._found))
         topic, _, index = name.rpartition("-")
         key, stem = (topic, int(index)), stem_of(parent, name, ids.named or ids.written)
-        known = self._checkpoints.left_for(parent, key, are_current=self._closed_together)
+        known = self.checkpoints.left_for(parent, key, are_current=self._closed_together)
         checkpoints = {each: {key: offset} for each, offset in known.items()}
         stray = self._strays.set_aside(f"{parent}/{name}", stem, key, checkpoints)
         reason = "not assigned to this broker" if ids.readable else "its topic id is unreadable"
@@ -500,14 +435,14 @@ class LogDirectories:
             self._storage.sync_directory(parent)
             reason = "the replica's log is in another log directory"
         self._events.warning("log.stray", directory=f"{parent}/{name}", now=stray, reason=reason)
-        self._counts[parent] -= 1
+        self.placement.remove(f"{parent}/{name}")
 
     async def stray_logs(self) -> dict[str, list[StrayLog]]:
         """The stray logs on disk, by log directory."""
         return await self._census.take(self.states.online)
 
     def delete_stray(self, directory: str) -> Deleted | None:
-        """Rename a stray log for `remove_deleted`, so that no part of the log returns. None if it is gone."""
+        """Rename a stray log for `deleted.remove`, so that no part of the log returns. None if it is gone."""
         if not self._storage.exists(directory):
             return None
         self._strays.forget(directory)
@@ -522,15 +457,11 @@ class LogDirectories:
     def _drop_directory(self, path: str) -> None:
         """Take the logs of a failed directory offline, and leave its files alone from now on."""
         self.offline_logs.update({(topic_id.bytes, index): None for topic_id, index in self.resumable(path)})
-        elsewhere = (
-            (name, [each for each in logs if each.parent != path]) for name, logs in self._found.items()
-        )
-        self._found = {name: logs for name, logs in elsewhere if logs}
-        self._deleted = {
-            (log, None if remains and parent_of(remains) == path else remains): due
-            for (log, remains), due in self._deleted.items()
-        }
-        for part in (self._strays, self._checkpoints, self.memory):
+        for name, logs in tuple(self._found.items()):
+            self._found[name] = [each for each in logs if each.parent != path]
+            if not self._found[name]:
+                del self._found[name]
+        for part in (self.deleted, self._strays, self.memory):
             part.drop(path)
         for key, live in tuple(self._live.items()):
             if parent_of(live.log.directory) == path:
@@ -545,105 +476,22 @@ class LogDirectories:
         topic_id, log = self._live.pop(key)
         log.fail(reason)
         self.offline_logs[topic_id.bytes, key[1]] = None
-        self._unsynced.pop(log.directory, None)
-        self._deleted[log, None] = self._clock.monotonic()  # only to close its files
+        self.placement.take_unsynced_directories([log])  # never to be synced
+        self.deleted.add(log, None)  # only to close its files
 
-    # -- moves ------------------------------------------------------------------------------------
+    def _swap_failed(self, key: tuple[str, int], reason: str) -> None:
+        self._take_offline(key, reason)
+        self._report_offline_logs()
 
-    def discard(self, directory: str) -> None:
-        """Delete a directory that holds no replica's log. Its files are removed in the background."""
-        if parent_of(directory) in self.states.online and self._storage.exists(directory):
-            renamed = deleted_name(self._storage, directory.removesuffix(FUTURE))
-            try:
-                move_directory(self._storage, directory, renamed)
-            except StorageFullError:
-                self._storage.remove_directory(directory)
-            else:
-                self._deleted[None, renamed] = self._clock.monotonic()
-
-    def enter_future(self, replica: LocalReplica, future: str) -> bool:
-        """Let a replica go on in its future log, an exact and synced copy. False if the name is taken.
-
-        A failed swap may leave two copies that count. The replica then goes offline, so that both stay equal.
-        """
-        log, key = replica.log, (replica.topic, replica.index)
-        old, target = log.directory, parent_of(future)
-        directory = f"{target}/{key[0]}-{key[1]}"
-        if has_topic_id(self._storage, directory):
-            return False
-        self.discard(directory)  # left from an interrupted creation
-        self._checkpoints.enter(target, key, log)
-        self.futures.prepare_swap(replica, future)
-        try:
-            remains = self.futures.swap(replica, future)
-        except NoRoomForSwapError:
-            raise
-        except StorageError as error:
-            self.futures.note_failed_swap(replica, parent_of(old), target)
-            self._take_offline(key, str(error))
-            self._report_offline_logs()
-            raise
-        self._deleted[None, remains] = self._clock.monotonic() + log.config.file_delete_delay_ms / 1000
-        self._unsynced.pop(old, None)
-        self._counts[parent_of(old)] -= 1
-        self._counts[target] += 1
-        return True
-
-    # -- checkpoints ------------------------------------------------------------------------------
-
-    def high_watermark_steps(self, partitions: Iterable[LocalReplica]) -> LogSteps[None]:
-        """Checkpoint the high watermarks, without waiting for the disk."""
-        return self._checkpoint(HIGH_WATERMARKS, partitions, lambda each: each.high_watermark)
-
-    def checkpoint_recovery_points(self, partitions: Iterable[LocalReplica]) -> None:
-        """Do all of `recovery_point_steps` at once."""
-        run(self.recovery_point_steps(partitions))
-
-    def recovery_point_steps(self, partitions: Iterable[LocalReplica]) -> LogSteps[None]:
-        """Checkpoint the recovery points and the log start offsets."""
-        yield from self._checkpoint(RECOVERY_POINTS, partitions, lambda each: each.log.recovery_point)
-        yield from self._checkpoint(LOG_STARTS, partitions, lambda each: each.log.start_offset)
-
-    def cleaned_offset_steps(self, partitions: Iterable[LocalReplica]) -> LogSteps[None]:
-        """Checkpoint the offsets up to which logs are compacted."""
-        return self._checkpoint(
-            CLEANED_OFFSETS, partitions, lambda each: each.log.compaction.cleaned_to or None
-        )
-
-    def log_truncated(self, partition: LocalReplica) -> None:
-        """Lower the checkpoints of a truncated log.
-
-        Otherwise a restart would treat newly appended records as synced, compacted or deleted.
-        """
-        if not partition.log.size:
-            self._events.info("log.copied_anew", topic=partition.topic, partition=partition.index)
-        path = partition.log.directory.rpartition("/")[0]
-        self._checkpoints.lower(path, (partition.topic, partition.index), partition.log)
+    # -- checkpoints and the stop -----------------------------------------------------------------
 
     def _forget_checkpoints(self, key: tuple[str, int]) -> None:
         """Drop the checkpoints of all deleted logs: a restart would apply them to a recreated log."""
-        self._checkpoints.forget(key, self._exists)
+        self.checkpoints.forget(key, self._exists)
 
     def _exists(self, key: tuple[str, int]) -> bool:
         topic, index = key
         return key in self._live or (f"{topic}-{index}" in self._found and topic not in self._recreated)
-
-    def _checkpoint(
-        self, name: str, partitions: Iterable[LocalReplica], offset_of: Callable[[LocalReplica], int | None]
-    ) -> LogSteps[None]:
-        """Write the offsets of the open logs; logs that are not open yet keep theirs.
-
-        `partitions` is iterated for each directory, because replicas come and go between steps.
-        """
-        for path in self.paths:
-            if path in self.states.offline:
-                continue
-            written = self._checkpoints.offsets(path, name) if self._found else {}
-            unopened = (each for each in written.items() if "{}-{}".format(*each[0]) in self._found)
-            here = (each for each in partitions if each.log.directory.rpartition("/")[0] == path)
-            opened = (((each.topic, each.index), offset_of(each)) for each in here)
-            with self.states.tolerating():
-                yield from self._checkpoints.replace(path, name, chain(unopened, opened))
 
     def prepare_summaries(self, replicas: Iterable[LocalReplica]) -> None:
         """Let `close` write the checkpoint of closed logs. Call it before the last sync."""
@@ -663,7 +511,7 @@ class LogDirectories:
 
         An unregistered broker passes -1 and keeps the previous process's epoch.
         """
-        run(self.high_watermark_steps(replicas))
+        run(self.checkpoints.high_watermark_steps(replicas))
         closed: dict[str, dict[str, ClosedLog]] = {path: {} for path in self.paths}
         for partition in replicas:
             with self.states.tolerating():
@@ -672,7 +520,7 @@ class LogDirectories:
                 elif (summary := partition.log.close_with_summary()) is not None:
                     path, _, name = partition.log.directory.rpartition("/")
                     closed[path][name] = ClosedLog(partition.key[0], summary)
-        self.checkpoint_recovery_points(replicas)
+        self.checkpoints.write_recovery_points(replicas)
         if self._found and not self._clean:
             return  # these logs have not been recovered since an unclean stop
         epoch = broker_epoch if broker_epoch >= 0 else self.clean_epoch
@@ -699,17 +547,3 @@ def _opened(directory: str, opening: BlockingCall[_Opened]) -> LogSteps[_Opened]
         return opening.result
     except KafkaError as error:  # a synced batch is corrupt
         raise StorageError(directory, str(error)) from error
-
-
-class _NewDirectory(FileSync):
-    """The unsynced directory of a new log: its name and its topic id."""
-
-    def __init__(self, storage: Storage, directory: str) -> None:
-        super().__init__(storage, f"{directory}/{PARTITION_METADATA}")
-        self._directory = directory
-
-    def steps(self) -> Iterator[None]:
-        """See `FileSync`. Nothing happens if the directory was deleted meanwhile."""
-        yield from super().steps()
-        self._storage.sync_directory(self._directory)
-        self._storage.sync_directory(self._directory.rpartition("/")[0])

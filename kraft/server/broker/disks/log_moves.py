@@ -110,7 +110,7 @@ class LogMoves:
             replica, target = self._replicas.by_key(key), parent_of(future)
             with self._states.tolerating(), contextlib.suppress(StorageFullError):
                 if replica is None or key in self._moves or parent_of(replica.log.directory) == target:
-                    self._directories.discard(future)
+                    self._directories.futures.discard(future)
                 elif target in self._states.online:
                     self.request(replica, target)
 
@@ -162,7 +162,7 @@ class LogMoves:
         replica, source = move.replica, parent_of(move.replica.log.directory)
         run(move.copy.steps())
         try:
-            if not self._directories.enter_future(replica, move.copy.directory):
+            if not self._directories.futures.enter(replica, move.copy.directory):
                 raise _GivenUpError("the target has another log of this partition")
         except StorageError:
             self._replicas.up_to_date(replica.key)  # the errors of a failed log would blame a healthy disk
@@ -197,7 +197,7 @@ class LogMoves:
             self._forget(move)
             self._events.warning("log.move_given_up", **_name(move.replica), to=move.target, reason=reason)
             with self._states.tolerating():
-                self._directories.discard(move.copy.directory)
+                self._directories.futures.discard(move.copy.directory)
 
 
 def _name(replica: LocalReplica) -> dict[str, object]:

@@ -98,7 +98,7 @@ class LogSyncs:
         ends = {each: each.log.end_offset for each in partitions if self._exists(each)}
         if not ends:
             return
-        files = self._directories.take_unsynced_directories(each.log for each in ends)
+        files = self._directories.placement.take_unsynced_directories(each.log for each in ends)
         files += [file for each in ends for file in each.log.files_to_sync()]
         work = self._stalls.begin()
         sync_all = _sync_all if volume is None else partial(self._sync_volume, volume)

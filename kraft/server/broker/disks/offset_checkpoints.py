@@ -7,11 +7,15 @@ checkpoint that is too high would vouch for the wrong records, so offsets are lo
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
+from itertools import chain
 from typing import Final
 
 from kafkawire.aliases import PartitionName
+from kraft.process.events import Events
+from kraft.server.broker.disks.directory_states import DirectoryStates
+from kraft.server.broker.disks.log_names import parent_of
 from logstore.checkpoints import (
     CLEANED_OFFSETS,
     HIGH_WATERMARKS,
@@ -25,7 +29,8 @@ from logstore.checkpoints import (
 from logstore.disk.files import write_whole
 from logstore.disk.storage import Storage, StorageError, StorageFullError
 from logstore.log import Log
-from logstore.steps import LogSteps, in_thread
+from logstore.steps import LogSteps, in_thread, run
+from replication.partition import LocalReplica
 
 CHECKPOINTS: Final = (RECOVERY_POINTS, HIGH_WATERMARKS, LOG_STARTS, CLEANED_OFFSETS)
 
@@ -36,10 +41,15 @@ OffsetEntry = tuple[PartitionName, int | None]
 class OffsetCheckpoints:
     """The checkpoint files, each given by log directory `path` and `name`. All methods raise StorageError."""
 
-    def __init__(self, storage: Storage, paths: Sequence[str]) -> None:
+    def __init__(self, storage: Storage, states: DirectoryStates, unopened: Collection[str]) -> None:
         self._storage = storage
+        self._states = states
+        self._unopened = unopened
+        """The names of the logs that are not open yet. `LogDirectories` keeps the names current."""
         self._written = {
-            (path, name): read_offsets(storage, path, name) or {} for path in paths for name in CHECKPOINTS
+            (path, name): read_offsets(storage, path, name) or {}
+            for path in states.online
+            for name in CHECKPOINTS
         }
         """Contents of the files. During a replacement, the higher of the old and the new offsets."""
         self._replacing: set[tuple[str, str]] = set()
@@ -51,7 +61,6 @@ class OffsetCheckpoints:
         for (_, name), offsets in self._written.items():
             self.at_start[name].update(offsets)
         self._first_read = dict(self._written)
-        self._offline: set[str] = set()
 
     def left_for(self, path: str, key: PartitionName, *, are_current: bool) -> dict[str, int]:
         """The offsets that the previous process left for a log in `path`, by file name.
@@ -65,13 +74,54 @@ class OffsetCheckpoints:
         }
         return {name: offsets[key] for name, offsets in files.items() if key in offsets}
 
-    def drop(self, path: str) -> None:
-        """Write no more to a log directory that has gone offline."""
-        self._offline.add(path)
-
     def offsets(self, path: str, name: str) -> Mapping[PartitionName, int]:
         """The offsets in a file."""
         return self._written[path, name]
+
+    def high_watermark_steps(self, partitions: Iterable[LocalReplica]) -> LogSteps[None]:
+        """Checkpoint the high watermarks, without waiting for the disk."""
+        return self._checkpoint(HIGH_WATERMARKS, partitions, lambda each: each.high_watermark)
+
+    def write_recovery_points(self, partitions: Iterable[LocalReplica]) -> None:
+        """Do all of `recovery_point_steps` at once."""
+        run(self.recovery_point_steps(partitions))
+
+    def recovery_point_steps(self, partitions: Iterable[LocalReplica]) -> LogSteps[None]:
+        """Checkpoint the recovery points and the log start offsets."""
+        yield from self._checkpoint(RECOVERY_POINTS, partitions, lambda each: each.log.recovery_point)
+        yield from self._checkpoint(LOG_STARTS, partitions, lambda each: each.log.start_offset)
+
+    def cleaned_offset_steps(self, partitions: Iterable[LocalReplica]) -> LogSteps[None]:
+        """Checkpoint the offsets up to which logs are compacted."""
+        return self._checkpoint(
+            CLEANED_OFFSETS, partitions, lambda each: each.log.compaction.cleaned_to or None
+        )
+
+    def log_truncated(self, partition: LocalReplica) -> None:
+        """Lower the checkpoints of a truncated log.
+
+        Otherwise a restart would treat newly appended records as synced, compacted or deleted.
+        """
+        if not partition.log.size:
+            Events("log").info("log.copied_anew", topic=partition.topic, partition=partition.index)
+        self.lower(parent_of(partition.log.directory), (partition.topic, partition.index), partition.log)
+
+    def _checkpoint(
+        self, name: str, partitions: Iterable[LocalReplica], offset_of: Callable[[LocalReplica], int | None]
+    ) -> LogSteps[None]:
+        """Write the offsets of the open logs; logs that are not open yet keep theirs.
+
+        `partitions` is iterated for each directory, because replicas come and go between steps.
+        """
+        for path in self._states.paths:
+            if path in self._states.offline:
+                continue
+            written = self.offsets(path, name) if self._unopened else {}
+            unopened = (each for each in written.items() if "{}-{}".format(*each[0]) in self._unopened)
+            here = (each for each in partitions if parent_of(each.log.directory) == path)
+            opened = (((each.topic, each.index), offset_of(each)) for each in here)
+            with self._states.tolerating():
+                yield from self.replace(path, name, chain(unopened, opened))
 
     def replace(self, path: str, name: str, entries: Iterable[OffsetEntry]) -> LogSteps[None]:
         """Replace a file. A log that is opened or truncated meanwhile may defer this to the next call."""
@@ -153,7 +203,7 @@ class OffsetCheckpoints:
 
     def _write(self, path: str, name: str, offsets: dict[PartitionName, int]) -> None:
         try:
-            if path not in self._offline:
+            if path not in self._states.offline:
                 write_offsets(self._storage, path, name, offsets, durable=True)
         except StorageFullError:  # a missing file vouches for nothing
             self._storage.remove(f"{path}/{name}")

@@ -82,7 +82,7 @@ async def remove_strays(context: BrokerContext, wanted: RemoveStrays) -> Strays:
         try:
             if (deleted := directories.delete_stray(stray.directory)) is None:
                 continue
-            await in_disk_thread(partial(directories.remove_deleted, [deleted]))
+            await in_disk_thread(partial(directories.deleted.remove, [deleted]))
         except StorageError as error:
             raise KafkaError(ErrorCode.INVALID_REQUEST, f"a stray log cannot be removed: {error}") from error
         Events("log").warning("log.stray_removed", directory=stray.directory, bytes=stray.size)

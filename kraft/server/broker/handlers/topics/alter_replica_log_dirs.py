@@ -83,5 +83,5 @@ class AlterReplicaLogDirsHandler:
             return ErrorCode.KAFKA_STORAGE_ERROR
         if len(topic) > MAX_NAME_LENGTH:
             return ErrorCode.INVALID_TOPIC_EXCEPTION
-        context.log_directories.prefer(topic, index, path)
+        context.log_directories.placement.prefer(topic, index, path)
         return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if partition is None else ErrorCode.REPLICA_NOT_AVAILABLE
