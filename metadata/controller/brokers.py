@@ -21,12 +21,12 @@ from metadata.controller.decision import Decision, View
 from metadata.controller.partitions.former_isr import has_directories
 from metadata.controller.partitions.partitions import leads_anything, on_broker_unfenced, remove_brokers
 from metadata.controller.partitions.reported_logs import offline_directories
-from metadata.controller.processes import check_machine, returns_with_its_node
 from metadata.controller.sessions import Sessions
 from metadata.controller.settings.cluster_version import check_broker_level
 from metadata.controller.stalled_brokers import others_can_take_over
-from metadata.image import BrokerImage, BrokerState
+from metadata.image import BrokerImage, BrokerState, MetadataImage
 from metadata.levels import Level, require
+from metadata.machines import machines_of
 from metadata.records import (
     BrokerRegistrationChangeRecord,
     LeaderEpochFloorRecord,
@@ -41,6 +41,36 @@ _MAX_EPOCH_FLOOR: Final = 1 << 30
 """Leader epochs have 32 bits, and must have room to grow."""
 DUPLICATE_WAIT: Final = 30.0
 """Seconds in which a restarting broker keeps its id from a process that may be its clone."""
+
+
+def returns_with_its_node(image: MetadataImage, command: RegisterBroker) -> bool:
+    """Whether the broker is a further process of a node that was not removed, and so may register again."""
+    return command.process_of is not None and command.process_of not in image.unregistered_brokers
+
+
+def check_machine(image: MetadataImage, command: RegisterBroker) -> None:
+    """Raise KafkaError if the broker's id belongs to another machine, or the level allows no machines."""
+    broker_id, machine = command.broker_id, command.process_of
+    existing = image.brokers.get(broker_id)
+    if existing is not None and existing.process_of != machine:
+        owner = "another node" if existing.process_of is None else f"a process of node {existing.process_of}"
+        raise _refusal(
+            f"the id {broker_id} belongs to {owner}. Choose another node.id, or unregister broker {broker_id}"
+        )
+    if machine is None:
+        return
+    require(image, Level.QUEUES, "--processes")
+    if existing is None and broker_id in image.unregistered_brokers:
+        for topic, number, partition in image.topics.partitions():
+            if broker_id in partition.replicas and machine in machines_of(image.brokers, partition.replicas):
+                raise _refusal(
+                    f"{topic.name}-{number} would have two replicas on machine {machine}. "
+                    f"Move its replica off the unregistered broker {broker_id} first"
+                )
+
+
+def _refusal(reason: str) -> KafkaError:
+    return KafkaError(ErrorCode.INVALID_REGISTRATION, f"{reason}.")
 
 
 def check_epoch(view: View, broker_id: int, epoch: int) -> BrokerImage:

@@ -6,11 +6,13 @@ import asyncio
 import re
 import time
 from base64 import b64encode
-from collections.abc import Mapping
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable, Hashable, Mapping
 from http import HTTPStatus
 from ssl import SSLContext
 from typing import NamedTuple, TypeVar
 from urllib.parse import quote, unquote, urlsplit
+from weakref import WeakValueDictionary
 
 import aiohttp
 import msgspec
@@ -21,7 +23,6 @@ from kraft.client.errors import SettingsError
 from kraft.client.events import RETRIES
 from kraft.client.retries import HTTP_ATTEMPTS, HTTP_RETRIES, Backoff, is_passing_status, retry_after
 from kraft.sdk.schemas.errors import IncompatibleSchemaError, RegistryError
-from kraft.sdk.schemas.schema_ids import SchemaIds
 
 T = TypeVar("T")
 
@@ -30,6 +31,38 @@ _MEDIA_TYPE = "application/vnd.schemaregistry.v1+json"
 _CONTEXT = re.compile(r":\.[^:]*:")
 _NOT_FOUND = (40401, 40402, 40403)
 """The error codes for a missing subject, version and schema. A plain 404 means a wrong address."""
+
+MAX_IDS = 1000
+
+
+class _Registering(asyncio.Lock):
+    failure: RegistryError | None = None
+
+
+class SchemaIds:
+    """The ids of the newest registrations. Several threads and event loops may share the ids."""
+
+    def __init__(self) -> None:
+        self._ids: OrderedDict[Hashable, int] = OrderedDict()
+        self._locks: WeakValueDictionary[Hashable, _Registering] = WeakValueDictionary()
+
+    async def get(self, key: Hashable, register: Callable[[], Awaitable[int]]) -> int:
+        """Return the id for `key`. Concurrent callers share one call of `register`, and its failure."""
+        lock = self._locks.setdefault((asyncio.get_running_loop(), key), _Registering())
+        earlier = lock.failure
+        async with lock:
+            if (schema_id := self._ids.get(key)) is not None:
+                return schema_id
+            if lock.failure is not None and lock.failure is not earlier:
+                raise type(lock.failure)(lock.failure.message)
+            try:
+                schema_id = self._ids[key] = await register()
+            except RegistryError as error:
+                lock.failure = error
+                raise
+            if len(self._ids) > MAX_IDS:
+                self._ids.popitem(last=False)
+            return schema_id
 
 
 class SchemaReference(msgspec.Struct, frozen=True):

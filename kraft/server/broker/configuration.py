@@ -7,7 +7,6 @@ from collections.abc import Mapping
 import msgspec
 from msgspec.structs import fields, replace
 
-from kraft.server.broker.move_throttles import throttle_moves
 from kraft.server.config.values import Secret
 from kraft.server.security.tls.node_tls import NodeTls
 from logstore.config import LogConfig
@@ -20,6 +19,7 @@ from metadata.configs.keys import (
     topic_config,
     value_of,
 )
+from metadata.configs.types import LONG_MAX
 from metadata.image import ConfigsImage, MetadataImage
 from metadata.levels import Level, allows
 from replication.fetches.throttles import THROTTLED_JOIN_WAIT, ThrottleRule, throttle_rule
@@ -35,6 +35,34 @@ HAND_OVER_WAIT = 6.0
 """Seconds in which followers notice a silent link and report it, and the controller replaces their leader."""
 _MAX_STALE_TOPICS = 64
 """Deleted topics that may stay in the cache before it is pruned."""
+
+
+def throttle_moves(
+    settings: ReplicationSettings, image: MetadataImage, name: str, layers: ConfigLayers
+) -> ReplicationSettings:
+    """A topic's settings, with its moving partitions throttled.
+
+    A broker has one budget as a leader and one as a follower. So an operator's rate holds here too.
+    """
+    topic = image.topics.get(name)
+    moving = frozenset() if topic is None else image.autopilot.moving(topic.topic_id)
+    if not moving:
+        return settings
+
+    def widened(rule: ThrottleRule | None, rate_key: str) -> ThrottleRule:
+        if rule is not None:
+            return rule if rule.partitions is None else ThrottleRule(rule.rate, rule.partitions | moving)
+        rate = value_of(broker_key(rate_key), layers)
+        return ThrottleRule(
+            rate if isinstance(rate, int) and rate < LONG_MAX else image.autopilot.rate, moving
+        )
+
+    return replace(
+        settings,
+        leader_throttle=widened(settings.leader_throttle, "leader.replication.throttled.rate"),
+        follower_throttle=widened(settings.follower_throttle, "follower.replication.throttled.rate"),
+        join_wait=min(settings.replica_lag_time_max, THROTTLED_JOIN_WAIT),
+    )
 
 
 class _Resolved(msgspec.Struct, frozen=True):

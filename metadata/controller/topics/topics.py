@@ -25,6 +25,7 @@ from metadata.controller.commands.all_commands import (
     NewTopic,
     TopicConfigResult,
 )
+from metadata.controller.commands.topic_commands import MutationQuota
 from metadata.controller.decision import (
     ITEMS_PER_STEP,
     Decision,
@@ -38,7 +39,6 @@ from metadata.controller.decision import (
 from metadata.controller.partitions.replica_moves import assignment_of
 from metadata.controller.settings.configs import check_topic_configs
 from metadata.controller.topics.assignment import check_replicas, numbered
-from metadata.controller.topics.mutations import MutationCharges
 from metadata.controller.topics.origins import default_factor, origin_and_configs, placed_at_creation
 from metadata.controller.topics.placement import ReplicaIds
 from metadata.controller.topics.placer import Placer
@@ -57,7 +57,7 @@ from metadata.image import (
     TopicImage,
 )
 from metadata.partition_records import AddedPartitions, partitions_record
-from metadata.quotas.buckets import Buckets, TokenBucket, Windows
+from metadata.quotas.buckets import Buckets, TokenBucket, Windows, milliseconds
 from metadata.records import (
     ConfigRecord,
     ConfigResourceType,
@@ -86,6 +86,29 @@ INTERNAL_TOPIC_CONFIGS: Final = {
 Retention must not delete offsets, and an unclean election must not undo a transaction's outcome. The share
 coordinator prunes its own topic, whose updates compaction would destroy.
 """
+
+
+class MutationCharges:
+    """The charges of one command. `throttle_ms` is the wait that the reply asks for."""
+
+    def __init__(self, buckets: Buckets[TokenBucket], quota: MutationQuota | None, now: float) -> None:
+        self._buckets = buckets
+        self._quota = quota
+        self._now = now
+        self.throttle_ms = 0
+
+    def charge(self, partitions: int) -> None:
+        """Pay for one topic. A strict quota that is overdrawn raises THROTTLING_QUOTA_EXCEEDED instead."""
+        quota = self._quota
+        if quota is None:
+            return
+        bucket = self._buckets[quota.bucket]
+        if quota.is_strict and (wait := milliseconds(bucket.wait(quota.rate, self._now))):
+            self.throttle_ms = wait
+            raise KafkaError(ErrorCode.THROTTLING_QUOTA_EXCEEDED, "The throttling quota has been exceeded.")
+        bucket.record(partitions, quota.rate, self._now)
+        if not quota.is_strict:
+            self.throttle_ms = milliseconds(bucket.wait(quota.rate, self._now))
 
 
 class Additions:

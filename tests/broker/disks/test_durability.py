@@ -16,6 +16,7 @@ import pytest
 
 from kafkawire.records import build_batch
 from kraft.process.clock import SystemClock
+from kraft.server.broker.disks.deleted_logs import Deleted, DeletedLogs
 from kraft.server.broker.disks.durability import (
     SEGMENTS_AT_ONCE,
     Durability,
@@ -23,7 +24,6 @@ from kraft.server.broker.disks.durability import (
     SparedRecords,
 )
 from kraft.server.broker.disks.log_directories import LogDirectories
-from kraft.server.broker.disks.deleted_logs import Deleted, DeletedLogs
 from kraft.server.broker.disks.log_syncs import LOGS_PER_SYNC, LogSyncs
 from kraft.server.broker.disks.stalls import StallDetector
 from logstore.checkpoints import RECOVERY_POINTS, read_offsets

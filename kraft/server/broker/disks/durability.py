@@ -16,8 +16,8 @@ import msgspec
 from kafkawire.aliases import TopicIdPartition
 from kraft.process.clock import Clock
 from kraft.process.events import Events
+from kraft.server.broker.disks.deleted_logs import Deleted
 from kraft.server.broker.disks.log_directories import LogDirectories
-from kraft.server.broker.disks.deleted_logs import Deleted, DeletedLogs
 from kraft.server.broker.disks.log_syncs import LogSyncs
 from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.budgets import LOGS_PER_INTERVAL, LOGS_PER_STEP

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
+import ssl
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Mapping
 from typing import Any, Final, Self
@@ -21,14 +22,48 @@ from kraft.server.transport.client.channel import Channel
 from kraft.server.transport.client.connection import PeerConnection
 from kraft.server.transport.client.connector import AbortableConnector
 from kraft.server.transport.client.names import SharedLookupResolver
-from kraft.server.transport.client.tls_failures import PlainPeerError, tls_failure
 from kraft.server.transport.errors import AuthenticationError, PeerError, PeerUnavailable, ProtocolError
 from kraft.server.transport.handshake import ClientHandshake, Identity, Signer, Transcript
 from kraft.server.transport.limits import DEFAULT_LIMITS, Limits
 from kraft.server.transport.messages import CallReply
-from kraft.server.transport.security import SECRET_ONLY, TLS_ON_ALL_NODES, LinkSecurity, LinkTls
+from kraft.server.transport.security import (
+    SECRET_ONLY,
+    TLS_ON_ALL_NODES,
+    LinkSecurity,
+    LinkTls,
+    certificate_problem,
+    tls_problem,
+)
 
 _REMEMBERED_REASONS: Final = 4
+
+_NOT_TLS = ("wrong version number", "record layer failure", "packet length too long")
+"""What OpenSSL's releases make of an HTTP response."""
+
+
+class PlainPeerError(AuthenticationError):
+    """The peer answered a TLS handshake in plain HTTP."""
+
+
+def tls_failure(error: BaseException, peer: str) -> PeerError | None:
+    """The error to report for `peer`, a host and port. None if TLS has no part in the failure."""
+    cause = error.__cause__ if isinstance(error, aiohttp.ClientOSError) and error.__cause__ else error
+    if isinstance(error, aiohttp.ClientConnectorCertificateError):
+        cause = error.certificate_error
+    match cause:
+        case ssl.SSLCertVerificationError():
+            return AuthenticationError(f"the certificate of {peer} is refused: {certificate_problem(cause)}")
+        case ssl.SSLError() if tls_problem(cause) in _NOT_TLS:
+            return PlainPeerError(f"{peer} does not speak TLS. {TLS_ON_ALL_NODES}")
+        case ssl.SSLError():
+            return AuthenticationError(f"the TLS handshake with {peer} failed: {tls_problem(cause)}")
+        case aiohttp.ServerDisconnectedError() | ConnectionResetError() | BrokenPipeError():
+            # The event loops close a failed handshake without sending its alert.
+            return PeerUnavailable(
+                f"{peer} closed the connection during the handshake. If that node runs, it may refuse this "
+                "node's certificate: see peer.refused in its log."
+            )
+    return None
 
 
 class PeerOptions(msgspec.Struct, frozen=True):
