@@ -230,16 +230,9 @@ def _liveness(
         base.broker_links.peer,
         base.clock.monotonic,
     )
-    contact = ContactWatch(
-        isolation,
-        lifecycle,
-        base.replicas,
-        base.metadata,
-        base.broker_links.peer,
-        session_timeout,
-        roles_changed,
+    return _Liveness(
+        lifecycle, isolation, ContactWatch(base, isolation, lifecycle, roles_changed), full_disks
     )
-    return _Liveness(lifecycle, isolation, contact, full_disks)
 
 
 class _Coordination(msgspec.Struct, frozen=True):

@@ -16,6 +16,7 @@ from logstore.config import LogConfig
 from logstore.disk.files import read_whole
 from logstore.disk.memory import MemoryStorage
 from logstore.log import EpochEnd
+from logstore.steps import run
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
@@ -62,7 +63,7 @@ def test_the_copies_survive_a_power_cut_and_never_pass_for_the_log(storage: Memo
     assert kept_offsets(storage) == [[2, 3], [4, 5, 6, 7, 8, 9]]
     place = LogDirectories(storage, [ROOT], SystemClock())
     log, _ = place.open("orders", TOPIC_ID, 0, LogConfig())
-    place.set_strays_aside()
+    run(place.stray_steps())
     assert (log.size, len(kept_offsets(storage))) == (0, 2)
 
 

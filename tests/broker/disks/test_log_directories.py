@@ -177,7 +177,7 @@ def test_partitions_of_a_topic_with_a_long_name_are_set_aside_side_by_side(tmp_p
     place = LogDirectories(LocalStorage(), [root], SystemClock())
     for index in range(3):
         append(place.open("t" * 249, TOPIC_ID, index, LogConfig())[0], 1)
-    LogDirectories(LocalStorage(), [root], SystemClock()).set_strays_aside()
+    run(LogDirectories(LocalStorage(), [root], SystemClock()).stray_steps())
     names = [path.name for path in tmp_path.iterdir() if path.is_dir()]
     assert len(names) == 3
     assert all(name.endswith("-stray") for name in names)
@@ -197,7 +197,7 @@ def test_a_stray_log_is_set_aside_and_not_deleted() -> None:
     storage = storage_with_root()
     append(opened(directories(storage)), 3)
     after = directories(storage)
-    after.set_strays_aside()
+    run(after.stray_steps())
     assert storage.exists(f"{ROOT}/orders-0.{TOPIC_ID.hex}-stray")
     assert not storage.exists(f"{ROOT}/orders-0")
 
@@ -421,7 +421,7 @@ def test_checkpoints_forget_what_was_set_aside() -> None:
     old_topic(directories(storage))
     storage.kill()
     place = directories(storage)
-    place.set_strays_aside()
+    run(place.stray_steps())
     place.checkpoints.write_recovery_points([])
     assert read_offsets(storage, ROOT, RECOVERY_POINTS) == {}
 

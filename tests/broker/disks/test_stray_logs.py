@@ -70,7 +70,7 @@ class Process:
                     high_watermark=high_watermark,
                 )
             )
-        self.place.set_strays_aside()
+        run(self.place.stray_steps())
 
     def write(self, topic: str, count: int) -> None:
         log = self.logs[topic]
@@ -175,7 +175,7 @@ def test_a_topic_may_be_deleted_while_a_new_process_opens_its_log(storage, root)
     steps = place.open_steps("orders", ORDERS, 0, LogConfig())
     opening = next(steps)
     assert opening is not None
-    place.set_strays_aside()  # the metadata do not name the topic any more
+    run(place.stray_steps())  # the metadata do not name the topic any more
     opening()
     with pytest.raises(StopIteration) as end:
         next(steps)

@@ -66,7 +66,7 @@ class Machine:
         cluster.ask(registration(identity, ADDRESSES, directories, -1))
         cluster.epochs[1] = cluster.broker(1).epoch
         self.settle()
-        directories.set_strays_aside()
+        run(directories.stray_steps())
         self.moves.resume()
 
     def _send(self, report: LogDirsReport | None) -> None:

@@ -13,16 +13,14 @@ from math import inf
 from typing import Final
 
 from kraft.process.events import Events
+from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.cluster.isolation import Isolation
 from kraft.server.broker.cluster.lifecycle import BrokerLifecycle
-from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.part import Part
 from kraft.server.system.loop_watch import LONG_STALL
-from kraft.server.transport.client.client import Peer
 from kraft.server.transport.limits import DEFAULT_LIMITS
 from metadata.image import MetadataImage
 from metadata.machines import count_machines, machines_of
-from replication.replicas import Replicas
 
 REDIAL: Final = 1.0
 """Least seconds for which a link is down before it is reported. A link that was only reset is back sooner."""
@@ -33,20 +31,18 @@ class ContactWatch(Part):
 
     def __init__(
         self,
+        base: BrokerBase,
         isolation: Isolation,
         lifecycle: BrokerLifecycle,
-        replicas: Replicas,
-        metadata: MetadataCache,
-        peer_of: Callable[[int], Peer | None],
-        session_timeout: float,
         roles_changed: Callable[[], None],
     ) -> None:
         self._roles_changed = roles_changed
         self._isolation = isolation
         self._lifecycle = lifecycle
-        self._replicas = replicas
-        self._metadata = metadata
-        self._peer_of = peer_of
+        self._replicas = base.replicas
+        self._metadata = base.metadata
+        self._peer_of = base.broker_links.peer
+        session_timeout = base.configuration.seconds("broker.session.timeout.ms")
         # A paused broker loses its links after `dead_after`, and still has the rest of its session.
         self._report_after = max(REDIAL, session_timeout - DEFAULT_LIMITS.dead_after)
         self._down_for: dict[int, float] = {}

@@ -404,10 +404,6 @@ class LogDirectories:
         self.deleted.add(log, remains, log.config.file_delete_delay_ms)
         self.placement.remove(log.directory)
 
-    def set_strays_aside(self) -> None:
-        """Do all of `stray_steps` at once."""
-        run(self.stray_steps())
-
     def stray_steps(self) -> LogSteps[None]:
         """Set aside the logs that the metadata do not assign to this broker, one per step.
 
