@@ -51,12 +51,13 @@ class Channel(ConsumingChannel):
         return queue_declare_ok_t(queue, size, 0)
 
     def queue_bind(self, queue: str, exchange: str = "", routing_key: str = "", **_: object) -> None:
-        """Bind a queue. Other connections learn a shared queue's bindings when the queue is consumed."""
+        """Bind a queue."""
         client, kind = self._client, self._declared.exchanges.get(exchange, "direct")
         binding = Binding(exchange, kind, routing_key or "", queue)
         if exchange and self._mailbox(queue) is not None:
             client.call(client.mailboxes.bind, binding, is_bound=True)
         elif exchange:
+            client.call(client.topics.store, [binding], are_bound=True)
             self._declared.bindings.add(binding)
 
     def queue_unbind(self, queue: str, exchange: str = "", routing_key: str = "", **_: object) -> None:

@@ -97,9 +97,10 @@ class SharedClient:
             route = declared.route(envelope, exchange, key, await topics.bindings())
         else:
             route = declared.route_by_name(envelope, key, is_private=key in self.mailboxes.by_name)
+        task_id, due_ms = envelope.schedule or ("", 0)
         for queue in route.queues:
             record = EncodedRecord(await topics.of_queue(queue), value)
-            await topics.send(record, due_ms=envelope.due_ms, confirms=confirms)
+            await topics.send(record, due_ms=due_ms, task_id=task_id, confirms=confirms)
         if route.reaches_private:
             # A worker sends events from its main loop, which must not wait for the brokers.
             is_transient = envelope.properties.get("delivery_mode") == _TRANSIENT

@@ -5,12 +5,27 @@ Everything lies in the value, because Apache Kafka's dead letters lose a record'
 
 from __future__ import annotations
 
+import json
 import math
-from datetime import datetime
+import sys
+from collections.abc import Mapping
+from datetime import UTC
 from typing import Any, NamedTuple
 
 from kombu import Message
 from kombu.utils.json import dumps, loads
+
+from kraft.celery.bodies import peek
+
+_MALFORMED = (ValueError, TypeError, LookupError, ArithmeticError, AttributeError, RecursionError)
+_LONG_AGO = "2000-01-01T00:00:00+00:00"
+
+
+class Schedule(NamedTuple):
+    """A task's id, and its ETA in ms since 1970. `due_ms` is 0 without a readable ETA."""
+
+    task_id: str
+    due_ms: int
 
 
 class Envelope(NamedTuple):
@@ -23,20 +38,30 @@ class Envelope(NamedTuple):
     properties: dict[str, Any]
 
     @property
-    def is_task(self) -> bool:
-        """Whether the message is a Celery task of protocol 2."""
-        return "task" in self.headers
+    def payload(self) -> Mapping[str, Any]:
+        """The keys of the body; empty if the body is no mapping, or cannot be read safely."""
+        return peek(self.body, self.content_type, self.content_encoding, self.headers.get("compression"))
 
     @property
-    def due_ms(self) -> int:
-        """A task's ETA in ms since 1970. 0 if the task has no ETA, or an ETA that only a worker can read."""
-        if not (eta := self.headers.get("eta")) or not self.is_task:
-            return 0
-        try:
-            moment = datetime.fromisoformat(eta)
-            return math.ceil(moment.timestamp() * 1000) if moment.tzinfo else 0
-        except (TypeError, ValueError, OverflowError):
-            return 0
+    def task(self) -> Mapping[str, Any] | None:
+        """The fields of a Celery task: the headers in protocol 2, the body in protocol 1. Otherwise None."""
+        if "task" in self.headers:
+            return self.headers
+        if "reply_to" in self.properties and "correlation_id" in self.properties:
+            payload = self.payload
+            return payload if "task" in payload and "id" in payload else None
+        return None
+
+    @property
+    def schedule(self) -> Schedule | None:
+        """None if the message is no task."""
+        task = self.task
+        return None if task is None else Schedule(str(task.get("id", "")), _due_ms(task.get("eta")))
+
+    @property
+    def is_reply(self) -> bool:
+        """Whether the message names a request, and asks for no reply itself."""
+        return "correlation_id" in self.properties and not self.properties.get("reply_to")
 
     def encode(self, exchange: str, routing_key: str) -> bytes:
         """Make the record's value."""
@@ -52,14 +77,70 @@ class Envelope(NamedTuple):
         return b"%b\n%b" % (dumps(head).encode(), body or b"")
 
 
+def _due_ms(eta: object) -> int:
+    """Read an ETA as a worker does: a naive ETA is in UTC, whatever the application's time zone is."""
+    if not eta:
+        return 0
+    from celery.utils.time import maybe_iso8601
+
+    try:
+        moment = maybe_iso8601(eta)
+        if moment.tzinfo is None:
+            moment = moment.replace(tzinfo=UTC)
+        return math.ceil(float(moment.timestamp()) * 1000)
+    except _MALFORMED:
+        return 0
+
+
+def _parse(value: bytes | None) -> tuple[dict[str, Any], Envelope]:
+    line, _, body = (value or b"").partition(b"\n")
+    head = loads(line)
+    kind, encoding = head["content_type"], head["content_encoding"]
+    return head, Envelope(body, kind, encoding, dict(head["headers"]), dict(head["properties"]))
+
+
+def task_of(value: bytes | None) -> Mapping[str, Any] | None:
+    """The fields of the task in a record's value. None for any other value."""
+    try:
+        return _parse(value)[1].task
+    except _MALFORMED:
+        return None
+
+
+def schedule_of(value: bytes | None) -> Schedule | None:
+    """The schedule of the task in a record's value. None for any other value, and for a revoked task."""
+    try:
+        head, envelope = _parse(value)
+    except _MALFORMED:
+        return None
+    return None if "revoked" in head else envelope.schedule
+
+
+def as_revoked(value: bytes, task_id: str) -> bytes:
+    """Mark a task, so that a worker discards the task and reports the revocation.
+
+    A worker of version 0.5.0 ignores the mark, but discards the task as expired.
+    """
+    line, _, body = value.partition(b"\n")
+    head = json.loads(line) | {"revoked": task_id}
+    if "task" in head["headers"]:
+        head["headers"] |= {"eta": None, "expires": _LONG_AGO}
+    return b"%b\n%b" % (json.dumps(head).encode(), body)
+
+
+def revoked_here() -> Any:
+    """The set of revoked ids if this process is a worker, or else None."""
+    return getattr(sys.modules.get("celery.worker.state"), "revoked", None)
+
+
 def decode(value: bytes | None, channel: object, tag: int, *, redelivered: bool) -> Any:
     """Make the `kombu.Message` of a record's value; raises ValueError for a foreign value."""
-    line, _, body = (value or b"").partition(b"\n")
     try:
-        head = loads(line)
+        head, (body, kind, encoding, headers, properties) = _parse(value)
         info = {"exchange": head["exchange"], "routing_key": head["routing_key"], "redelivered": redelivered}
-        properties, headers = dict(head["properties"]), dict(head["headers"])
-        kind, encoding = head["content_type"], head["content_encoding"]
-    except (ValueError, TypeError, LookupError, ArithmeticError, AttributeError, RecursionError):
+    except _MALFORMED:
         raise ValueError("the record is not a message of this transport") from None
+    if "revoked" in head and (revoked := revoked_here()) is not None:
+        revoked.add(str(head["revoked"]))
+        headers.pop("expires", None)
     return Message(body, tag, kind, encoding, info, properties, headers, channel=channel)

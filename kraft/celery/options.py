@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import re
 import ssl
+from bisect import bisect
 from collections.abc import Mapping
 from functools import lru_cache
 from pathlib import Path
@@ -12,7 +13,9 @@ from typing import Any, NamedTuple, cast
 
 from kombu.utils.url import url_to_parts
 
+from kraft.celery.redis_options import positive, translated
 from kraft.client.errors import SettingsError
+from kraft.client.sharing.priorities import split_priority
 from kraft.sdk.queues.options import QueueOptions, queue_settings
 from kraft.sdk.settings import ClientSettings, parse_settings
 
@@ -40,6 +43,14 @@ _DEFAULTS = ClientSettings(
 _LONGEST_NAME = 160
 """Characters of a queue's name in a topic's name, which leaves room for the prefixes."""
 
+LARGE_RECORD = 32 * 1024 * 1024
+"""Bytes of the client's default buffer, which is also the limit of a result or a remote control's message."""
+_MOST_BYTES = 64 * 1024 * 1024
+"""The highest `max_message_bytes`. A broker accepts requests of 100 MB by default."""
+_ORDERS = ("round_robin", "priority", "sorted")
+_STEPS = (0, 3, 6, 9)
+_LEAST_URGENT = 9
+
 
 class TransportOptions(NamedTuple):
     """The checked options. Connections with equal options share a client."""
@@ -52,6 +63,21 @@ class TransportOptions(NamedTuple):
     replicas: int | None
     topic_config: Mapping[str, str | float | bool]
     confirm_publish: bool
+    publish_timeout: float | None = None
+    max_message_bytes: int | None = None
+    priority_steps: tuple[int, ...] = _STEPS
+    queue_order: str = "round_robin"
+    """The option `queue_order_strategy`."""
+    deadletter_queue: str | None = None
+    """kombu's name for the queue of messages that match no binding."""
+
+    def priority(self, given: Any) -> int:
+        """The SDK's priority for a message's priority. As on Redis, 0 is the default and the most urgent."""
+        try:
+            number = max(0, min(int(given), _LEAST_URGENT))
+        except (TypeError, ValueError, OverflowError):
+            number = 0
+        return -min(self.priority_steps[bisect(self.priority_steps, number) - 1], _LEAST_URGENT)
 
     def queue_topic(self, queue: str) -> str:
         """The topic of a shared queue."""
@@ -71,19 +97,22 @@ class TransportOptions(NamedTuple):
 def _legal(name: str) -> str:
     """A name as a part of a topic's name. A hash keeps changed names apart."""
     legal = re.sub("[^A-Za-z0-9._-]", "-", name)[:_LONGEST_NAME]
-    return name if legal == name else f"{legal}-{hashlib.sha256(name.encode()).hexdigest()[:8]}"
+    is_plain = legal == name and not split_priority(f"x.{name}")[1]
+    return name if is_plain else f"{legal}-{hashlib.sha256(name.encode()).hexdigest()[:8]}"
 
 
 def options_of(connection: Any) -> TransportOptions:
     """The options of a `kombu.Connection`; raises SettingsError or UsageError."""
-    given = {key: value for key, value in connection.transport_options.items() if key not in _OF_KOMBU}
+    given = translated(
+        {key: each for key, each in connection.transport_options.items() if key not in _OF_KOMBU}
+    )
     namespace = (connection.virtual_host or "").strip("/") or "celery"
     if not re.fullmatch("[A-Za-z0-9][A-Za-z0-9_-]{0,49}", namespace):
         raise SettingsError(f"The URL's path {namespace!r} is wrong. Use up to 50 letters, digits, - and _.")
     group = cast(QueueOptions, {key: given.pop(key) for key in _OF_GROUP if key in given})
     partitions, replicas = given.pop("partitions", None), given.pop("replicas", None)
     topic_config, confirms = dict(given.pop("topic_config", {})), bool(given.pop("confirm_publish", True))
-    file = given.pop("settings_file", None)
+    file, sending = given.pop("settings_file", None), _take_sending(given)
     named = {
         "bootstrap_servers": _servers(connection),
         "sasl_username": connection.userid,
@@ -97,7 +126,35 @@ def options_of(connection: Any) -> TransportOptions:
         if "SSL" not in settings.setdefault("security_protocol", "SASL_SSL" if has_login else "SSL"):
             raise SettingsError("broker_use_ssl contradicts security_protocol. Remove either.")
     queue_settings(settings, "", namespace, group)  # checks the values
-    return TransportOptions(settings, namespace, group, partitions, replicas, topic_config, confirms)
+    if most := sending["max_message_bytes"]:
+        settings.setdefault("buffer_memory", max(LARGE_RECORD, 2 * most))
+        if min(settings["buffer_memory"], settings.get("max_request_size", most)) < most:
+            raise SettingsError("max_message_bytes exceeds max_request_size or buffer_memory. Remove those.")
+    return TransportOptions(
+        settings, namespace, group, partitions, replicas, topic_config, confirms, **sending
+    )
+
+
+def _take_sending(given: dict[str, Any]) -> dict[str, Any]:
+    """Remove and check the options for sizes, timeouts, priorities and routing."""
+    most, timeout = given.pop("max_message_bytes", None), given.pop("publish_timeout", None)
+    if most is not None and (type(most) is not int or not 1024 <= most <= _MOST_BYTES):
+        raise SettingsError(f"max_message_bytes={most!r} is wrong. Pass an int from 1024 to {_MOST_BYTES}.")
+    steps = given.pop("priority_steps", _STEPS)
+    are_numbers = isinstance(steps, list | tuple | range) and all(type(each) is int for each in steps)
+    if not are_numbers or not steps or min(steps) < 0 or list(steps) != sorted(steps):
+        raise SettingsError(f"priority_steps={steps!r} is wrong. Pass rising ints, such as [0, 3, 6, 9].")
+    if (order := given.pop("queue_order_strategy", _ORDERS[0])) not in _ORDERS:
+        raise SettingsError(f"queue_order_strategy={order!r} is wrong. Pass one of {', '.join(_ORDERS)}.")
+    if not isinstance(unrouted := given.pop("deadletter_queue", None), str | None):
+        raise SettingsError(f"deadletter_queue={unrouted!r} is wrong. Pass the name of a queue.")
+    return {
+        "max_message_bytes": most,
+        "publish_timeout": None if timeout is None else positive("publish_timeout", timeout),
+        "priority_steps": tuple(steps),
+        "queue_order": order,
+        "deadletter_queue": unrouted,
+    }
 
 
 def _servers(connection: Any) -> str:

@@ -52,7 +52,7 @@ class Declarations:
 
     def route_by_name(self, envelope: Envelope, queue: str, *, is_private: bool) -> Route:
         """Route a message of the default exchange. A reply's queue is private to another process."""
-        is_reply = not envelope.is_task and "correlation_id" in envelope.properties
+        is_reply = envelope.task is None and "correlation_id" in envelope.properties
         if is_private or (is_reply and queue not in self.queues):
             return Route([], reaches_private=True)
         if not queue:
@@ -65,7 +65,7 @@ class Declarations:
         queues = sorted({each.queue for each in bindings if each.matches(key)})
         # Celery does not declare the exchange of a broadcast task.
         kind = self.exchanges.get(exchange) or (bindings[0].kind if bindings else "fanout")
-        reaches_private = kind == "fanout" or not envelope.is_task
+        reaches_private = kind == "fanout" or envelope.task is None
         if not queues and not reaches_private:
             raise UsageError(
                 f"No queue is bound to exchange {exchange!r} with the key {key!r}, so the task was not sent. "

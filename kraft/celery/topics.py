@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import uuid
+import secrets
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import TYPE_CHECKING
@@ -65,14 +65,16 @@ class Topics:
         """Create an exchange's topic if it is missing, and return its name."""
         return await self._ensure(self._options.exchange_topic(exchange), 1, _OF_EXCHANGE)
 
-    async def send(self, record: EncodedRecord, *, due_ms: int = 0, confirms: bool = True) -> None:
+    async def send(
+        self, record: EncodedRecord, *, due_ms: int = 0, task_id: str = "", confirms: bool = True
+    ) -> None:
         """Write a record. A record that is not due yet waits in its delay topic, for the workers' relay."""
         runtime = self._runtime
         if due_ms and due_ms > runtime.clock_ms():
             from kraft.sdk.flows.delays import ensure_delay_topic
 
             await ensure_delay_topic(runtime, record.topic)
-            record = wrapped(record, uuid.uuid4().bytes, due_ms)
+            record = wrapped(record, delayed_key(task_id), due_ms)
         if confirms:
             await runtime.sender.send(record)
         else:
@@ -98,6 +100,11 @@ class Topics:
             if (each in stored) != are_bound:
                 value = b"bound" if are_bound else None
                 await self.send(EncodedRecord(topic, value, msgspec.json.encode(each)))
+
+
+def delayed_key(task_id: str) -> bytes:
+    """The key of a delayed task. The random end keeps a retry, or a second task with that id, apart."""
+    return f"{task_id}/{secrets.token_hex(8)}".encode(errors="replace")
 
 
 def _bindings_in(keys: Iterable[bytes]) -> list[Binding]:

@@ -16,7 +16,7 @@ import kraft
 import kraft.sync
 from kafkawire.apis import ApiKey
 from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
-from kraft.celery.envelopes import Envelope
+from kraft.celery.envelopes import Envelope, schedule_of
 from kraft.celery.options import options_of
 from kraft.celery.routing import Binding, Declarations
 from kraft.client.cluster import describe_topics
@@ -79,10 +79,17 @@ def test_a_task_without_a_queue_is_refused() -> None:
 
 @pytest.mark.parametrize(
     ("eta", "due_ms"),
-    [("1970-01-01T01:00:01.0001+01:00", 1001), ("2030-01-01T00:00:00", 0), ("soon", 0), (5, 0), (None, 0)],
+    [
+        ("1970-01-01T01:00:01.0001+01:00", 1001),
+        ("1970-01-01T00:00:02", 2000),
+        ("19700101T000003Z", 3000),
+        (datetime(1970, 1, 1, 0, 0, 4, tzinfo=UTC), 4000),
+        *(("soon", 0), (5, 0), (None, 0)),
+    ],
 )
-def test_only_a_clear_eta_is_a_delay(eta: object, due_ms: int) -> None:
-    assert TASK._replace(headers={"task": "add", "eta": eta}).due_ms == due_ms
+def test_an_eta_is_read_as_a_worker_reads_it(eta: object, due_ms: int) -> None:
+    task = TASK._replace(headers={"task": "add", "id": "1", "eta": eta})
+    assert task.schedule == schedule_of(task.encode("", "celery")) == ("1", due_ms)
 
 
 def test_an_absent_cluster_is_an_operational_error() -> None:
