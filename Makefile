@@ -26,7 +26,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: tools prepare demo lint lint-console bench pictures interop bytecode lock clean \
 	test test-without-lint test-full test-long test-simulations test-long-runs test-properties test-tools \
-	test-lowest test-pythons test-bytecode \
+	test-lowest test-pythons test-bytecode test-celery \
 	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest
 
 $(RUNTIME): pyproject.toml kraft/version.py $(LOCK)
@@ -170,6 +170,14 @@ test-pythons:
 
 test-bytecode: $(WITH)pytest
 	$(PYTEST) tests/sdk/reading/test_unwinding.py
+
+# Celery's and kombu's own integration tests, with this broker. Needs redis-server. ARGS="--suite kombu" runs one.
+SOURCE_PACKAGES := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kraft-node/source-packages
+
+test-celery: $(WITH)test-celery bytecode
+	$(BIN)/python -m pip download --quiet --disable-pip-version-check --constraint $(LOCK) --no-deps \
+		--no-binary celery,kombu --no-build-isolation --dest $(SOURCE_PACKAGES) celery kombu
+	$(BIN)/python -m interop.celery $(SOURCE_PACKAGES) $(ARGS)
 
 bench: tools bytecode
 	$(BIN)/python -m benchmarks $(ARGS)

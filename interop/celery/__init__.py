@@ -1,0 +1,1 @@
+"""Runs Celery's and kombu's own integration tests with this broker: `make test-celery`."""

@@ -1,0 +1,14 @@
+"""A pytest plugin for the suites' process: appends each outcome to the file that TEST_OUTCOMES names."""
+
+from __future__ import annotations
+
+import json
+import os
+
+import pytest
+
+
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    """Note a set-up, call, subtest or teardown."""
+    with open(os.environ["TEST_OUTCOMES"], "a", encoding="utf-8") as file:
+        print(json.dumps([report.nodeid, report.failed]), file=file)
