@@ -7,11 +7,12 @@ A fetch may acquire as many records as it asks for, so a waiting fetch ties up c
 3. Each of several brokers gets a waiting fetch for one record, while the capacity is ample.
 4. Otherwise a kraft-node broker gets a watch: a fetch that acquires nothing, and ends when a record is
    available. Apache Kafka has no watch, so its brokers take turns.
+5. A session that is held back for an earlier rank gets at most a watch.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from typing import NamedTuple
 
 SHORT_WAIT = 0.1
@@ -20,18 +21,19 @@ _INTERRUPTIBLE_WAIT = 2.0
 
 
 class Source(NamedTuple):
-    """A connected broker that leads assigned partitions.
+    """A session with a connected broker that leads assigned partitions.
 
     `is_promising` says that a fetch without a wait is worthwhile: the last fetch was filled, or
     acknowledgements need a request anyway. `is_interruptible` is true for kraft-node.
     """
 
-    broker: int
+    session: Hashable
     is_ready: bool
     is_promising: bool
     is_interruptible: bool
     holds_locks: bool
     asked_at: float
+    is_held_back: bool = False
 
 
 class Ask(NamedTuple):
@@ -41,14 +43,19 @@ class Ask(NamedTuple):
     wait: float
 
 
-def allot(sources: Sequence[Source], free: int, now: float, max_wait: float) -> dict[int, Ask]:
-    """The fetches to send now, by broker. The broker that was asked longest ago comes first."""
-    asks: dict[int, Ask] = {}
+def allot(sources: Sequence[Source], free: int, now: float, max_wait: float) -> dict[Hashable, Ask]:
+    """The fetches to send now, by session. The session that was asked longest ago comes first."""
+    asks: dict[Hashable, Ask] = {}
     ready = sorted((each for each in sources if each.is_ready), key=lambda each: each.asked_at)
-    promising = sum(each.is_promising for each in ready)
-    is_busy, is_alone = any(each.is_promising for each in sources), len(sources) == 1
+    promising = sum(each.is_promising and not each.is_held_back for each in ready)
+    is_busy = any(each.is_promising and not each.is_held_back for each in sources)
+    is_alone = len(sources) == 1
     is_scarce = not is_alone and free < 2 * len(sources)
     for each in ready:
+        if each.is_held_back:
+            if each.is_interruptible and not each.is_promising:
+                asks[each.session] = Ask(0, max(max_wait, _INTERRUPTIBLE_WAIT))
+            continue
         if each.is_promising:
             ask = Ask(-(-free // promising), 0.0)
             promising -= 1
@@ -56,12 +63,12 @@ def allot(sources: Sequence[Source], free: int, now: float, max_wait: float) -> 
             ask = Ask(free if is_alone else 1, max(max_wait, _INTERRUPTIBLE_WAIT))
             if not is_alone and (is_scarce or is_busy):
                 ask = ask._replace(records=0)
-                asks[each.broker] = ask
+                asks[each.session] = ask
         elif is_busy:
             ask = Ask(int(now >= each.asked_at + SHORT_WAIT), 0.0)
         else:
             ask = Ask(free if is_alone else 1, SHORT_WAIT if each.holds_locks or is_scarce else max_wait)
         if 0 < ask.records <= free:
-            asks[each.broker] = ask
+            asks[each.session] = ask
             free -= ask.records
     return asks

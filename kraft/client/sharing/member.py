@@ -15,17 +15,22 @@ outcomes of one pass therefore share a request. The member has no thread, and no
 from __future__ import annotations
 
 import asyncio
+import base64
 import contextvars
+import hashlib
+import logging
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.cluster import ClusterClient
 from kraft.client.consuming.offset_lookup import TopicPartition
+from kraft.client.events import GROUPS
 from kraft.client.sharing.capacity import allot
 from kraft.client.sharing.deliveries import Delivery, Outcome, PartitionId
 from kraft.client.sharing.membership import ShareMembership
+from kraft.client.sharing.precedence import MOST_RANKS, Lane, Precedence, limited
 from kraft.client.sharing.routes import Routes
 from kraft.client.sharing.session import ShareOptions, ShareSession
 
@@ -33,6 +38,8 @@ __all__ = ["ShareMember", "ShareOptions"]
 
 _MOST_RECORDS = 100_000
 """Records that the fetches of one member ask for at once."""
+_LOOK_PAUSE = 0.05
+"""Seconds between the fetches of `fetch_once` while a leader may be loading."""
 
 
 class ShareMember:
@@ -59,9 +66,12 @@ class ShareMember:
         self._membership = ShareMembership(cluster, options.group_id, self.reroute)
         self.member_id = self._membership.member_id
         self._routes = Routes(cluster, options.group_id, self.reroute)
-        self._purpose = cluster.new_purpose("share")
-        self._sessions: dict[int, ShareSession] = {}
-        self._unsettled: dict[Delivery, None] = {}
+        self._ranks: dict[str, int] = {}
+        self._sessions: dict[Lane, ShareSession] = {}
+        self._precedence = Precedence(self._sessions)
+        self._retired: list[Lane] = []
+        """The sessions of ranks that no topic has any more."""
+        self._unsettled: dict[Delivery, ShareSession] = {}
         self._limit = 0
         self._loop = asyncio.get_running_loop()
         self._context = contextvars.copy_context()
@@ -73,10 +83,23 @@ class ShareMember:
         self._stepped = asyncio.Event()
         self._needs_routes = self._is_closing = self._is_closed = False
 
-    def subscribe(self, topics: Iterable[str]) -> None:
-        """Replace the topics. The deliveries of a former topic can still be settled."""
-        self._membership.subscribe(tuple(sorted(set(topics))))
+    def subscribe(self, topics: Iterable[str], ranks: Mapping[str, int] | None = None) -> None:
+        """Replace the topics. The deliveries of a former topic can still be settled.
+
+        Free capacity goes to the lowest of the `ranks` that has records, and to equal ranks in turn. The
+        default rank is 0. The order covers all partitions only with the option `ignores_assignment`.
+        """
+        given = {topic: (ranks or {}).get(topic, 0) for topic in sorted(topics)}
+        self._ranks = limited(given)
+        if self._ranks != given:
+            text = "share group %s keeps the order of %d ranks, and serves the later topics in turn"
+            self.cluster.events.log(GROUPS, logging.WARNING, text, self.options.group_id, MOST_RANKS)
+        self._membership.subscribe(tuple(given))
         self.reroute()
+
+    def rank_of(self, topic: str) -> int:
+        """The rank of a subscribed topic; 0 for any other topic."""
+        return self._ranks.get(topic, 0)
 
     async def share_version(self) -> int:
         """The cluster's level of `share.version`, as a part of `start`. Level 2 has dead letters."""
@@ -132,8 +155,7 @@ class ShareMember:
         """End a delivery, also a lost delivery. Does not wait, and ignores a second outcome."""
         if delivery.outcome is None:
             delivery.outcome = outcome
-            del self._unsettled[delivery]
-            self._sessions[delivery.broker].locks.settle(delivery, outcome)
+            self._unsettled.pop(delivery).locks.settle(delivery, outcome)
             self.wake()
 
     async def flush(self) -> None:
@@ -141,6 +163,30 @@ class ShareMember:
         awaited = [each for session in self._sessions.values() for each in session.locks.settled]
         while awaited := [each for each in awaited if not each.is_confirmed and not each.is_lost]:
             await self._next_step()
+
+    async def fetch_once(self) -> None:
+        """Wait until the limit is reached, or all brokers have found no more records since this call.
+
+        Waits for the brokers without a limit. A failure or `close` ends the wait.
+        """
+
+        def has_room() -> bool:
+            is_over = self._is_closing or self.error is not None or not self._ranks
+            return not is_over and len(self._unsettled) < self._limit
+
+        while has_room():
+            self.wake()
+            await self._next_step()
+            is_last = bool(self.assignment) and not self._precedence.is_loading(self._loop.time())
+            for each in self._sessions.values():
+                each.expect_records()
+            self.wake()
+            while has_room() and not self.is_drained:
+                await self._next_step()
+            if is_last:
+                return
+            if has_room():
+                await asyncio.sleep(_LOOK_PAUSE)
 
     async def _next_step(self) -> None:
         self._stepped.clear()
@@ -168,9 +214,9 @@ class ShareMember:
                     handle.cancel()
             for session in self._sessions.values():
                 session.drop("the member has closed before the broker responded")
+                self.cluster.close_purpose(session.purpose)
             self._stepped.set()
             self._membership.disconnect()
-            self.cluster.close_purpose(self._purpose)
             connecting = [each.connecting for each in self._sessions.values()]
             await _cancel([self._heartbeats, self._routes.refreshing, *connecting])
 
@@ -181,9 +227,10 @@ class ShareMember:
         if self._soon is None and not self._is_closed:
             self._soon = self._loop.call_soon(self._step, context=self._context)
 
-    def delivered(self, deliveries: list[Delivery]) -> None:
+    def delivered(self, session: ShareSession, deliveries: list[Delivery]) -> None:
         """Pass on a session's new deliveries."""
-        self._unsettled.update(dict.fromkeys(deliveries))
+        self._unsettled.update(dict.fromkeys(deliveries, session))
+        self._precedence.delivered(session)
         if self._is_closing:
             for each in deliveries:
                 self.settle(each, Outcome.RELEASE)
@@ -197,8 +244,10 @@ class ShareMember:
 
     def fetched(self, place: PartitionId, code: ErrorCode) -> None:
         """Record the result of a partition's fetch."""
+        now = self._loop.time()
+        self._precedence.answered(place, now)
         try:
-            self._routes.fetched(place, code, self._loop.time())
+            self._routes.fetched(place, code, now)
         except KafkaError as error:
             self._fail(error)
 
@@ -231,8 +280,11 @@ class ShareMember:
         if self._needs_routes or now >= self._routes.next_retry:
             self._route(now)
         self._send(now)
+        if self._retired:
+            self._retire(now)
         self._stepped.set()
-        moment = min([self._routes.next_retry, *(each.next_event(now) for each in self._sessions.values())])
+        moments = [each.next_event(now) for each in self._sessions.values()]
+        moment = min(self._routes.next_retry, self._precedence.next_event, *moments)
         if moment < self._timer_at:
             if self._timer is not None:
                 self._timer.cancel()
@@ -250,19 +302,47 @@ class ShareMember:
         led = self._routes.by_leader(membership.topics, places, now)
         if self._is_closing or self.error is not None:
             led = {}
-        for broker in led:
-            if broker not in self._sessions:
-                self._sessions[broker] = ShareSession(self, broker, self._purpose)
-        for broker, session in self._sessions.items():
-            wanted = led.get(broker, {}).items()
+        lanes: dict[Lane, dict[PartitionId, TopicPartition]] = {}
+        for broker, named in led.items():
+            for place, name in named.items():
+                lanes.setdefault(Lane(self._ranks[name.topic], broker), {})[place] = name
+        for lane in lanes:
+            if lane not in self._sessions:
+                purpose = self.cluster.new_purpose("share")
+                self._sessions[lane] = ShareSession(self, lane.broker, purpose, self._fetcher_id(lane.rank))
+        for lane, session in self._sessions.items():
+            wanted, broker = lanes.get(lane, {}).items(), lane.broker
             session.wanted = {place: name for place, name in wanted if self.may_fetch(name.topic, place)}
             moved = [each for each in session.locks.partitions if self._routes.has_moved(each, broker)]
             self.lost(session.locks.lose(moved), "the partition has a new leader")
+        self._precedence.routed(set(places), now)
+        ranks = {0, *self._ranks.values()}
+        self._retired = [lane for lane in self._sessions if lane.rank not in ranks]
+
+    def _fetcher_id(self, rank: int) -> str:
+        """The member id of a rank's sessions. A broker has one share session for each member id."""
+        if not rank:
+            return self.member_id
+        digest = hashlib.sha256(f"{self.member_id} {rank}".encode()).digest()
+        return base64.urlsafe_b64encode(digest[:16]).decode().rstrip("=")
+
+    def _retire(self, now: float) -> None:
+        """Close and forget each retired session that holds no locks."""
+        for lane in self._retired.copy():
+            session = self._sessions[lane]
+            if session.is_quiet and not session.locks.partitions and session.connecting is None:
+                if session.is_open:
+                    session.end(now)
+                else:
+                    self.cluster.close_purpose(self._sessions.pop(lane).purpose)
+                    self._retired.remove(lane)
 
     def _send(self, now: float) -> None:
         sessions = self._sessions.values()
-        sources = [source for each in sessions if (source := each.source(now)) is not None]
         room = min(self._limit - len(self._unsettled), _MOST_RECORDS)
+        if room <= 0:
+            self._precedence.look_again()
+        sources = self._precedence.sources(now)
         free = max(0, room - sum(each.promised for each in sessions))
         asks = allot(sources, free, now, self.options.max_wait)
         # Waiting fetches may tie up all room only if no other broker could use that room.
@@ -270,7 +350,7 @@ class ShareMember:
         recall = spare < 0 or (spare == 0 and len(sources) > 1)
         for each in sessions:
             try:
-                each.proceed(asks.get(each.broker), now, recall=recall)
+                each.proceed(asks.get(each), now, recall=recall)
                 if self._is_closing and each.is_open and each.is_quiet:
                     each.end(now)
             except KafkaError as error:

@@ -71,10 +71,9 @@ class SessionOwner(Protocol):
 
     cluster: ClusterClient
     options: ShareOptions
-    member_id: str
 
     def wake(self, _: object = None, /) -> None: ...
-    def delivered(self, deliveries: list[Delivery], /) -> None: ...
+    def delivered(self, session: ShareSession, deliveries: list[Delivery], /) -> None: ...
     def lost(self, deliveries: list[Delivery], reason: str, /) -> None: ...
     def fetched(self, place: PartitionId, code: ErrorCode, /) -> None: ...
     def revalidate_leaders(self) -> None: ...
@@ -91,20 +90,20 @@ class _Sent(NamedTuple):
 class ShareSession:
     """The owner calls `collect`, then `proceed`, after each event and at `next_event`. Neither call waits."""
 
-    def __init__(self, owner: SessionOwner, broker: int, purpose: str) -> None:
+    def __init__(self, owner: SessionOwner, broker: int, purpose: str, member_id: str) -> None:
         self.broker = broker
+        self.purpose = purpose
         self.locks = Locks()
         self.wanted: Mapping[PartitionId, TopicPartition] = {}
         self.connecting: asyncio.Task[Connection] | None = None
         self._owner = owner
-        self._purpose = purpose
-        self._requests = SessionRequests(owner.options.group_id, owner.member_id, owner.options.max_bytes)
+        self._requests = SessionRequests(owner.options.group_id, member_id, owner.options.max_bytes)
         self._names: Mapping[PartitionId, TopicPartition] = {}
         """The partitions of the latest fetch."""
         self._connection: Connection | None = None
         self._sent: deque[_Sent] = deque()
         self._backoff = Backoff(owner.cluster.options.retry)
-        self._may_have_records = True
+        self._may_have_records, self._must_look = True, False
         self._false_alarms = 0
         self._asked_at = self._resumes_at = self._waits_from = -math.inf
         self._check_at = math.inf
@@ -127,7 +126,7 @@ class ShareSession:
     @property
     def is_drained(self) -> bool:
         """Whether the latest fetch has found fewer records than it asked for."""
-        return not self.wanted or not self._may_have_records
+        return not self.wanted or not (self._may_have_records or self._must_look)
 
     @property
     def is_open(self) -> bool:
@@ -144,18 +143,23 @@ class ShareSession:
         if self._connection is None or not self.wanted:
             return None
         unsent = self.locks.unsent
-        is_promising = self._may_have_records or bool(unsent)
+        is_promising = self._may_have_records or self._must_look or bool(unsent)
         is_ready = (
             not self._sent
             and now >= (self._resumes_at if is_promising else max(self._resumes_at, self._waits_from))
             and not (unsent and (self.locks.has_renewals or any(each not in self.wanted for each in unsent)))
         )
         holds_locks = bool(self.locks.partitions)
-        return Source(self.broker, is_ready, is_promising, self._is_own, holds_locks, self._asked_at)
+        return Source(self, is_ready, is_promising, self.is_own, holds_locks, self._asked_at)
 
     @property
-    def _is_own(self) -> bool:
+    def is_own(self) -> bool:
+        """Whether the session is connected to a kraft-node broker."""
         return self._connection is not None and OWN_FEATURE in self._connection.features
+
+    def expect_records(self) -> None:
+        """Look for records in a further fetch, which does not wait."""
+        self._must_look = True
 
     # -- responses --------------------------------------------------------------------------------
 
@@ -274,7 +278,7 @@ class ShareSession:
                         GROUPS, logging.ERROR, text, *name, first, acquired.problem
                     )
         if deliveries:
-            self._owner.delivered(deliveries)
+            self._owner.delivered(self, deliveries)
         return None if has_others else len(deliveries)
 
     def _note_supply(self, sent: _Sent, ask: Ask, count: int | None, now: float) -> None:
@@ -301,11 +305,12 @@ class ShareSession:
                 return
             if self._connection is None:
                 if self.wanted and self.connecting is None:
-                    connect = self._owner.cluster.connection(self.broker, self._purpose)
+                    connect = self._owner.cluster.connection(self.broker, self.purpose)
                     self.connecting = asyncio.create_task(connect)
                     self.connecting.add_done_callback(self._owner.wake)
             elif ask is not None:
                 taken, self._names, self._asked_at = self.locks.take(), self.wanted, now
+                self._may_have_records, self._must_look = self._may_have_records or self._must_look, False
                 self._send(ApiKey.SHARE_FETCH, self._requests.fetch(self.wanted, ask, taken), now, taken, ask)
             elif self._must_interrupt(recall=recall) if self._sent else self.locks.unsent:
                 taken = self.locks.take()
@@ -314,9 +319,10 @@ class ShareSession:
             self._start_over(failure, now)
 
     def _must_interrupt(self, *, recall: bool) -> bool:
-        if len(self._sent) > 1 or not self.is_waiting or not self._is_own:
+        if len(self._sent) > 1 or not self.is_waiting or not self.is_own:
             return False
-        return bool(self.locks.unsent) or (recall and self.promised > 0) or self._names != self.wanted
+        is_recalled = self._must_look or (recall and self.promised > 0)
+        return bool(self.locks.unsent) or is_recalled or self._names != self.wanted
 
     def end(self, now: float) -> None:
         """Close the share session. The session must be quiet, and want no partitions."""
