@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from kraft.sdk.flows.durations import Duration
     from kraft.sdk.flows.transactions import Transaction
     from kraft.sdk.health import Health
+    from kraft.sdk.queues.options import QueueOptions
+    from kraft.sdk.queues.queue import Queue
     from kraft.sdk.reading.options import ReadOptions
     from kraft.sdk.reading.reader import Reader
     from kraft.sdk.serializers import ValueType
@@ -132,6 +134,29 @@ class AsyncClient:
         from kraft.sdk.reading.selection import reader_of
 
         return reader_of(self.runtime, topics, lambda name: self.topic(name, value=value, key=key), options)
+
+    @overload
+    def queue(
+        self, topics: Iterable[Topic[K, V]], name: str, **options: Unpack[QueueOptions]
+    ) -> Queue[K, V]: ...
+    @overload
+    def queue(
+        self, topics: Iterable[str], name: str, **options: Unpack[QueueOptions]
+    ) -> Queue[PlainKey, bytes]: ...
+    def queue(self, topics: Any, name: str, **options: Unpack[QueueOptions]) -> Queue[Any, Any]:
+        """Like `Topic.queue`, for a list of topics or names: `k.queue([paid, free], "resize")`.
+
+        The topics are served in turn. With `order="strict"`, an earlier topic always comes first.
+        """
+        from kraft.sdk.queues.queue import Queue
+
+        listed = topics if isinstance(topics, Iterable) and not isinstance(topics, str) else [topics]
+        typed = [each if isinstance(each, AsyncTopic) else self.topic(each) for each in listed]
+        if foreign := [each for each in typed if each.runtime is not self.runtime]:
+            raise UsageError(
+                f"{foreign[0]!r} is not a topic of this client. Pass the result of k.topic(name)."
+            )
+        return Queue(typed, name, options)
 
     def transaction(self) -> AbstractAsyncContextManager[Transaction]:
         """Send records atomically: `async with k.transaction() as tx`, then `await tx.send(topic, value)`.

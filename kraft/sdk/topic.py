@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from kraft.sdk.flows.durations import Duration
     from kraft.sdk.flows.processing import Processor
     from kraft.sdk.queues.options import QueueOptions
+    from kraft.sdk.queues.priority_sending import PrioritySending
     from kraft.sdk.queues.queue import Queue
     from kraft.sdk.reading.options import ProcessOptions, ReadOptions
     from kraft.sdk.reading.reader import Reader
@@ -51,6 +52,7 @@ class AsyncTopic(TypedTopic[K, V]):
         partition: int | None = None,
         timestamp: datetime | int | None = None,
         after: Duration | datetime | None = None,
+        priority: int = 0,
         timeout: Duration | None = None,
     ) -> RecordMetadata:
         """Send a record, and return when all in-sync replicas have stored the record.
@@ -62,6 +64,9 @@ class AsyncTopic(TypedTopic[K, V]):
         With `after`, a timedelta, seconds or a datetime, the record waits in the topic's delay topic. The
         result is then the record's position in the delay topic.
 
+        A `priority` from -9 to 9 is for queues, which take a higher priority first. The record then goes to
+        that priority's topic, which readers of this topic do not read.
+
         `timeout` bounds the whole call. When the time is over, the call raises UnreachableError if the topic
         was not found yet. Otherwise the call raises OutcomeUnknownError, and a queued record stays queued.
         """
@@ -70,9 +75,17 @@ class AsyncTopic(TypedTopic[K, V]):
 
             async with time_limit(self, timeout):
                 return await self.send(
-                    value, key=key, headers=headers, partition=partition, timestamp=timestamp, after=after
+                    value,
+                    key=key,
+                    headers=headers,
+                    partition=partition,
+                    timestamp=timestamp,
+                    after=after,
+                    priority=priority,
                 )
         record = await self.encode(value, key=key, headers=headers, partition=partition, timestamp=timestamp)
+        if priority != 0:
+            return await self._priorities().send(record, priority, after)
         if after is not None:
             return await self._delays().send(record, after)
         return await self.runtime.sender.send(record)
@@ -86,6 +99,7 @@ class AsyncTopic(TypedTopic[K, V]):
         partition: int | None = None,
         timestamp: datetime | int | None = None,
         after: Duration | datetime | None = None,
+        priority: int = 0,
         on_failure: Callable[[KafkaError], object] | None = None,
     ) -> None:
         """Queue a record without waiting for its acknowledgement. Waits only while the buffer is full.
@@ -103,13 +117,23 @@ class AsyncTopic(TypedTopic[K, V]):
         pairs = None if headers is None else encode_headers(headers)
         partition = None if partition is None else checked_partition(partition)
         timestamp = None if timestamp is None else epoch_ms(timestamp)
-        is_plain = after is None and on_failure is None
+        is_plain = after is None and on_failure is None and priority == 0
         if is_plain and runtime.sender.append(self.name, data, key_data, pairs, partition, timestamp):
             return
         record = EncodedRecord(self.name, data, key_data, pairs, partition, timestamp)
-        await runtime.sender.send_soon(
-            record if after is None else await self._delays().divert(record, after), on_failure
-        )
+        await runtime.sender.send_soon(await self._diverted(record, priority, after), on_failure)
+
+    async def _diverted(
+        self, record: EncodedRecord, priority: int, after: Duration | datetime | None
+    ) -> EncodedRecord:
+        if priority != 0:
+            record = await self._priorities().divert(record, priority)
+        return record if after is None else await self._delays().divert(record, after)
+
+    def _priorities(self) -> PrioritySending:
+        from kraft.sdk.queues.priority_sending import PrioritySending
+
+        return self.runtime.part(PrioritySending)
 
     def _delays(self) -> DelayedSending:
         from kraft.sdk.flows.delays import DelayedSending
@@ -117,8 +141,10 @@ class AsyncTopic(TypedTopic[K, V]):
         return self.runtime.part(DelayedSending)
 
     async def _queue_chunk(
-        self, chunk: EncodedChunk, pending: Pending, after: Duration | datetime | None
+        self, chunk: EncodedChunk, pending: Pending, after: Duration | datetime | None, priority: int
     ) -> None:
+        if priority != 0:
+            chunk = await self._priorities().divert(chunk, priority)
         if after is None:
             await self.runtime.sender.queue_chunk(chunk, pending)
         else:
@@ -132,6 +158,7 @@ class AsyncTopic(TypedTopic[K, V]):
         headers: HeadersLike | None = None,
         partition: int | None = None,
         after: Duration | datetime | None = None,
+        priority: int = 0,
     ) -> int:
         """Send all values, and return their number when all are acknowledged. This is the fastest way.
 
@@ -146,7 +173,7 @@ class AsyncTopic(TypedTopic[K, V]):
             async with aclosing(in_runs(values)) as runs:
                 async for run in runs:
                     for chunk in self.encode_chunks(run, key, headers, partition):
-                        await self._queue_chunk(chunk, pending, after)
+                        await self._queue_chunk(chunk, pending, after, priority)
                         count += len(chunk.values)
         except Exception as error:
             await sender.acknowledged(pending)
@@ -247,9 +274,7 @@ class AsyncTopic(TypedTopic[K, V]):
 
         The SDK's senders and readers of the topic do this by themselves while they are open.
         """
-        from kraft.sdk.flows.delays import deliver_delayed
-
-        await deliver_delayed(self.runtime, self.name)
+        await self._priorities().deliver_delayed(self.name)
 
     async def cancel_delayed(self, position: RecordMetadata) -> bool:
         """Withdraw the record for which `send(after=...)` has returned `position`.
@@ -322,7 +347,10 @@ class AsyncTopic(TypedTopic[K, V]):
             )
 
     async def delete(self) -> None:
-        """Delete the topic with all its records, including delayed records; raises UnknownTopicError."""
+        """Delete the topic with all its records, also delayed records and those with a priority.
+
+        Raises UnknownTopicError.
+        """
         from kraft.sdk.flows.delays import delete_delayed
 
         self.runtime.check()
@@ -330,6 +358,7 @@ class AsyncTopic(TypedTopic[K, V]):
             await self.runtime.admin.delete_topic(self.name)
             self.runtime.cluster.topics.pop(self.name, None)
             await delete_delayed(self.runtime, self.name)
+            await self._priorities().delete(self.name)
 
     async def partitions(self) -> int:
         """Ask the cluster for the number of the topic's partitions; raises UnknownTopicError."""

@@ -13,6 +13,7 @@ from kraft.sdk.serializers import BYTES, PLAIN_KEY, PlainKey
 from kraft.sdk.settings import ClientSettings, SettingsSource
 from kraft.sdk.typed_topic import K, V
 from kraft.sync.loop_thread import LoopSource, LoopThread
+from kraft.sync.queue import Queue
 from kraft.sync.reader import Reader, with_blocking_callbacks
 from kraft.sync.topic import Topic
 from kraft.sync.transactions import Transaction
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from kraft.sdk.client import TopicNames
     from kraft.sdk.flows.durations import Duration
     from kraft.sdk.health import Health
+    from kraft.sdk.queues.options import QueueOptions
     from kraft.sdk.reading.options import ReadOptions
     from kraft.sdk.serializers import ValueType
 
@@ -106,6 +108,20 @@ class SyncClient:
         options = with_blocking_callbacks(self._loop, options)
         reader = self._loop.apply(lambda: self._client.read(topics, value=value, key=key, **options))
         return Reader(self._loop, reader)
+
+    @overload
+    def queue(
+        self, topics: Iterable[Topic[K, V]], name: str, **options: Unpack[QueueOptions]
+    ) -> Queue[K, V]: ...
+    @overload
+    def queue(
+        self, topics: Iterable[str], name: str, **options: Unpack[QueueOptions]
+    ) -> Queue[PlainKey, bytes]: ...
+    def queue(self, topics: Any, name: str, **options: Unpack[QueueOptions]) -> Queue[Any, Any]:
+        """Like `Topic.queue`, for a list of topics or names: `k.queue([paid, free], "resize")`."""
+        listed = topics if isinstance(topics, Iterable) and not isinstance(topics, str) else [topics]
+        twins = [each.twin if isinstance(each, Topic) else each for each in listed]
+        return Queue(self._loop, self._loop.apply(lambda: self._client.queue(twins, name, **options)))
 
     def transaction(self) -> AbstractContextManager[Transaction]:
         """Send records atomically. Leaving the block commits, and an exception aborts."""

@@ -51,6 +51,7 @@ class SyncTopic(SyncTypedTopic[K, V]):
         partition: int | None = None,
         timestamp: datetime | int | None = None,
         after: Duration | datetime | None = None,
+        priority: int = 0,
         timeout: Duration | None = None,
     ) -> RecordMetadata:
         """Send a record, and return when all in-sync replicas have stored the record."""
@@ -62,6 +63,7 @@ class SyncTopic(SyncTypedTopic[K, V]):
             partition=partition,
             timestamp=timestamp,
             after=after,
+            priority=priority,
             timeout=timeout,
         )
 
@@ -74,19 +76,21 @@ class SyncTopic(SyncTypedTopic[K, V]):
         partition: int | None = None,
         timestamp: datetime | int | None = None,
         after: Duration | datetime | None = None,
+        priority: int = 0,
         on_failure: Callable[[KafkaError], object] | None = None,
     ) -> None:
         """Queue a record without waiting for its acknowledgement. Waits only while the buffer is full."""
         loop, sender = self._prepared or self._prepare()
         record = self.twin.encode_prepared(value, key, headers, partition, timestamp)
-        if after is None and on_failure is None and not loop.runtime.is_forked:
+        is_diverted = after is not None or priority != 0
+        if not is_diverted and on_failure is None and not loop.runtime.is_forked:
             with loop.busy:
                 if sender.append(*record):
                     return
         if loop is not self._loop:
             loop, sender = self._prepare()
-        if after is not None:
-            record = loop.call(loop.apply(self.twin._delays).divert, record, after)
+        if is_diverted:
+            record = loop.call(self.twin._diverted, record, priority, after)
         loop.call(sender.send_soon, record, on_failure)
 
     def send_many(
@@ -97,6 +101,7 @@ class SyncTopic(SyncTypedTopic[K, V]):
         headers: HeadersLike | None = None,
         partition: int | None = None,
         after: Duration | datetime | None = None,
+        priority: int = 0,
     ) -> int:
         """Send all values, and return their number when all are acknowledged. This is the fastest way."""
         # The calling thread iterates: `values` may block, or belong to the thread, as a database cursor does.
@@ -104,7 +109,7 @@ class SyncTopic(SyncTypedTopic[K, V]):
         pending: Pending = deque()
         try:
             for chunk in self.twin.encode_chunks(values, key, headers, partition):
-                loop.call(self.twin._queue_chunk, chunk, pending, after)
+                loop.call(self.twin._queue_chunk, chunk, pending, after, priority)
                 count += len(chunk.values)
         except Exception as error:
             loop.call(sender.acknowledged, pending)

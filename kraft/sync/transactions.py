@@ -39,12 +39,20 @@ class SyncTransaction:
         partition: int | None = None,
         timestamp: datetime | int | None = None,
         after: Duration | datetime | None = None,
+        priority: int = 0,
     ) -> None:
         """Add a record to the transaction, without waiting for a broker. Keywords are as in `Topic.send`."""
         target = topic.twin if isinstance(topic, SyncTypedTopic) else topic
         self._loop.call(
             lambda: self._twin.send(
-                target, value, key=key, headers=headers, partition=partition, timestamp=timestamp, after=after
+                target,
+                value,
+                key=key,
+                headers=headers,
+                partition=partition,
+                timestamp=timestamp,
+                after=after,
+                priority=priority,
             )
         )
 

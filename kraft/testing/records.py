@@ -11,8 +11,10 @@ from msgspec import ValidationError, structs
 from kafkawire.records import BATCH_OVERHEAD, build_batch, read_header
 from kraft.client.consuming.lazy_records import FetchedBatch, LazyRecords
 from kraft.client.consuming.offset_lookup import TopicPartition
+from kraft.client.sharing.priorities import priority_topic
 from kraft.sdk.errors import SerializationError, UsageError
 from kraft.sdk.outgoing import HeadersLike, checked_partition, encode_headers, epoch_ms
+from kraft.sdk.queues.priority_topics import checked_priority
 from kraft.sdk.queues.tasks import Task
 from kraft.sdk.reading.decoded import DecodedTopic
 from kraft.sdk.reading.records import Batch, Record
@@ -49,7 +51,7 @@ def record(
     )
 
 
-def task(record: Record[K, V], *, delivery_count: int = 1) -> Task[K, V]:
+def task(record: Record[K, V], *, delivery_count: int = 1, priority: int = 0) -> Task[K, V]:
     """Make a task as a queue's handler gets it: `kraft.testing.task(kraft.testing.record("cat.png"))`.
 
     The task's `outcome` shows a call of `accept`, `release` or `reject`.
@@ -58,6 +60,9 @@ def task(record: Record[K, V], *, delivery_count: int = 1) -> Task[K, V]:
         raise UsageError("A task needs a record of kraft.testing.record(), and a delivery_count from 1.")
     made: Task[K, V] = Task(*structs.astuple(record)[:7])
     made.delivery_count = delivery_count
+    made.topic_partition = TopicPartition(
+        priority_topic(made.topic, checked_priority(priority)), made.partition
+    )
     return made
 
 

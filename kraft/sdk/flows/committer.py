@@ -225,6 +225,7 @@ class ProgressCommitter:
                 return not progress.output or not progress.moved.isdisjoint(offsets)
         elif progress.output:
             progress.moved = await self._moved(offsets)
+        await self._writer.side_topics.fit_all(progress.output)
         check = partial(self._check_topics, {each.topic: ids[each.topic] for each in offsets})
         with self._writer.side_topics.restoring(each.topic for each in progress.output):
             try:

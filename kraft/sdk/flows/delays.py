@@ -13,7 +13,7 @@ from kraft.sdk.errors import CLOSED, ClientClosedError, UsageError
 from kraft.sdk.flows.delay_format import delay_topic, with_delay_topics, wrapped
 from kraft.sdk.flows.durations import Duration, seconds
 from kraft.sdk.flows.relay import DelayRelays, relay
-from kraft.sdk.flows.side_topics import SideTopics
+from kraft.sdk.flows.side_topics import SideTopics, size_of
 from kraft.sdk.outgoing import EncodedChunk, EncodedRecord, RecordMetadata, epoch_ms
 from kraft.sdk.runtime import ClientRuntime
 
@@ -46,7 +46,7 @@ class DelayedSending:
     async def queue_chunk(self, chunk: EncodedChunk, pending: Pending, after: Duration | datetime) -> None:
         """Store a chunk of `send_many`. Each delayed record has headers of its own."""
         sender = self._runtime.sender
-        if (due_ms := await self._prepare(chunk.topic, chunk.partition, after)) is None:
+        if (due_ms := await self._prepare(chunk.topic, chunk.partition, after, size_of(chunk))) is None:
             await sender.queue_chunk(chunk, pending)
             return
         with self._runtime.part(SideTopics).restoring([delay_topic(chunk.topic)]):
@@ -58,10 +58,12 @@ class DelayedSending:
 
     async def divert(self, record: EncodedRecord, after: Duration | datetime) -> EncodedRecord:
         """Make the record for the delay topic, and create that topic. Without a delay, return `record`."""
-        due_ms = await self._prepare(record.topic, record.partition, after)
+        due_ms = await self._prepare(record.topic, record.partition, after, size_of(record))
         return record if due_ms is None else wrapped(record, uuid.uuid4().bytes, due_ms)
 
-    async def _prepare(self, topic: str, partition: int | None, after: Duration | datetime) -> int | None:
+    async def _prepare(
+        self, topic: str, partition: int | None, after: Duration | datetime, size: int
+    ) -> int | None:
         """Create the delay topic, and return the due time in ms. None if that time has come."""
         runtime = self._runtime
         now_ms = runtime.clock_ms()
@@ -80,7 +82,7 @@ class DelayedSending:
             raise UsageError(f"The delay topic {name!r} exceeds 249 characters. Use a shorter topic name.")
         async with self._in_order:
             await runtime.lookup.partition_count(topic, partition, create=True)
-            await ensure_delay_topic(runtime, topic)
+            await ensure_delay_topic(runtime, topic, size=size)
         runtime.check()
         self._start_relay(topic, max(0, delay - _RELAY_LEAD_TIME))
         return due_ms
@@ -103,9 +105,9 @@ class DelayedSending:
         await self._relays.close()
 
 
-async def ensure_delay_topic(runtime: ClientRuntime, topic: str) -> None:
-    """Create the topic's delay topic if it is missing."""
-    await runtime.part(SideTopics).ensure(delay_topic(topic), topic, _CONFIG)
+async def ensure_delay_topic(runtime: ClientRuntime, topic: str, *, size: int = 0) -> None:
+    """Create the topic's delay topic if it is missing, with room for a record of `size` bytes."""
+    await runtime.part(SideTopics).ensure(delay_topic(topic), topic, _CONFIG, size=size)
 
 
 async def deliver_delayed(runtime: ClientRuntime, topic: str) -> None:

@@ -19,6 +19,7 @@ from kafkawire.protocol.share_groups.describe_share_group_offsets import Describ
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.coordinators import Coordinator, CoordinatorType
 from kraft.client.retries import Backoff
+from kraft.client.sharing.priorities import split_priority
 from kraft.sdk.errors import UsageError, explained
 from kraft.sdk.runtime import ClientRuntime
 
@@ -41,7 +42,9 @@ class ReplayOrigins:
         if origin not in self._verdicts:
             if self._given is None:
                 await self._check(origin)
-            self._verdicts[origin] = self._given is None or origin in self._given
+            self._verdicts[origin] = (
+                self._given is None or origin in self._given or split_priority(origin)[0] in self._given
+            )
             if not self._verdicts[origin]:
                 _log.warning("the replay of %s skips the dead letters that name %r", self._topic, origin)
         return self._verdicts[origin]
@@ -53,7 +56,7 @@ class ReplayOrigins:
         with explained():
             if not await self._has_acls():
                 return
-            if queue != self._topic and await self._topics_of(queue) == [origin]:
+            if queue != self._topic and await self._topics_of(queue) == {split_priority(origin)[0]}:
                 return
         raise UsageError(
             f"A dead letter of {self._topic!r} names the origin {origin!r}, which its writer may have "
@@ -76,8 +79,8 @@ class ReplayOrigins:
             else:
                 return bool(response.error_code != ErrorCode.SECURITY_DISABLED)
 
-    async def _topics_of(self, queue: str) -> list[str]:
-        """The topics of a queue, as far as the client may see them."""
+    async def _topics_of(self, queue: str) -> set[str]:
+        """The topics of a queue without their priorities, as far as the client may see them."""
         cluster = self._runtime.cluster
         group = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup(queue, None)
         with closing(Coordinator(cluster, CoordinatorType.GROUP, queue)) as coordinator:
@@ -91,5 +94,5 @@ class ReplayOrigins:
             except KafkaError as error:
                 if error.code.retriable:
                     raise
-                return []
-        return [each.topic_name for each in response.groups[0].topics]
+                return set()
+        return {split_priority(each.topic_name)[0] for each in response.groups[0].topics}

@@ -1,23 +1,50 @@
-"""Creates the topics that serve another topic: for its dead letters, and for its delayed records."""
+"""Creates the topics that serve another topic: for its dead letters, its delayed records and its priorities.
+
+A side topic follows its topic's `max.message.bytes`: a record that exceeds the side topic's limit raises that
+limit as far as the topic's limit allows.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.records import BATCH_OVERHEAD
+from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.errors import SecurityError
-from kraft.sdk.errors import explained
+from kraft.client.producing.batches import headers_size, record_size
+from kraft.sdk.config_requests import TOPIC, alter_configs, await_configs, leaders_of
+from kraft.sdk.errors import DENIED, explained
+from kraft.sdk.outgoing import EncodedChunk, EncodedRecord
 from kraft.sdk.runtime import ClientRuntime
 
 _log = logging.getLogger(__name__)
 
 _CHECK_INTERVAL = 0.5
 """Seconds between checks whether a write waits for a deleted topic."""
+_SMALL = 2048
+"""Bytes of a record that is assumed to fit, so that most clients never ask for a limit."""
+_WRAPPING = BATCH_OVERHEAD + 256
+"""Bytes that a batch and the headers of a delayed record add."""
+_LIMIT = "max.message.bytes"
+_NOT_COPIED = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")
+
+
+def size_of(records: EncodedRecord | EncodedChunk) -> int:
+    """An upper estimate of the bytes that a record, or a chunk's largest record, needs in a side topic."""
+    if isinstance(records, EncodedRecord):
+        key, value = records.key, records.value
+    else:
+        key, value = (
+            max(filter(None, each or ()), key=len, default=None) for each in (records.keys, records.values)
+        )
+    return _WRAPPING + record_size(key, value) + headers_size(records.headers or [])
 
 
 class SideTopics:
@@ -26,16 +53,76 @@ class SideTopics:
     def __init__(self, runtime: ClientRuntime) -> None:
         self._runtime = runtime
         self._creators: dict[str, Callable[[], Awaitable[bool]]] = {}
+        self._served: dict[str, tuple[str, int]] = {}
+        """The topic that each side topic of `ensure` serves, and its extra bytes."""
         self._writes: Counter[str] = Counter()
         self._task: asyncio.Task[None] | None = None
+        self._limits: dict[str, float] = {}
+        """The size up to which a side topic needs no look at its limit."""
+        self._fittings: dict[str, asyncio.Task[None]] = {}
         runtime.on_close(self._close)
 
     async def ensure(
-        self, name: str, served: str, config: Mapping[str, str], *, extra_bytes: int = 0
+        self, name: str, served: str, config: Mapping[str, str], *, extra_bytes: int = 0, size: int = 0
     ) -> bool:
-        """Create the topic if it is missing, and say whether it was. Keeps the settings for `restoring`."""
+        """Create the topic if it is missing, and say whether it was. Keeps the settings for `restoring`.
+
+        An existing topic gets room for a record of `size` bytes, as in `fit`.
+        """
         self._creators[name] = partial(_create, self._runtime, name, served, config, extra_bytes)
-        return await self._creators[name]()
+        self._served[name] = served, extra_bytes
+        was_missing = await self._creators[name]()
+        await self.fit(name, served, size, extra_bytes=extra_bytes)
+        return was_missing
+
+    async def ensure_twin(self, name: str, served: str, *, size: int = 0) -> bool:
+        """Like `ensure`, for a topic that has the partitions and the configuration of the `served` topic."""
+        self._creators[name] = partial(_create, self._runtime, name, served, None, 0)
+        was_missing = await self._creators[name]()
+        await self.fit(name, served, size)
+        return was_missing
+
+    async def fit(self, name: str, served: str, size: int, *, extra_bytes: int = 0) -> None:
+        """Raise the topic's limit to that of `served` plus `extra_bytes`, if a record of `size` may not fit.
+
+        A failure is only logged, because the write reports whether the record was too large.
+        """
+        if size <= self._limits.get(name, _SMALL):
+            return
+        runtime, level = self._runtime, logging.INFO
+        try:
+            async with asyncio.timeout(runtime.cluster.options.request_timeout):
+                limit = await _limit_of(runtime, name)
+                self._limits[name] = limit - extra_bytes
+                if (
+                    size > limit - extra_bytes
+                    and (wanted := await _limit_of(runtime, served, extra_bytes)) > limit
+                ):
+                    level = logging.WARNING
+                    await alter_configs(runtime.cluster, TOPIC, name, {_LIMIT: str(wanted)})
+                    await _await_limit(runtime, name, wanted)
+                    self._limits[name] = wanted - extra_bytes
+        except (KafkaError, *CONNECTION_FAILURES) as error:
+            if isinstance(error, KafkaError) and error.code in DENIED:
+                self._limits[name] = math.inf
+            _log.log(level, "%s of %s cannot follow that of %s: %r", _LIMIT, name, served, error)
+
+    async def fit_all(self, records: Iterable[EncodedRecord]) -> None:
+        """Run `fit` for those records that go to a side topic."""
+        for each in records if self._served else ():
+            if each.topic in self._served:
+                served, extra_bytes = self._served[each.topic]
+                await self.fit(each.topic, served, size_of(each), extra_bytes=extra_bytes)
+
+    def fit_soon(self, name: str, served: str, size: int, *, extra_bytes: int = 0) -> None:
+        """Run `fit` in the background, unless that is under way."""
+        if (
+            size > self._limits.get(name, _SMALL)
+            and name not in self._fittings
+            and not self._runtime.is_closing
+        ):
+            self._fittings[name] = asyncio.create_task(self.fit(name, served, size, extra_bytes=extra_bytes))
+            self._fittings[name].add_done_callback(lambda _: self._fittings.pop(name))
 
     @contextmanager
     def restoring(self, topics: Iterable[str]) -> Iterator[None]:
@@ -60,17 +147,29 @@ class SideTopics:
                     _log.info("cannot create %s again: %s", name, error)
 
     async def _close(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+        tasks = [each for each in (self._task, *self._fittings.values()) if each is not None]
+        for each in tasks:
+            each.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+
+async def _limit_of(runtime: ClientRuntime, topic: str, extra_bytes: int = 0) -> int:
+    return min(int((await runtime.admin.effective_configs(topic, [_LIMIT]))[_LIMIT]) + extra_bytes, 2**31 - 1)
+
+
+async def _await_limit(runtime: ClientRuntime, topic: str, limit: int) -> None:
+    """Wait until the topic's leaders know its new limit."""
+    cluster = runtime.cluster
+    await await_configs(cluster, leaders_of(cluster, topic), TOPIC, topic, {_LIMIT: str(limit)})
 
 
 async def _create(
-    runtime: ClientRuntime, name: str, served: str, config: Mapping[str, str], extra_bytes: int
+    runtime: ClientRuntime, name: str, served: str, config: Mapping[str, str] | None, extra_bytes: int
 ) -> bool:
     """Create a missing topic that has one partition and is as durable as the `served` topic.
 
-    The new topic accepts records that are `extra_bytes` larger.
+    The new topic accepts records that are `extra_bytes` larger. Without a `config`, the new topic has the
+    partitions and the own configuration of the `served` topic.
     """
     cluster, admin = runtime.cluster, runtime.admin
     with _naming_permissions(name, served), explained():
@@ -78,13 +177,17 @@ async def _create(
             await cluster.refresh([name])
         if name in cluster.topics:
             return False
-        limits = await admin.effective_configs(served, ["min.insync.replicas", "max.message.bytes"])
-        limits["max.message.bytes"] = str(min(int(limits["max.message.bytes"]) + extra_bytes, 2**31 - 1))
-        await runtime.partition_count(served)
+        if config is None:
+            own = await admin.topic_configs(served)
+            configs = {key: value for key, value in own.items() if key not in _NOT_COPIED}
+        else:
+            limits = await admin.effective_configs(served, ["min.insync.replicas", _LIMIT])
+            configs = {**limits, _LIMIT: str(min(int(limits[_LIMIT]) + extra_bytes, 2**31 - 1)), **config}
+        count = await runtime.partition_count(served)
         replicas = len(cluster.topics[served].partitions[0].replicas)
         try:
             await admin.create_topic(
-                name, partitions=1, replication_factor=replicas, configs={**limits, **config}
+                name, partitions=count if config is None else 1, replication_factor=replicas, configs=configs
             )
         except KafkaError as error:
             if error.code is not ErrorCode.TOPIC_ALREADY_EXISTS:

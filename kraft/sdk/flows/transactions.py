@@ -23,6 +23,7 @@ from kraft.sdk.flows.delays import DelayedSending
 from kraft.sdk.flows.durations import Duration
 from kraft.sdk.flows.writer import TransactionWriter, explain_failure, is_transient, unique_id
 from kraft.sdk.outgoing import EncodedRecord, HeadersLike
+from kraft.sdk.queues.priority_sending import PrioritySending
 from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.typed_topic import K, TypedTopic, V
 
@@ -54,12 +55,15 @@ class AsyncTransaction(ABC):
         partition: int | None = None,
         timestamp: datetime | int | None = None,
         after: Duration | datetime | None = None,
+        priority: int = 0,
     ) -> None:
         """Add a record to the transaction, without waiting for a broker. Keywords are as in `Topic.send`."""
         if not isinstance(topic, TypedTopic) or topic.runtime is not self._runtime:
             raise UsageError(f"{topic!r} is not a topic of this client. Pass the result of k.topic(name).")
         record = await topic.encode(value, key=key, headers=headers, partition=partition, timestamp=timestamp)
         await self._runtime.lookup.partition_count(topic.name, partition, create=True)
+        if priority != 0:
+            record = await self._runtime.part(PrioritySending).divert(record, priority)
         if after is not None:
             record = await self._runtime.part(DelayedSending).divert(record, after)
         if self._has_ended:

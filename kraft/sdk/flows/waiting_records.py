@@ -11,6 +11,8 @@ from contextlib import suppress
 from kafkawire.errors import KafkaError
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.offset_lookup import LATEST, OffsetLookup, TopicPartition
+from kraft.client.consuming.watched_topics import DELAY_PREFIX
+from kraft.client.sharing.priorities import split_priority
 from kraft.sdk.errors import ClientClosedError, UnknownTopicError, UsageError, explained
 from kraft.sdk.flows.delay_format import delay_topic, tombstone, unwrapped, with_delay_topics
 from kraft.sdk.flows.side_feeds import next_records, side_feed
@@ -50,6 +52,9 @@ async def cancel(runtime: ClientRuntime, topic: str, position: RecordMetadata) -
     A relay reads the delay topic to its end after the due time, and only then delivers.
     """
     runtime.check()
+    match position:
+        case [str(name), _, _] if split_priority(name.removeprefix(DELAY_PREFIX))[0] == topic:
+            topic = name.removeprefix(DELAY_PREFIX)
     partition = TopicPartition(delay_topic(topic), 0)
     match position:
         case [name, _, _] if name == topic:  # the record had no delay

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, suppress
 from functools import partial
 from itertools import islice
@@ -18,16 +18,20 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.retries import RESTARTS, Backoff
 from kraft.client.sharing.deliveries import Delivery, Outcome
 from kraft.client.sharing.member import ShareMember, ShareOptions
+from kraft.client.sharing.priorities import split_priority
 from kraft.sdk.closing import cleanup_timeout, close_timeout
 from kraft.sdk.errors import DeserializationError, UnreachableError, UsageError, explain, explained
 from kraft.sdk.flows.failure_policy import doubled
 from kraft.sdk.flows.relay import DelayRelays
 from kraft.sdk.flows.waiting_records import await_due
 from kraft.sdk.health import ReaderHealth, ReaderState, Vitals
+from kraft.sdk.queues.dead_letter_room import make_room
 from kraft.sdk.queues.ends import await_ends, find_ends
 from kraft.sdk.queues.group_settings import GroupSettings, configure_group
 from kraft.sdk.queues.options import QueueOptions, queue_settings
 from kraft.sdk.queues.prepared_topics import PreparedTopics
+from kraft.sdk.queues.priority_topics import PriorityWatch, ensure_priority_topic
+from kraft.sdk.queues.queue_topics import QueueTopics
 from kraft.sdk.queues.tasks import QueueTask
 from kraft.sdk.reading.holders import WAITING_THREAD
 from kraft.sdk.settings.options import given_options
@@ -40,18 +44,20 @@ _log = logging.getLogger(__name__)
 
 _OUTCOMES = {"accepted": Outcome.ACCEPT, "released": Outcome.RELEASE, "rejected": Outcome.REJECT}
 _MOST_SHARED_PARTITIONS = 100
-"""Up to this size of a topic, each worker fetches from all partitions. A broker's 2,000 share sessions then
-fit its limit of 200,000 partitions."""
+"""Up to this size of a queue's topics, each worker fetches from all partitions. A broker's 2,000 share
+sessions then fit its limit of 200,000 partitions."""
 
 
 class TaskFeed(Generic[K, V]):
     """The member of one queue. The member acquires only as many records as `want` has announced."""
 
-    def __init__(self, topic: TypedTopic[K, V], name: str, options: QueueOptions) -> None:
-        self.runtime = runtime = topic.runtime
-        self.settings = queue_settings(runtime.settings, topic.name, name, options)
+    def __init__(self, topics: Sequence[TypedTopic[K, V]], name: str, options: QueueOptions) -> None:
+        self._topics = QueueTopics(topics, is_strict=options.get("order") == "strict")
+        self.runtime = runtime = topics[0].runtime
+        for each in topics:
+            self.settings = queue_settings(runtime.settings, each.name, name, options)
         self.name = name
-        self.topic_names = (topic.name,)
+        self.topic_names = self._topics.given
         self.group = GroupSettings()
         self.drain_timeout = self.settings.get("drain_timeout_ms", 10_000) / 1000
         self.is_stopping = False
@@ -70,9 +76,9 @@ class TaskFeed(Generic[K, V]):
             self.observer = ReadObserver(runtime.telemetry, name)
         self.lost_outcomes = 0
         """The number of accepted or rejected tasks that may return, since `flush` has last reported them."""
-        self._topic = topic
         self._options = options
         self._member: ShareMember | None = None
+        self._watch: PriorityWatch | None = None
         self._thread = 0
         self._companions = AsyncExitStack()
         self._arrived: deque[Delivery] = deque()
@@ -102,19 +108,26 @@ class TaskFeed(Generic[K, V]):
         runtime.check()
         if self._member is not None:
             raise UsageError("A queue can be opened only once. Call queue() again.")
-        await runtime.partition_count(self._topic.name)
+        for topic in self.topic_names:
+            await runtime.partition_count(topic)
         limits = given_options(self.settings, max_bytes="fetch_max_bytes", max_wait="fetch_max_wait_ms")
         options = ShareOptions(self.name, **limits)
         member = ShareMember(runtime.cluster, options, self._take_deliveries, self._note_loss, self.fail)
-        prepared = PreparedTopics(member, partial(self._set_up, member), self.fail)
+        prepared: PreparedTopics = PreparedTopics(
+            member, lambda topic: self._set_up(member, prepared, topic), self.fail
+        )
+        watch = PriorityWatch(
+            runtime, lambda: self.topic_names, partial(self._add, member, prepared), self.fail
+        )
         try:
-            await self._join(member, prepared)
+            await self._join(member, prepared, watch)
             runtime.check()
         except BaseException:
+            await watch.close()
             await prepared.close()
             await member.close(0)
             raise
-        self._member, self._thread = member, get_ident()
+        self._member, self._watch, self._thread = member, watch, get_ident()
         self._companions.push_async_callback(prepared.close)
         for closer, is_early in ((on_client_close, True), (self._close_with_client, False)):
             runtime.on_close(closer, early=is_early)
@@ -123,25 +136,50 @@ class TaskFeed(Generic[K, V]):
         self._companions.callback(runtime.part(Vitals).queues.pop, self)
         if self._options.get("deliver_delayed", True):
             relays = DelayRelays(runtime)
-            relays.follow(lambda: self.topic_names)
+            relays.follow(lambda: list(self._topics.ranks))
             self._companions.push_async_callback(relays.close)
         if self.is_stopping:
             self.stop()
 
-    async def _set_up(self, member: ShareMember, topic: str) -> None:
-        level, partitions = await member.share_version(), await self.runtime.partition_count(topic)
-        self.group = await configure_group(self.runtime, topic, self.name, self._options, level)
-        takes_all = partitions <= _MOST_SHARED_PARTITIONS and await member.is_on_kraft_node()
+    async def _set_up(self, member: ShareMember, prepared: PreparedTopics, topic: str) -> None:
+        runtime = self.runtime
+        await runtime.partition_count(topic)
+        if topic in self.topic_names or not prepared.is_prepared(split_priority(topic)[0]):
+            level = await member.share_version()
+            self.group = await configure_group(runtime, topic, self.name, self._options, level)
+        known = runtime.cluster.topics
+        partitions = sum(len(known[each].partitions) for each in self.topic_names if each in known)
+        # An assignment may lack the most urgent topic altogether.
+        takes_all = self._topics.is_ranked or (
+            partitions <= _MOST_SHARED_PARTITIONS and await member.is_on_kraft_node()
+        )
         member.options = msgspec.structs.replace(
             member.options, renews=self.group.renews, ignores_assignment=takes_all
         )
 
-    async def _join(self, member: ShareMember, prepared: PreparedTopics) -> None:
+    async def _add(self, member: ShareMember, prepared: PreparedTopics, topic: str) -> None:
+        """Take the tasks of a priority topic too."""
+        self._topics.add(topic)
+        await prepared.prepare(topic)
+        member.subscribe(self._topics.ranks, self._topics.ranks)
+        if not self.group.starts_at_first and split_priority(topic)[1] not in self._options.get(
+            "priorities", ()
+        ):
+            text = "queue %s may skip the first tasks of %s: pass priorities=[%d], or start at earliest"
+            _log.warning(text, self.name, topic, split_priority(topic)[1])
+
+    async def _join(self, member: ShareMember, prepared: PreparedTopics, watch: PriorityWatch) -> None:
         limit = self.settings.get("default_api_timeout_ms", 60_000) / 1000
         with explained(), suppress(TimeoutError):
             async with asyncio.timeout(limit):
-                await prepared.prepare(self._topic.name)
-                member.subscribe(self.topic_names)
+                for topic in self.topic_names:
+                    await prepared.prepare(topic)
+                    for priority in filter(None, self._options.get("priorities", ())):
+                        await self._add(
+                            member, prepared, await ensure_priority_topic(self.runtime, topic, priority)
+                        )
+                await watch.look()
+                member.subscribe(self._topics.ranks, self._topics.ranks)
                 try:
                     return await member.start()
                 except KafkaError as error:
@@ -155,14 +193,23 @@ class TaskFeed(Generic[K, V]):
 
     async def stop_at_end(self) -> None:
         """Let the feed stop when the group has finished the tasks that exist now."""
-        member, topic = self.member, self._topic.name
+        member = self.member
+        assert self._watch is not None
+        await self._watch.look()
+        topics = list(self._topics.ranks)
         if self._options.get("deliver_delayed", True):
-            await await_due(self.runtime, [topic], cleanup_timeout(self.settings))
-        ends = await find_ends(self.runtime, topic)
+            await await_due(self.runtime, topics, cleanup_timeout(self.settings))
+        known = self.runtime.cluster.topics  # a priority topic may have been deleted
+        ends = {
+            each: await find_ends(self.runtime, each)
+            for each in topics
+            if each in self.topic_names or each in known
+        }
 
         async def watch() -> None:
             try:
-                await await_ends(member, topic, ends, starts_at_first=self.group.starts_at_first)
+                for topic, offsets in ends.items():
+                    await await_ends(member, topic, offsets, starts_at_first=self.group.starts_at_first)
             except KafkaError as error:
                 self.fail(error)
             self.stop()
@@ -188,6 +235,8 @@ class TaskFeed(Generic[K, V]):
 
     def _take_deliveries(self, deliveries: list[Delivery]) -> None:
         self._arrived += deliveries
+        if self._options.get("configure", True):
+            make_room(self.runtime, self.group.dead_letter, deliveries)
         self.changed.set()
         if self.stopped.is_set():
             self._release_waiting()
@@ -226,8 +275,10 @@ class TaskFeed(Generic[K, V]):
         backoff = Backoff(RESTARTS)
         while not self.stopped.is_set():
             try:
-                keys, values = (each.key for each in deliveries), (each.value for each in deliveries)
-                await self._topic.prepare_decoding(keys, values)
+                for topic in dict.fromkeys(each.partition.topic for each in deliveries):
+                    own = [each for each in deliveries if each.partition.topic == topic]
+                    keys, values = (each.key for each in own), (each.value for each in own)
+                    await self._topics.types[topic].prepare_decoding(keys, values)
             except KafkaError as error:
                 _log.warning("queue %s waits for the schemas of its tasks: %s", self.name, error)
                 await backoff.pause()
@@ -240,7 +291,7 @@ class TaskFeed(Generic[K, V]):
         if delivery.is_lost:
             self._member.settle(delivery, Outcome.RELEASE)
             return None
-        task = QueueTask(self._topic, *msgspec.structs.astuple(delivery)[:6])
+        task = QueueTask(self._topics.types[delivery.partition.topic], *msgspec.structs.astuple(delivery)[:6])
         task.delivery_count, task._delivery, task._on_outcome = delivery.count, delivery, self._take_outcome
         if self.observer is not None:
             self.observer.consumed(delivery.partition, 1)
@@ -318,6 +369,8 @@ class TaskFeed(Generic[K, V]):
             if self._member is not None and not self.is_closed and not self.runtime.is_forked:
                 self.is_closed, limit = True, close_timeout(self.settings)
                 async with self._companions:
+                    assert self._watch is not None
+                    await self._watch.close()
                     await self._member.close(min(limit, cleanup_timeout(self.settings)) if failing else limit)
 
     async def _close_with_client(self) -> None:

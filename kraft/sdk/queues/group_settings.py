@@ -2,21 +2,28 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kafkawire.apis import ApiKey
-from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.protocol.configs.describe_configs import DescribeConfigsRequest
-from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
+from kafkawire.errors import KafkaError
 from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.errors import SecurityError, SettingsError
-from kraft.client.retries import Backoff
+from kraft.sdk.config_requests import (
+    BROKER,
+    GROUP,
+    SILENT_BROKER,
+    TOPIC,
+    alter_configs,
+    await_configs,
+    describe_configs,
+    describing,
+    leaders_of,
+)
 from kraft.sdk.errors import DENIED
 from kraft.sdk.flows.dead_letters import REASON_BYTES
 from kraft.sdk.flows.durations import seconds
@@ -26,7 +33,6 @@ from kraft.sdk.runtime import ClientRuntime
 
 _log = logging.getLogger(__name__)
 
-_TOPIC, _BROKER, _GROUP = 2, 4, 32
 _OWN_VALUE = 8
 """The config source of a value that was set for the group."""
 
@@ -37,8 +43,6 @@ _DEAD_LETTER, _COPIES = "errors.deadletterqueue.topic.name", "errors.deadletterq
 _ENABLED, _PREFIX = "errors.deadletterqueue.group.enable", "errors.deadletterqueue.topic.name.prefix"
 
 _USUAL_BACKOFF = 1.0
-_SILENT_BROKER = 3.0
-"""Seconds to wait for one broker's view of the settings."""
 
 
 class GroupSettings(NamedTuple):
@@ -61,7 +65,7 @@ async def configure_group(
     cluster, given = runtime.cluster, _given(options)
     values: dict[str, str] = {}
     try:
-        described = await _describe(cluster, _GROUP, group)
+        described = await describe_configs(cluster, GROUP, group)
         values = {each.name: each.value or "" for each in described}
         if options.get("configure", True):
             own = {each.name for each in described if each.config_source == _OWN_VALUE}
@@ -75,11 +79,14 @@ async def configure_group(
             if share_version >= 2:
                 wanted |= await _dead_letter_setting(runtime, topic, group, given, values, own)
             if changes := {key: value for key, value in wanted.items() if values[key] != value}:
-                await _alter(cluster, _GROUP, group, changes)
+                await _alter_group(cluster, group, changes)
                 _report_replaced(group, {key: changes[key] for key in changes if key in own}, values)
                 values |= changes
-            brokers = cluster.brokers if changes else _leaders(cluster, topic)
-            await _await_brokers(cluster, brokers, group, {key: values[key] for key in (_START, *changes)})
+            brokers = cluster.brokers if changes else leaders_of(cluster, topic)
+            # A leader that lags would start the group at `latest`.
+            await await_configs(
+                cluster, brokers, GROUP, group, {key: values[key] for key in (_START, *changes)}
+            )
     except KafkaError as error:
         if error.code not in DENIED:
             raise
@@ -92,6 +99,16 @@ async def configure_group(
         renews=values.get(_RENEWS) != "false",
         starts_at_first=values.get(_START) == "earliest",
     )
+
+
+async def _alter_group(cluster: ClusterClient, group: str, changes: Mapping[str, str]) -> None:
+    try:
+        await alter_configs(cluster, GROUP, group, changes)
+    except SettingsError as error:
+        if _LOCK not in error.message:
+            raise
+        advice = "Locks renew themselves, so a long task needs no lock=."
+        raise SettingsError(f"{error.message.rstrip('.')}. {advice}") from None
 
 
 def _defaults(runtime: ClientRuntime) -> dict[str, str]:
@@ -193,8 +210,8 @@ async def _dead_letter_prefix(cluster: ClusterClient) -> str | None:
     """The start that the cluster demands of a dead letter topic's name; None if the client may not ask."""
     for broker in sorted(cluster.brokers):
         with suppress(KafkaError, *CONNECTION_FAILURES):
-            request = _describing(_BROKER, str(broker), [_PREFIX])
-            response = await cluster.call(broker, ApiKey.DESCRIBE_CONFIGS, request, _SILENT_BROKER)
+            request = describing(BROKER, str(broker), [_PREFIX])
+            response = await cluster.call(broker, ApiKey.DESCRIBE_CONFIGS, request, SILENT_BROKER)
             return next((each.value or "" for each in response.results[0].configs), None)
     return None
 
@@ -205,10 +222,10 @@ async def _prepare_topic(runtime: ClientRuntime, name: str, served: str) -> None
     was_missing = await runtime.part(SideTopics).ensure(name, served, config, extra_bytes=REASON_BYTES)
     needed = "DESCRIBE_CONFIGS"
     try:
-        described = await _describe(runtime.cluster, _TOPIC, name, [_ENABLED])
+        described = await describe_configs(runtime.cluster, TOPIC, name, [_ENABLED])
         needed = "ALTER_CONFIGS"
         if [each.value for each in described] != ["true"]:
-            await _alter(runtime.cluster, _TOPIC, name, {_ENABLED: "true"})
+            await alter_configs(runtime.cluster, TOPIC, name, {_ENABLED: "true"})
     except KafkaError as error:
         if error.code not in DENIED:
             raise
@@ -218,72 +235,3 @@ async def _prepare_topic(runtime: ClientRuntime, name: str, served: str) -> None
                 f"Ask the cluster's operator for {needed} on that topic.",
                 error.code,
             ) from None
-
-
-def _describing(kind: int, name: str, keys: list[str] | None) -> DescribeConfigsRequest:
-    return DescribeConfigsRequest([DescribeConfigsRequest.DescribeConfigsResource(kind, name, keys)])
-
-
-async def _describe(cluster: ClusterClient, kind: int, name: str, keys: list[str] | None = None) -> Any:
-    return (await _ask(cluster, ApiKey.DESCRIBE_CONFIGS, _describing(kind, name, keys), "results")).configs
-
-
-async def _alter(cluster: ClusterClient, kind: int, name: str, changes: Mapping[str, str]) -> None:
-    resource = IncrementalAlterConfigsRequest.AlterConfigsResource
-    configs = [resource.AlterableConfig(name=key, value=value) for key, value in changes.items()]
-    request = IncrementalAlterConfigsRequest([resource(kind, name, configs)])
-    try:
-        await _ask(cluster, ApiKey.INCREMENTAL_ALTER_CONFIGS, request, "responses")
-    except KafkaError as error:
-        if error.code not in (
-            ErrorCode.INVALID_CONFIG,
-            ErrorCode.INVALID_REQUEST,
-            ErrorCode.POLICY_VIOLATION,
-        ):
-            raise
-        problem = f"The cluster refuses the settings of {name!r}: {error.message}"
-        if _LOCK in error.message:
-            problem = f"{problem.rstrip('.')}. Locks renew themselves, so a long task needs no lock=."
-        raise SettingsError(problem) from None
-
-
-async def _ask(cluster: ClusterClient, key: ApiKey, request: object, field: str) -> Any:
-    """The result for a request's only resource. Retries until the caller's timeout."""
-    backoff = Backoff(cluster.options.retry)
-    while True:
-        cause: ErrorCode | OSError
-        try:
-            (result,) = getattr(await cluster.call_any(key, request, cluster.options.request_timeout), field)
-        except CONNECTION_FAILURES as failure:
-            cause = failure
-        else:
-            if (cause := ErrorCode.of(result.error_code)) is ErrorCode.NONE:
-                return result
-            if not cause.retriable:
-                raise KafkaError(cause, result.error_message or "")
-        cluster.events.retry(key, "a queue's settings", cause, backoff)
-        await backoff.pause()
-
-
-async def _await_brokers(
-    cluster: ClusterClient, brokers: Collection[int], group: str, values: Mapping[str, str]
-) -> None:
-    """Wait until these brokers know the settings. A leader that lags would start the group at `latest`."""
-    request = _describing(_GROUP, group, list(values))
-
-    async def await_broker(broker: int) -> None:
-        backoff = Backoff(cluster.options.retry)
-        with suppress(*CONNECTION_FAILURES):  # also the timeout: another worker may have changed a value
-            async with asyncio.timeout(_SILENT_BROKER):
-                while True:
-                    (result,) = (await cluster.call(broker, ApiKey.DESCRIBE_CONFIGS, request)).results
-                    if {each.name: each.value or "" for each in result.configs} == values:
-                        return
-                    await backoff.pause()
-
-    await asyncio.gather(*map(await_broker, sorted(brokers)))
-
-
-def _leaders(cluster: ClusterClient, topic: str) -> set[int]:
-    known = cluster.topics.get(topic)
-    return cluster.brokers.keys() & {each.leader for each in (known.partitions if known else ())}

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Literal, TypedDict
 
+from kraft.client.sharing.priorities import split_priority
 from kraft.sdk.errors import UsageError
 from kraft.sdk.flows.durations import Duration, seconds
+from kraft.sdk.queues.priority_topics import checked_priority
 from kraft.sdk.settings import ClientSettings, ConsumerSettings, with_overrides
 from kraft.sdk.typed_topic import checked_name
 
@@ -26,6 +29,10 @@ class QueueOptions(TypedDict, total=False):
     - `configure=False` leaves all settings of the group to the cluster's operator.
     - `until_end` ends the queue when the group has finished the tasks that exist when the queue opens.
     - `deliver_delayed=False` leaves the delivery of the topic's delayed records to other clients.
+    - `priorities` lists priorities whose topics the queue creates when it opens. The queue takes the tasks of
+      all other priorities too, but needs up to 2 s to find a new priority's topic.
+    - `order="strict"` takes a task from one of several topics only while the earlier topics have none. By
+      default, the topics are served "in_turn". A higher priority comes first in both cases.
 
     The other keywords override the client's settings of the same names.
     """
@@ -39,6 +46,8 @@ class QueueOptions(TypedDict, total=False):
     configure: bool
     until_end: bool
     deliver_delayed: bool
+    priorities: Collection[int]
+    order: Literal["in_turn", "strict"]
     drain_timeout_ms: int
     close_timeout_ms: int
     cleanup_timeout_ms: int
@@ -67,7 +76,16 @@ def queue_settings(of_client: ClientSettings, topic: str, name: str, options: Qu
         raise UsageError(f"attempts={attempts!r} is wrong. Pass an int, by default from 2 to 10.")
     seconds("lock", options.get("lock", 0))
     seconds("backoff", options.get("backoff", 0))
-    if (dead_letter := options.get("dead_letter")) is not None and checked_name(dead_letter) == topic:
-        raise UsageError(f"The queue would take its own dead letters. Use a name other than {topic!r}.")
+    if (dead_letter := options.get("dead_letter")) is not None and topic in (
+        checked_name(dead_letter),
+        split_priority(dead_letter)[0],
+    ):
+        raise UsageError(f"The queue would take its own dead letters. Use a name other than {dead_letter!r}.")
+    if (order := options.get("order", "in_turn")) not in ("in_turn", "strict"):
+        raise UsageError(f'order={order!r} is wrong. Pass "in_turn" or "strict".')
+    if not isinstance(priorities := options.get("priorities", ()), Collection):
+        raise UsageError(f"priorities={priorities!r} is wrong. Pass a list of ints from -9 to 9.")
+    for each in priorities:
+        checked_priority(each)
     overrides = {key: value for key, value in options.items() if key in ConsumerSettings.__annotations__}
     return with_overrides(of_client, overrides)

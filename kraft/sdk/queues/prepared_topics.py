@@ -38,6 +38,11 @@ class PreparedTopics:
         await self._set_up(topic)
         self._ids[topic] = known.topic_id if known else b""
 
+    def is_prepared(self, topic: str) -> bool:
+        """Whether the group was set up for the topic that has this name now."""
+        known = self._member.cluster.topics.get(topic)
+        return known is not None and self._ids.get(topic) == known.topic_id
+
     def _may_fetch(self, topic: str, place: PartitionId) -> bool:
         if self._ids.get(topic) == place.topic_id.bytes:
             return True

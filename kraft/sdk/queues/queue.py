@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
 from typing import Any, Generic, Self
@@ -27,15 +27,17 @@ class AsyncQueue(Generic[K, V]):
     `async for task in queue` gives one task after the other, each of which needs its outcome in the loop.
     """
 
-    def __init__(self, topic: TypedTopic[K, V], name: str, options: QueueOptions) -> None:
-        self.runtime = topic.runtime
-        self._feed = TaskFeed(topic, name, options)
+    def __init__(
+        self, topic: TypedTopic[K, V] | Sequence[TypedTopic[K, V]], name: str, options: QueueOptions
+    ) -> None:
+        self._feed = TaskFeed([topic] if isinstance(topic, TypedTopic) else topic, name, options)
+        self.runtime = self._feed.runtime
         self._until_end = options.get("until_end", False)
         self._handling: TaskHandling[K, V] | None = None
         self._holders: dict[QueueTask[K, V], RecordHolder] = {}
 
     def __repr__(self) -> str:
-        return f"<Queue {self.name} of {self._feed.topic_names[0]}>"
+        return f"<Queue {self.name} of {', '.join(self._feed.topic_names)}>"
 
     @property
     def name(self) -> str:

@@ -8,6 +8,7 @@ from typing import Any, Literal, Self, TypeAlias
 import msgspec
 
 from kraft.client.sharing.deliveries import Delivery
+from kraft.client.sharing.priorities import split_priority
 from kraft.sdk.errors import UsageError
 from kraft.sdk.reading.decoded import DecodedTopic
 from kraft.sdk.reading.records import ConsumerRecord
@@ -42,6 +43,11 @@ class QueueTask(ConsumerRecord[K, V], eq=False):
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         self._end("accepted" if error is None else "released")
+
+    @property
+    def priority(self) -> int:
+        """The priority with which the task was sent. With a priority, `topic` is that priority's topic."""
+        return split_priority(self.topic)[1]
 
     @property
     def is_lost(self) -> bool:

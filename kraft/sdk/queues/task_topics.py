@@ -1,0 +1,30 @@
+"""Creates a topic for the tasks of a framework."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kraft.sdk.client import Client
+from kraft.sdk.runtime import ClientRuntime
+
+_KEEPS_UNFINISHED = "retention.keep.unfinished.tasks"
+
+
+async def create_task_topic(
+    runtime: ClientRuntime,
+    name: str,
+    *,
+    partitions: int | None = None,
+    replicas: int | None = None,
+    config: Mapping[str, str | float | bool] | None = None,
+) -> None:
+    """Create a missing topic. The topic keeps its unfinished tasks if the cluster has that setting."""
+    create = partial(Client(runtime).topic(name).create, partitions=partitions, replicas=replicas)
+    try:
+        await create(config={_KEEPS_UNFINISHED: True, **(config or {})}, exist_ok=True)
+    except KafkaError as error:
+        if error.code not in (ErrorCode.INVALID_CONFIG, ErrorCode.POLICY_VIOLATION):
+            raise
+        await create(config=config, exist_ok=True)
