@@ -33,9 +33,13 @@ class _Nobody:
 
 
 def _answer_at_once(
-    self: SharePartitionDriver, member: str, ranges: Sequence[Acknowledged], _: AwaitedWrite
+    self: SharePartitionDriver,
+    member: str,
+    ranges: Sequence[Acknowledged],
+    claims: Mapping[int, int],
+    _: AwaitedWrite,
 ) -> bool:
-    _acknowledge(self, member, ranges, _Nobody())
+    _acknowledge(self, member, ranges, claims, _Nobody())
     return False
 
 
@@ -49,6 +53,10 @@ def _lock_briefly(self: SharePartition, run: Run, member: str, deadline: float) 
 
 def _skip_renewals(self: SharePartition, member: str, ranges: Sequence[Acknowledged], now: float) -> bool:
     return _apply(self, member, [each for each in ranges if each[2] != RENEW], now)
+
+
+def _await_no_claims(*_: object) -> None:
+    return None
 
 
 async def _send_nothing(*_: object) -> None:
@@ -85,6 +93,11 @@ MUTANTS: Mapping[str, Mutant] = {
         "a renewal is confirmed, and does not prolong the lock",
         ((SharePartition, "acknowledge", _skip_renewals),),
         scenarios.QUEUES,
+    ),
+    "claims-not-awaited": Mutant(
+        "a new leader delivers the records that members hold from its predecessor",
+        ((SharePartition, "await_claims", _await_no_claims),),
+        scenarios.QUEUE_MAINTENANCE,
     ),
     "dead-letter-omitted": Mutant(
         "a record is archived without its dead letter",

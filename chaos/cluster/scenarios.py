@@ -79,6 +79,12 @@ QUEUES = small_cluster({}, producers=0, rare_clients=("queues",))
 QUEUE_FAILOVERS = small_cluster(
     {"kill": 2.0, "isolate": 4.0, "elect": 2.0}, producers=0, rare_clients=("queues",), latency=0.03
 )
+QUEUE_MAINTENANCE = small_cluster(
+    {"leave": 3.0, "elect": 2.0, "reassign": 5.0},
+    producers=0,
+    partitions=2,
+    rare_clients=("queues", "careful-workers"),
+)
 DEPOSED_QUEUE_LEADERS = small_cluster(
     {"late-metadata": 1.5, "elect": 1.0, "leave": 4.0, "pause": 4.0}, producers=0, rare_clients=("queues",)
 )

@@ -167,6 +167,7 @@ class ClusterHistory:
             self._shape.partitions,
             self._shape.replicas,
             compacts_queue=self._shape.compacts and "compacted-queues" in self._shape.rare_clients,
+            has_careful_workers="careful-workers" in self._shape.rare_clients,
             meets_corruption="damage-running" in self._rates.every,
         )
         self._clients: list[SimulatedClient] = []

@@ -15,7 +15,7 @@ from itertools import combinations
 from math import inf
 
 from chaos.judge.findings import Anomaly
-from chaos.judge.history import Outcome, QueueDeclared, Verdict
+from chaos.judge.history import Outcome, QueueDeclared, TaskBegan, Verdict
 
 _FINISHING = (Verdict.ACCEPT, Verdict.REJECT)
 
@@ -53,11 +53,12 @@ class Attempt:
 
 @dataclass(slots=True)
 class JudgedTask:
-    """The deliveries, the acknowledgements, and the delivery counts in the dead letters of one record."""
+    """One record's deliveries, acknowledgements, delivery counts in dead letters, and runs."""
 
     deliveries: list[JudgedDelivery] = field(default_factory=list)
     attempts: list[Attempt] = field(default_factory=list)
     dead_letters: list[int] = field(default_factory=list)
+    runs: list[TaskBegan] = field(default_factory=list)
 
     def answered(self, session: JudgedSession, at: float, outcome: Outcome) -> None:
         """Note the response to a session's oldest open attempt. Raises ValueError if there is no attempt."""
@@ -73,6 +74,9 @@ class JudgedTask:
         for delivery in self.deliveries:
             earlier = [each for each in confirmed if each.at < delivery.began]
             yield from _after(earlier, delivery, queue.attempts)
+        if len(self.runs) > 1:
+            runs = (f"on {each.client} at {each.at:.3f} s" for each in self.runs)
+            yield Anomaly.RAN_TWICE, f"began {' and '.join(runs)}"
         if len(self.deliveries) > 1:
             may_be_exhausted = not is_drained or any(count >= queue.attempts for count in self.dead_letters)
             owned = [] if may_be_exhausted else [each for each in confirmed if self._is_first_end(each)]

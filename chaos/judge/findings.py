@@ -56,6 +56,8 @@ class Anomaly(Enum):
     """A dead letter of a record that was not rejected, and had deliveries left."""
     HELD_TWICE = "held twice"
     """Two locks of one record were valid at the same time."""
+    RAN_TWICE = "ran twice"
+    """A task began twice, although all changes of leaders and workers were graceful."""
     RETURNED_TASK = "returned task"
     """A fetch got a record whose acceptance or rejection was confirmed before the fetch."""
     WRONG_DELIVERY_COUNT = "wrong delivery count"
@@ -69,6 +71,7 @@ OF_QUEUES = (
     Anomaly.LOST_DEAD_LETTER,
     Anomaly.NEEDLESS_DEAD_LETTER,
     Anomaly.HELD_TWICE,
+    Anomaly.RAN_TWICE,
     Anomaly.RETURNED_TASK,
     Anomaly.WRONG_DELIVERY_COUNT,
     Anomaly.START_WENT_BACK,

@@ -202,6 +202,7 @@ class Verdict(Enum):
     RELEASE = "release"
     REJECT = "reject"
     RENEW = "renew"
+    GIVE_BACK = "give back"
 
 
 class QueueDeclared(NamedTuple):
@@ -271,6 +272,16 @@ class SessionIntact(NamedTuple):
     began: float
 
 
+class TaskBegan(NamedTuple):
+    """A worker began a task that must run only once, because the history has only graceful changes."""
+
+    client: str
+    at: float
+    group: str
+    partition: int
+    offset: int
+
+
 class StartFetched(NamedTuple):
     """A share group's start offset as returned by the coordinator, or -1. The offset may be outdated."""
 
@@ -305,6 +316,7 @@ QueueEvent: TypeAlias = (
     | Acknowledging
     | Answered
     | SessionIntact
+    | TaskBegan
     | StartFetched
     | LettersRead
     | QueueDrained

@@ -25,6 +25,7 @@ from chaos.judge.history import (
     QueueEvent,
     SessionIntact,
     StartFetched,
+    TaskBegan,
 )
 from chaos.judge.ledger import READ_AS_COMMITTED, JudgedPartition, JudgedPartitions, Ledger
 from chaos.judge.promises import Promises
@@ -92,6 +93,8 @@ class Queues:
                     task.answered(queue.session(event), event.at, event.outcome)
             case SessionIntact():
                 queue.session(event).intact_until = event.began
+            case TaskBegan():
+                queue.tasks[event.partition][event.offset].runs.append(event)
             case StartFetched():
                 queue.starts[event.partition].append(event)
             case LettersRead():

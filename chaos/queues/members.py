@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
+from collections import deque
 from collections.abc import AsyncIterator, Callable
 
-from chaos.judge.history import MISSING, LettersRead, QueueDrained, Read, StartFetched, record_of
+from chaos.judge.history import MISSING, LettersRead, QueueDrained, Read, StartFetched, TaskBegan, record_of
 from chaos.queues.queue import DEAD_LETTER_PREFIX, task_of
 from chaos.queues.tap import TappedCluster
 from kafkawire.apis import ApiKey
@@ -26,6 +27,10 @@ FETCH_WAIT = 1.0
 INQUIRY_PAUSE = 1.0
 INQUIRY_TIMEOUT = 3.0
 CLOSE_TIMEOUT = 3.0
+GIVEN_BACK = 0.05
+"""Fraction of the deliveries that an ordinary worker gives back."""
+SLOTS, PREFETCHED = 4, 8
+"""The tasks that a careful worker runs at once, and the further tasks that this worker holds."""
 
 
 def _is_poison(delivery: Delivery) -> bool:
@@ -44,13 +49,72 @@ async def work(cluster: TappedCluster, rng: random.Random, is_stopped: Callable[
     loop, lock = asyncio.get_running_loop(), cluster.witness.queue.lock
 
     def begin(member: ShareMember, delivery: Delivery) -> None:
+        outcome = Outcome.GIVE_BACK if rng.random() < GIVEN_BACK else outcome_for(delivery, rng)
         seconds = 1.5 * lock if rng.random() < LONG_TASKS else rng.choice((0.0, 0.02, 0.1))
-        loop.call_later(seconds, member.settle, delivery, outcome_for(delivery, rng))
+        loop.call_later(seconds, member.settle, delivery, outcome)
 
     async with _membership(cluster, rng, rng.choice((4, 20)), begin) as starts:
         while not is_stopped():
             await asyncio.sleep(INQUIRY_PAUSE)
             await starts()
+
+
+async def work_carefully(cluster: TappedCluster, rng: random.Random, is_stopped: Callable[[], bool]) -> None:
+    """Run each task once, as one member after the other. Raises the member's KafkaError."""
+    while not is_stopped():
+        await _CarefulWorker(cluster, rng).run(rng.expovariate(1 / 8), is_stopped)
+
+
+class _CarefulWorker:
+    """A member that prefetches, begins only held tasks, and accepts them at their start or at their end."""
+
+    def __init__(self, cluster: TappedCluster, rng: random.Random) -> None:
+        self._cluster = cluster
+        self._rng = rng
+        self._accepts_early = rng.random() < 0.5
+        self._waiting: deque[Delivery] = deque()
+        self._running = 0
+        self._is_stopping = False
+
+    async def run(self, seconds: float, is_stopped: Callable[[], bool]) -> None:
+        """Work for about `seconds`, then stop gracefully."""
+        now, patience = self._cluster.witness.now, self._cluster.witness.queue.lock
+        end = now() + seconds
+        async with _membership(self._cluster, self._rng, SLOTS + PREFETCHED, self._take, patience) as starts:
+            member = starts.member
+            member.on_held.append(lambda: self._begin_tasks(member))
+            while self._running or not self._is_stopping:
+                await asyncio.sleep(INQUIRY_PAUSE / 4)
+                if member.error is not None:
+                    raise member.error
+                self._is_stopping = is_stopped() or now() >= end
+                self._begin_tasks(member)
+
+    def _take(self, member: ShareMember, delivery: Delivery) -> None:
+        self._waiting.append(delivery)
+        self._begin_tasks(member)
+
+    def _begin_tasks(self, member: ShareMember) -> None:
+        client, queue, now, note = self._cluster.witness
+        if self._is_stopping:
+            member.limit = 0
+        for each in self._waiting.copy():
+            if self._is_stopping or each.is_lost:
+                self._waiting.remove(each)
+                member.settle(each, Outcome.GIVE_BACK)
+            elif each.is_held and self._running < SLOTS:
+                self._waiting.remove(each)
+                self._running += 1
+                note(TaskBegan(client, now(), queue.group, each.partition.partition, each.offset))
+                if self._accepts_early:
+                    member.settle(each, Outcome.ACCEPT)
+                seconds = 7.0 if self._rng.random() < LONG_TASKS else self._rng.choice((0.0, 0.3, 1.5))
+                asyncio.get_running_loop().call_later(seconds, self._end_task, member, each)
+
+    def _end_task(self, member: ShareMember, delivery: Delivery) -> None:
+        self._running -= 1
+        member.settle(delivery, Outcome.ACCEPT)
+        self._begin_tasks(member)
 
 
 async def drain(cluster: TappedCluster, rng: random.Random) -> None:
@@ -78,13 +142,13 @@ class _Starts:
 
     def __init__(self, cluster: TappedCluster, member: ShareMember) -> None:
         self._witness = cluster.witness
-        self._member = member
+        self.member = member
         self.coordinator = Coordinator(cluster, CoordinatorType.GROUP, cluster.witness.queue.group)
 
     async def __call__(self) -> dict[int, int]:
         """The start offsets that the coordinator can tell now. Raises the member's KafkaError."""
-        if self._member.error is not None:
-            raise self._member.error
+        if self.member.error is not None:
+            raise self.member.error
         client, queue, now, note = self._witness
         group = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup
         topic = group.DescribeShareGroupOffsetsRequestTopic(queue.topic, list(range(queue.partitions)))
@@ -106,7 +170,11 @@ class _Starts:
 
 @contextlib.asynccontextmanager
 async def _membership(
-    cluster: TappedCluster, rng: random.Random, limit: int, begin: Callable[[ShareMember, Delivery], None]
+    cluster: TappedCluster,
+    rng: random.Random,
+    limit: int,
+    begin: Callable[[ShareMember, Delivery], None],
+    close_timeout: float = CLOSE_TIMEOUT,
 ) -> AsyncIterator[_Starts]:
     def on_records(deliveries: list[Delivery]) -> None:
         for each in deliveries:
@@ -124,7 +192,7 @@ async def _membership(
         yield starts
     finally:
         starts.coordinator.close()
-        await member.close(CLOSE_TIMEOUT)
+        await member.close(close_timeout)
 
 
 async def _read_dead_letters(cluster: TappedCluster, consumer: Consumer) -> None:

@@ -97,7 +97,10 @@ class Tap:
                 (kind,) = batch.acknowledge_types
                 if (verdict := _VERDICTS.get(kind)) is not None:
                     offsets = tuple(range(batch.first_offset, batch.last_offset + 1))
-                    index = part.partition_index
+                    index, verdict = (
+                        part.partition_index,
+                        Verdict.GIVE_BACK if batch.is_given_back else verdict,
+                    )
                     yield Acknowledging(client, now(), queue.group, self.session, index, offsets, verdict)
 
     def _collect(self, _: object = None) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import groupby
 from typing import Final, Protocol, TypeAlias
 
@@ -13,6 +13,8 @@ ACCEPT: Final = 1
 RELEASE: Final = 2
 REJECT: Final = 3
 RENEW: Final = 4
+GIVE_BACK: Final = 5
+"""A release that costs no delivery. On the wire, this type is RELEASE with a tag."""
 
 Acknowledged: TypeAlias = tuple[int, int, int]
 """First offset, end offset (exclusive) and acknowledgement type."""
@@ -30,6 +32,15 @@ class AcknowledgementBatch(Protocol):
     @property
     def acknowledge_types(self) -> Sequence[int]: ...
 
+    @property
+    def delivery_count(self) -> int: ...
+
+    @property
+    def batch_epoch(self) -> int: ...
+
+    @property
+    def is_given_back(self) -> bool: ...
+
 
 def ranges_of(batches: Iterable[AcknowledgementBatch], *, may_renew: bool) -> list[Acknowledged]:
     """Ascending ranges without overlap. Raises KafkaError(INVALID_REQUEST)."""
@@ -40,17 +51,31 @@ def ranges_of(batches: Iterable[AcknowledgementBatch], *, may_renew: bool) -> li
         if not end <= first <= batch.last_offset:
             raise invalid("acknowledged ranges must ascend without overlap")
         end = batch.last_offset + 1
+        for kind in set(types):
+            if not GAP <= kind <= RENEW:
+                raise invalid(f"unknown acknowledgement type {kind}")
+            if kind == RENEW and not may_renew:
+                raise invalid("a renewal needs IsRenewAck")
         if len(types) == 1:
-            ranges.append((first, end, types[0]))
+            ranges.append((first, end, GIVE_BACK if batch.is_given_back and RELEASE in types else types[0]))
+        elif batch.delivery_count or batch.is_given_back:
+            raise invalid("a range that is claimed or given back needs one acknowledgement type")
         elif len(types) == end - first:
             for kind, same in groupby(types):
                 ranges.append((first, first + len(list(same)), kind))
                 first = ranges[-1][1]
         else:
             raise invalid("a range needs one acknowledgement type, or one type for each offset")
-    for _, _, kind in ranges:
-        if not GAP <= kind <= RENEW:
-            raise invalid(f"unknown acknowledgement type {kind}")
-        if kind == RENEW and not may_renew:
-            raise invalid("a renewal needs IsRenewAck")
     return ranges
+
+
+def claims_of(batches: Iterable[AcknowledgementBatch], is_kept: Callable[[int, int], bool]) -> dict[int, int]:
+    """The delivery count of each claimed range, by its first offset.
+
+    `is_kept` takes a leader epoch and an offset. Other records may have the offsets that a log has lost.
+    """
+    return {
+        each.first_offset: each.delivery_count
+        for each in batches
+        if each.delivery_count > 0 and is_kept(each.batch_epoch, each.last_offset)
+    }

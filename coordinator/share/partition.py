@@ -10,20 +10,25 @@ Acquisitions and renewals are only in memory. Every other change takes effect wh
 One write is in flight at a time, and changes collect meanwhile. A failed write undoes the acknowledgements of
 members. The broker's own changes, such as expiries, go into the next write.
 
+A new leader knows no locks. So it holds back the records that its predecessor may have delivered, for
+`CLAIM_GRACE`. A member *claims* such a lock by an acknowledgement that names the delivery count. The stored
+count is one less, unless that delivery has ended.
+
 Kafka's `SharePartition` limits the span from the start offset. This class limits the unfinished records, so
 that one long task does not stall the partition.
 """
 
 from __future__ import annotations
 
-from bisect import insort
-from collections.abc import Iterator, Sequence
+from bisect import bisect_left, insort
+from collections.abc import Iterator, Mapping, Sequence
 from math import inf
 from typing import Any, Final, NamedTuple
 
 from coordinator.share import redelivery
-from coordinator.share.acknowledgements import ACCEPT, GAP, REJECT, RELEASE, RENEW, Acknowledged
+from coordinator.share.acknowledgements import ACCEPT, GAP, GIVE_BACK, REJECT, RELEASE, RENEW, Acknowledged
 from coordinator.share.acquisition import Acquisition
+from coordinator.share.fair_share import FairShare
 from coordinator.share.runs import END_OF, Ending, Phase, Run, Runs
 from coordinator.share.summary import ShareCounters
 from coordinator.share_state.values import (
@@ -49,6 +54,8 @@ FINISHED_COUNT: Final = 2**15 - 1
 
 REPAIR_PAUSE: Final = 1.0
 """Seconds between two attempts to read a record that awaits its repair."""
+CLAIM_GRACE: Final = 5.0
+"""Seconds in which the members can claim their locks from a new leader."""
 
 _ENDINGS: Final = {
     GAP: Ending.DROPPED,
@@ -103,6 +110,7 @@ class SharePartition:
         """Whether records may be acquired. A successful write confirms the start offset and the epochs."""
         self._epochs = stored.state_epoch, leader_epoch
         self._runs = Runs()
+        self._fair_share = FairShare()
         self._available: list[Run] = []
         self._changed: list[Run] = []
         self._passed: list[tuple[int, int]] = []
@@ -126,6 +134,20 @@ class SharePartition:
             run.ending = Ending.EXPIRED if is_exhausted else Ending.REJECTED
             self._runs.append(run)
             self._enter(run, state, now)
+
+    def await_claims(self, inherited_end: int, now: float) -> None:
+        """Hold back each record that an earlier leader may have locked. Call this before anything else.
+
+        Earlier leaders knew only the offsets below `inherited_end`, and kept the limit of locks.
+        """
+        if (end := min(inherited_end, self.end + self._room())) > self.end:
+            self._runs.append(Run(self.end, end))
+            self.end = end
+        self._available.clear()
+        for run in self._runs.all:
+            if run.phase is not Phase.ARCHIVING:
+                run.phase, run.deadline = Phase.BACKING_OFF, max(run.deadline, now + CLAIM_GRACE)
+                self.next_deadline = min(self.next_deadline, run.deadline)
 
     # -- figures ----------------------------------------------------------------------------------
 
@@ -172,11 +194,11 @@ class SharePartition:
             return fresh + available[0].end - available[0].first + len(available) - 1
         return fresh
 
-    def has_supply_for(self, member: str, log_end: int) -> bool:
-        """Like `supply`, without the suspects that this member may not get."""
+    def has_supply_for(self, member: str, log_end: int, now: float) -> bool:
+        """Like `supply`, without the suspects that this member may not get, and within its fair share."""
         if not self.supply(log_end):
             return False
-        if log_end > self.end and self._room() > 0:
+        if log_end > self.end and self._room_for(member, now) > 0:
             return True
         barred = redelivery.barred_from(self.settings, self._runs.owned.get(member, ()))
         return any(
@@ -188,7 +210,16 @@ class SharePartition:
             self.settings.partition_max_record_locks - self._runs.size, MAX_SPAN + self.start - self.end
         )
 
+    def _room_for(self, member: str, now: float) -> int:
+        limit = self.settings.partition_max_record_locks
+        return min(self._room(), self._fair_share.room_for(member, self._runs.owned_size, limit, now))
+
     # -- acquiring --------------------------------------------------------------------------------
+
+    def note_demand(self, member: str, log_end: int, now: float) -> None:
+        """Note that a member asks for records, also if there is no `supply`. See `fair_share`."""
+        if log_end > self.end and self._room_for(member, now) <= 0:
+            self._fair_share.refused(member, now)
 
     def acquire(self, member: str, acquisition: Acquisition[Any], now: float) -> None:
         """Lock records for a member, oldest first, and add them to `acquisition`."""
@@ -198,7 +229,9 @@ class SharePartition:
         if self._available:
             self._redeliver(member, acquisition, deadline, now)
         log_end = acquisition.log.end
-        while self.end < log_end and (room := self._room()) > 0 and acquisition.wants(self.end):
+        while (
+            self.end < log_end and acquisition.wants(self.end) and (room := self._room_for(member, now)) > 0
+        ):
             first = acquisition.skip(self.end, log_end)
             if first > self.end:
                 self._pass(self.end, first)
@@ -212,6 +245,8 @@ class SharePartition:
                 break
             self._runs.append(run := Run(first, self.end))
             self._fail_to_read(run, acquisition, now)
+        if acquisition.allowance.records <= 0 or self.end >= log_end:
+            self._fair_share.forget(member)
 
     def _redeliver(self, member: str, acquisition: Acquisition[Any], deadline: float, now: float) -> None:
         available, allowance, index = self._available, acquisition.allowance, 0
@@ -269,6 +304,49 @@ class SharePartition:
             first = self._passed.pop()[0]
         self._passed.append((first, end))
 
+    # -- claims -----------------------------------------------------------------------------------
+
+    def claim(
+        self, member: str, ranges: Sequence[Acknowledged], claims: Mapping[int, int], now: float
+    ) -> list[Acknowledged]:
+        """Give a member the locks that it claims, as far as possible. Returns the ranges to `acknowledge`.
+
+        `claims` is the result of `claims_of`. An outcome that an earlier leader has stored is left out.
+        Raises KafkaError(INVALID_RECORD_STATE).
+        """
+        left: list[Acknowledged] = []
+        deadline = now + self.settings.record_lock_duration_ms / 1000
+        for first, end, kind in ranges:
+            for run in list(self._runs.overlapping(first, end)) if first in claims else ():
+                if run.count + 1 == claims[first] and run.phase in (Phase.AVAILABLE, Phase.BACKING_OFF):
+                    self._lock(self._cut_out(run, first, end), member, deadline)
+            if first in claims and kind in (ACCEPT, REJECT) and end <= self.end:
+                left += [
+                    (max(first, run.first), min(end, run.end), kind)
+                    for run in self._runs.overlapping(first, end)
+                    if kind == ACCEPT or run.phase is not Phase.ARCHIVING
+                ]
+            else:
+                left.append((first, end, kind))
+        start = self.start
+        if any(kind == RENEW and first < start and first in claims for first, _, kind in left):
+            raise KafkaError(ErrorCode.INVALID_RECORD_STATE, f"the offsets below {start} are finished")
+        return left
+
+    def _cut_out(self, run: Run, first: int, end: int) -> Run:
+        """The part of an unlocked run within these offsets, ready for `_lock`."""
+        is_offered = run.phase is Phase.AVAILABLE
+        if run.first < first:
+            head = self._runs.split(run, first)
+            if is_offered:
+                self._offer(head)
+        if end < run.end:
+            run = self._runs.split(run, end)
+        elif is_offered:
+            del self._available[bisect_left(self._available, run.end, key=END_OF)]
+        run.phase = Phase.AVAILABLE
+        return run
+
     # -- ending deliveries ------------------------------------------------------------------------
 
     def acknowledge(self, member: str, ranges: Sequence[Acknowledged], now: float) -> bool:
@@ -286,9 +364,18 @@ class SharePartition:
                 if kind == RENEW:
                     run.deadline = now + self.settings.record_lock_duration_ms / 1000
                     self.next_deadline = min(self.next_deadline, run.deadline)
+                elif kind == GIVE_BACK:
+                    self._take_back(run)
                 else:
                     self._change(run, _ENDINGS[kind])
         return len(self._changed) > changes
+
+    def _take_back(self, run: Run) -> None:
+        """Undo an acquisition. The acquisition was never stored, so no write is needed."""
+        self._runs.disown(run)
+        run.count -= 1
+        self.counters.released += run.end - run.first
+        self._offer(run)
 
     def _check_owner(self, member: str, first: int, end: int, kind: int) -> None:
         if end > self.end and self._runs.all:
@@ -308,6 +395,7 @@ class SharePartition:
 
     def release_member(self, member: str, *, is_lost: bool) -> bool:
         """End the member's deliveries. Its pending acknowledgements stay. Returns whether it had either."""
+        self._fair_share.forget(member)
         owned = tuple(self._runs.owned.get(member, ()))
         for run in owned:
             self._runs.disown(run)

@@ -72,11 +72,13 @@ class Run(msgspec.Struct, eq=False, gc=False):
 class Runs:
     """Ascending runs without overlap, and the runs of each owner."""
 
-    __slots__ = ("all", "owned", "size")
+    __slots__ = ("all", "owned", "owned_size", "size")
 
     def __init__(self) -> None:
         self.all: list[Run] = []
         self.owned: dict[str, dict[Run, None]] = {}
+        self.owned_size: dict[str, int] = {}
+        """The number of offsets of each owner."""
         self.size = 0
         """The number of offsets in all runs."""
 
@@ -98,14 +100,16 @@ class Runs:
             violated("a record has one owner", run=run, member=member)
         run.owner = member
         self.owned.setdefault(member, {})[run] = None
+        self.owned_size[member] = self.owned_size.get(member, 0) + run.end - run.first
 
     def disown(self, run: Run) -> None:
         """Take a run from its owner, if it has one."""
         if run.owner is not None:
             owned = self.owned[run.owner]
             del owned[run]
+            self.owned_size[run.owner] -= run.end - run.first
             if not owned:
-                del self.owned[run.owner]
+                del self.owned[run.owner], self.owned_size[run.owner]
             run.owner = None
 
     def overlapping(self, first: int, end: int) -> Iterator[Run]:

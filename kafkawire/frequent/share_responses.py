@@ -26,6 +26,8 @@ _ACQUIRED: Final = Struct(">qqhx")
 _NO_LEADER: Final = _LEADER.pack(-1, -1)
 _LOCK_TIME_FROM: Final = 2
 """The first version of ShareAcknowledge whose response has the lock time."""
+_CLAIM_GRACE_TAG: Final = unsigned(1) + unsigned(10_000) + unsigned(_INT32.size)
+"""The number of tagged fields, the tag, and the size."""
 _IN_MEMORY: Final = (bytes, memoryview)
 
 
@@ -51,6 +53,7 @@ def encode_share_response(
     results: Mapping[TopicIdPartition, ShareResult],
     endpoints: Sequence[NodeEndpoint] = (),
     error: KafkaError | None = None,
+    claim_grace_ms: int = 0,
 ) -> list[Any]:
     """The parts of the frame that answers (API key, version, correlation id): bytes, and payloads."""
     key, version, correlation_id = request
@@ -69,7 +72,8 @@ def encode_share_response(
         for index, result in partitions:
             _write_partition(out, payloads, index, result, is_fetch=is_fetch)
         out.append(b"\0")
-    out += (endpoint_array(endpoints), b"\0")
+    tags = _CLAIM_GRACE_TAG + _INT32.pack(claim_grace_ms) if is_fetch and claim_grace_ms else b"\0"
+    out += (endpoint_array(endpoints), tags)
     return _frame(out, payloads)
 
 

@@ -108,6 +108,8 @@ class Connection(asyncio.BufferedProtocol):
 
     def __init__(self, client_id: str) -> None:
         self.features: Mapping[str, int] = {}
+        self.on_lost: list[Callable[[], object]] = []
+        """Called when the connection has ended, also without a pending request."""
         self._client_id = client_id
         self._frames = FrameReader(MAX_RESPONSE_BYTES)
         self._in_flight: dict[int, _InFlightRequest] = {}
@@ -337,6 +339,8 @@ class Connection(asyncio.BufferedProtocol):
                 error.__cause__ = exc
                 each.future.set_exception(error)
                 each.future.exception()  # avoids asyncio's warning if the caller has stopped waiting
+        for observer in self.on_lost:
+            observer()
 
 
 class StallTimer:

@@ -160,6 +160,10 @@ def test_a_queue_holds_through_failovers(name: str) -> None:
     assert in_a_child(queue_figures, name)["dead letters"] > 0
 
 
+def test_no_task_runs_twice_during_maintenance() -> None:
+    assert in_a_child(queue_figures, "QUEUE_MAINTENANCE")["deliveries"] > 0
+
+
 @pytest.mark.parametrize("cut", NodeCut)
 def test_a_healthy_majority_takes_writes_under_each_cut(cut: NodeCut) -> None:
     scenario = scenarios.small_cluster({}, producers=0, trial_cuts=(cut,))

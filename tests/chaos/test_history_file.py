@@ -33,6 +33,7 @@ from chaos.judge.history import (
     Settled,
     StartFetched,
     Stored,
+    TaskBegan,
     Trimmed,
     Verdict,
 )
@@ -62,6 +63,7 @@ ONE_OF_EACH: list[Event] = [
     Acknowledging("w", 0.5, "q", 1, 0, (0,), Verdict.REJECT),
     Answered("w", 0.5, "q", 1, 0, (0,), Outcome.ACKNOWLEDGED),
     SessionIntact("w", 0.5, "q", 1, 0.25),
+    TaskBegan("w", 0.5, "q", 0, 1),
     StartFetched("w", 0.5, "q", 0, 1),
     LettersRead("w", 0.5, "q", (Read("t", 0, 0, 1),), (1,)),
     QueueDrained("w", 0.5, "q"),

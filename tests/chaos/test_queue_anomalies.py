@@ -23,13 +23,14 @@ from chaos.judge.history import (
     SessionIntact,
     Settled,
     StartFetched,
+    TaskBegan,
     Trimmed,
     Verdict,
     encode_value,
 )
 from chaos.queues.queue import headers_of, task_of
 
-ACCEPT, RELEASE, REJECT, RENEW = Verdict
+ACCEPT, RELEASE, REJECT, RENEW, GIVE_BACK = Verdict
 CONFIRMED, REFUSED, UNKNOWN = Outcome
 QUEUE = QueueDeclared("a", 0, "q", "t", lock=10.0, attempts=3, committed_only=True, from_first=True)
 DRAINED = QueueDrained("z", 99, "q")
@@ -78,6 +79,12 @@ def test_a_record_without_an_end_is_abandoned_once_the_queue_is_drained() -> Non
     assert found(DRAINED) == {Anomaly.ABANDONED_TASK: 1}
     assert found(got("a", 1), says("a", 2, RELEASE, CONFIRMED), DRAINED) == {Anomaly.ABANDONED_TASK: 1}
     assert found(got("a", 1), says("a", 20, ACCEPT, REFUSED), DRAINED) == {Anomaly.ABANDONED_TASK: 1}
+
+
+def test_a_task_may_be_given_back_and_may_begin_once() -> None:
+    again = [got("a", 1), *says("a", 2, GIVE_BACK, CONFIRMED), got("b", 3), TaskBegan("b", 3, "q", 0, 0)]
+    assert found(again) == {}
+    assert found(TaskBegan("a", 1, "q", 0, 0), again) == {Anomaly.RAN_TWICE: 1}
 
 
 def test_a_record_that_may_not_exist_needs_no_end() -> None:

@@ -86,6 +86,8 @@ class ClientContext:
     replicas: int = 3
     compacts_queue: bool = False
     """Whether the queue's topic is compacted. Each task then has its own key."""
+    has_careful_workers: bool = False
+    """Whether the queue's workers demand that each task runs once."""
     meets_corruption: bool = False
     """Whether batches change under a running broker, which serves the freshest batches unverified."""
 

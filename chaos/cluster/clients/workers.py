@@ -29,6 +29,8 @@ SETTINGS = {
     "share.coordinator.state.topic.prune.interval.ms": "3000",
 }
 """The nodes' settings. Snapshots and pruning of the stored state are frequent."""
+CAREFUL_LOCK = 15.0
+"""Seconds. A restart of all brokers is shorter."""
 ABORTS = 0.2
 OPEN_FOR = 0.1
 """Seconds before a transaction ends. An abort would otherwise discard the records unsent."""
@@ -41,7 +43,7 @@ def queue_of(context: ClientContext) -> Queue:
     rng = context.chance("queue")
     return Queue(
         context.partitions,
-        lock=rng.choice((1.0, 2.0)),
+        lock=CAREFUL_LOCK if context.has_careful_workers else rng.choice((1.0, 2.0)),
         attempts=rng.choice((2, 3, 5)),
         backoff=rng.choice((0.0, 0.0, 0.2)),
         committed_only=rng.random() < 0.7,
@@ -52,6 +54,8 @@ def queue_of(context: ClientContext) -> Queue:
 def queue_clients(context: ClientContext, first: int, *, falls_behind: bool) -> list[SimulatedClient]:
     """The clients that run during the faults, numbered from `first`."""
     kinds = (TaskWriter, NappingWorker) if falls_behind else (TaskWriter, Worker, UnrulyWorker, UnrulyWorker)
+    if context.has_careful_workers:
+        kinds = (TaskWriter, CarefulWorker, CarefulWorker, CarefulWorker)
     return [kind(context, number) for number, kind in enumerate(kinds, first)]
 
 
@@ -115,6 +119,13 @@ class Worker(SimulatedClient):
 
     async def _consume(self, cluster: TappedCluster) -> None:
         await members.work(cluster, self.rng, self.stopping.is_set)
+
+
+class CarefulWorker(Worker):
+    """Demands that each task runs once. Only for histories whose faults are all graceful."""
+
+    async def _consume(self, cluster: TappedCluster) -> None:
+        await members.work_carefully(cluster, self.rng, self.stopping.is_set)
 
 
 class UnrulyWorker(Worker):

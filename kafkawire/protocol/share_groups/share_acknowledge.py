@@ -1,11 +1,19 @@
-"""The messages of ShareAcknowledge (key 79)."""
+"""The messages of ShareAcknowledge (key 79).
+
+Kafka lacks the tags from 10,000 on. A broker that knows them has `claim_grace_ms` in its ShareFetch responses
+to kraft's own client.
+
+- `delivery_count` makes an acknowledgement a *claim*: the member may have its lock from an earlier leader.
+- `batch_epoch` is the leader epoch in the batch of the claimed records.
+- `is_given_back` marks the release of records whose tasks have not begun.
+"""
 
 from typing import Annotated
 from uuid import UUID
 
 from msgspec import field
 
-from kafkawire.codec.declarations import Int8, Int16, Int32, Int64, Message, Since
+from kafkawire.codec.declarations import Int8, Int16, Int32, Int64, Message, Since, Tag
 
 
 class ShareAcknowledgeRequest(Message):
@@ -17,6 +25,9 @@ class ShareAcknowledgeRequest(Message):
                 first_offset: Int64 = 0
                 last_offset: Int64 = 0
                 acknowledge_types: list[Int8] = []
+                delivery_count: Annotated[Int16, Tag(10_000)] = 0
+                batch_epoch: Annotated[Int32, Tag(10_001)] = 0
+                is_given_back: Annotated[bool, Tag(10_002)] = False
 
             partition_index: Int32 = 0
             acknowledgement_batches: list[AcknowledgementBatch] = []

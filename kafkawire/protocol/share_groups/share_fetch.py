@@ -1,11 +1,11 @@
-"""The messages of ShareFetch (key 78)."""
+"""The messages of ShareFetch (key 78). `share_acknowledge` explains the tags that Kafka lacks."""
 
 from typing import Annotated
 from uuid import UUID
 
 from msgspec import field
 
-from kafkawire.codec.declarations import Int8, Int16, Int32, Int64, Message, Since
+from kafkawire.codec.declarations import Int8, Int16, Int32, Int64, Message, Since, Tag
 
 
 class ShareFetchRequest(Message):
@@ -17,6 +17,9 @@ class ShareFetchRequest(Message):
                 first_offset: Int64 = 0
                 last_offset: Int64 = 0
                 acknowledge_types: list[Int8] = []
+                delivery_count: Annotated[Int16, Tag(10_000)] = 0
+                batch_epoch: Annotated[Int32, Tag(10_001)] = 0
+                is_given_back: Annotated[bool, Tag(10_002)] = False
 
             partition_index: Int32 = 0
             acknowledgement_batches: list[AcknowledgementBatch] = []
@@ -80,3 +83,4 @@ class ShareFetchResponse(Message):
     acquisition_lock_timeout_ms: Int32 = 0
     responses: list[ShareFetchableTopicResponse] = []
     node_endpoints: list[NodeEndpoint] = []
+    claim_grace_ms: Annotated[Int32, Tag(10_000)] = 0

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import math
 from bisect import bisect_left
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from enum import IntEnum
+from time import monotonic
 from typing import NamedTuple
 from uuid import UUID
 
@@ -26,6 +28,13 @@ class Outcome(IntEnum):
     ACCEPT = 1
     RELEASE = 2
     REJECT = 3
+    GIVE_BACK = 5
+    """For a task that has not begun: costs no attempt, and has no back-off. Sent as RELEASE with a tag."""
+
+    @property
+    def is_release(self) -> bool:
+        """Whether the record is to be delivered again."""
+        return self in (Outcome.RELEASE, Outcome.GIVE_BACK)
 
 
 class PartitionId(NamedTuple):
@@ -39,6 +48,7 @@ class Delivery(msgspec.Struct, eq=False):
     """One acquisition of a record. `count` is 1 for the record's first delivery.
 
     A settled delivery ends as `is_confirmed` or `is_lost`. A lost delivery's record may be delivered again.
+    A lock that is neither held nor lost is *in doubt*, as during a change of the leader.
     """
 
     partition: TopicPartition
@@ -53,6 +63,23 @@ class Delivery(msgspec.Struct, eq=False):
     outcome: Outcome | None = None
     is_lost: bool = False
     is_confirmed: bool = False
+    batch_epoch: int = 0
+    """The leader epoch in which the record was appended."""
+    can_claim: bool = False
+    """Whether the broker knows the tags that Kafka lacks."""
+    held_until: float = math.inf
+    """The time of `clock` before which no other member gets the record."""
+    clock: Callable[[], float] = monotonic
+
+    @property
+    def is_held(self) -> bool:
+        """Whether the task may begin: its lock is neither lost nor in doubt. Any thread may ask."""
+        return not self.is_lost and self.clock() < self.held_until
+
+    @property
+    def is_free_to_give_back(self) -> bool:
+        """False with Apache Kafka and brokers before 0.7.0, where GIVE_BACK acts as RELEASE."""
+        return self.can_claim
 
     def __repr__(self) -> str:
         return (
@@ -79,12 +106,12 @@ def read_acquired(
     """Find the records of ascending `ranges`, each with its delivery count, in a response's batches."""
     found, problem = Acquired([], [], [], ""), "the response lacks the records"
     batches = _batches(memoryview(data))
-    end, content = -1, None
+    end, epoch, content = -1, 0, None
     for offsets, count in ranges:
         position = offsets.start
         while position < offsets.stop:
             while end <= position:
-                end, content = next(batches, (1 << 63, None))
+                end, epoch, content = next(batches, (1 << 63, 0, None))
             stop = min(end, offsets.stop)
             if isinstance(content, Columns):
                 cut = slice(bisect_left(content.offsets, position), bisect_left(content.offsets, stop))
@@ -92,6 +119,7 @@ def read_acquired(
                     if offset > position:
                         found.gaps.append(range(position, offset))
                     delivery = Delivery(name, offset, time, key, value, pairs, count, place, broker)
+                    delivery.batch_epoch = epoch
                     found.deliveries.append(delivery)
                     position = offset + 1
                 if position < stop:
@@ -103,16 +131,16 @@ def read_acquired(
     return found._replace(problem=problem) if found.unreadable else found
 
 
-def _batches(data: memoryview) -> Iterator[tuple[int, Columns | KafkaError | None]]:
-    """Each batch's next offset, with its records or the reason why the batch cannot be decoded."""
+def _batches(data: memoryview) -> Iterator[tuple[int, int, Columns | KafkaError | None]]:
+    """Each batch's next offset and leader epoch, with its records or the reason why decoding has failed."""
     try:
         for start, header in headers(data):
             try:
                 one = data[start : start + header.size]
                 records = split_batches(one, 0, None, committed_only=False, lazy=False).records
                 assert isinstance(records, LazyRecords)
-                yield header.next_offset, next(records.columns(), _NO_RECORDS)
+                yield header.next_offset, header.partition_leader_epoch, next(records.columns(), _NO_RECORDS)
             except KafkaError as error:
-                yield header.next_offset, error
+                yield header.next_offset, 0, error
     except KafkaError as error:
-        yield 1 << 63, error
+        yield 1 << 63, 0, error

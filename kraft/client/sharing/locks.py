@@ -2,12 +2,23 @@
 
 A broker undoes all acknowledgements of a partition if one names a lock that has expired. A refused list is
 therefore halved and sent again, until only the deliveries that fail alone count as lost.
+
+kraft-node lets a member *claim* its locks from a new leader, within a grace. Each acknowledgement is such a
+claim. So the locks of a partition whose broker fails or resigns are not lost, but *in doubt*:
+
+1. All their acknowledgements are queued again, with a renewal for each delivery that has no outcome.
+2. They move to the session of the new leader, as soon as that leader is known.
+3. They are held again after the confirmation. They are lost after a refusal, or after a lock time in doubt.
+
+A worker without free capacity sends no fetch, so only a renewal tells that worker of a new leader. Locks are
+therefore renewed several times within the grace.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from time import monotonic
 from typing import NamedTuple
 
 from kraft.client.sharing.deliveries import Acquired, Delivery, Outcome, PartitionId
@@ -15,8 +26,9 @@ from kraft.client.sharing.deliveries import Acquired, Delivery, Outcome, Partiti
 GAP, RENEW = 0, 4
 """The acknowledgement types beside those of `Outcome`."""
 
-_RENEW_AT, _RENEW_ALONG = 1 / 3, 1 / 6
-"""The share of a lock's time after which the lock is renewed, and after which it joins another renewal."""
+_RENEWALS_PER_LOCK, _RENEWALS_PER_GRACE = 3, 5
+_CLAIM_PAUSE = 0.1
+"""Seconds before a partition's claims are repeated, while its leader is unknown or is loading."""
 
 
 class Acknowledgement(NamedTuple):
@@ -33,17 +45,25 @@ Acknowledgements = dict[PartitionId, list[Acknowledgement]]
 
 
 class Locks:
-    """The deliveries from one broker that are neither confirmed nor lost. Times are seconds."""
+    """The deliveries of one share session that are neither confirmed nor lost. Times are seconds."""
 
-    def __init__(self) -> None:
+    def __init__(self, clock: Callable[[], float] = monotonic) -> None:
         self.duration = math.inf
         """The time of a lock; infinite while locks are not renewed."""
+        self.grace: float | None = None
+        """The time for claims. 0 if the broker takes no claims; None until the broker has told."""
+        self._clock = clock
         self._open: dict[PartitionId, dict[int, Delivery]] = {}
         self._renewed_at: dict[Delivery, float] = {}
         """The unsettled deliveries, oldest lock first."""
         self._fresh: dict[PartitionId, dict[int, Acknowledgement]] = {}
         self._repeats: dict[PartitionId, list[list[Acknowledgement]]] = {}
-        self.has_renewals = False
+        self._renewing: set[PartitionId] = set()
+        """The partitions whose unsent acknowledgements may include renewals."""
+        self._pauses: dict[PartitionId, float] = {}
+        """The times before which a partition's acknowledgements are not sent."""
+        self._doubts: dict[PartitionId, float] = {}
+        """The times at which a partition's locks in doubt are given up."""
 
     @property
     def partitions(self) -> list[PartitionId]:
@@ -57,13 +77,40 @@ class Locks:
 
     @property
     def unsent(self) -> list[PartitionId]:
-        """The partitions whose acknowledgements wait for a request."""
-        return [*self._repeats, *(place for place in self._fresh if place not in self._repeats)]
+        """The partitions whose acknowledgements are due for a request."""
+        waiting = [*self._repeats, *(place for place in self._fresh if place not in self._repeats)]
+        return [place for place in waiting if place not in self._pauses] if self._pauses else waiting
+
+    @property
+    def has_renewals(self) -> bool:
+        """Whether the next request may have to renew locks."""
+        return any(place not in self._pauses for place in self._renewing)
+
+    @property
+    def is_pausing(self) -> bool:
+        """Whether acknowledgements wait for the end of a pause."""
+        return bool(self._pauses)
+
+    @property
+    def can_claim(self) -> bool:
+        """Whether the locks can outlive their share session."""
+        return self.grace != 0 and self.duration < math.inf
+
+    @property
+    def _interval(self) -> float:
+        """The age at which a lock is renewed. From half that age on, a lock joins another renewal."""
+        interval = self.duration / _RENEWALS_PER_LOCK
+        return min(interval, self.grace / _RENEWALS_PER_GRACE) if self.grace and self.can_claim else interval
 
     @property
     def next_renewal(self) -> float:
-        """The time at which `renew` has work."""
-        return next(iter(self._renewed_at.values()), math.inf) + self.duration * _RENEW_AT
+        """The time at which the oldest lock is renewed."""
+        return next(iter(self._renewed_at.values()), math.inf) + self._interval
+
+    @property
+    def next_events(self) -> tuple[float, ...]:
+        """The times at which `renew` or `give_up` has work."""
+        return (self.next_renewal, *self._pauses.values(), *self._doubts.values())
 
     def set_duration(self, duration: float) -> None:
         """Take the broker's lock time. After a rise, the held locks are shorter, and are renewed at once."""
@@ -71,12 +118,28 @@ class Locks:
             self._renewed_at = dict.fromkeys(self._renewed_at, -math.inf)
         self.duration = duration
 
-    def acquire(self, place: PartitionId, acquired: Acquired, now: float) -> list[Delivery]:
-        """Take a response's records. Returns earlier deliveries of the same offsets, which are lost."""
+    def set_grace(self, grace: float) -> list[Delivery]:
+        """Take the broker's grace. Returns the deliveries that are lost, because it takes no claims."""
+        was_unknown, self.grace = self.grace is None, grace
+        return self.lose() if was_unknown and not grace else []
+
+    def _held_until(self, asked_at: float, locked_at: float) -> float:
+        """The end of a lock, or of the grace of a leader that has taken over since the request."""
+        grace = self.grace if self.grace and self.can_claim else math.inf
+        return min(asked_at + grace, locked_at + self.duration)
+
+    def acquire(
+        self, place: PartitionId, acquired: Acquired, now: float, waited: float = 0.0
+    ) -> list[Delivery]:
+        """Take the records of a fetch that has `waited`. Returns their earlier deliveries, now lost."""
         known = self._open.setdefault(place, {})
         lost = self._lose([known[each.offset] for each in acquired.deliveries if each.offset in known])
+        held_until, can_claim = self._held_until(now - waited, now), bool(self.grace)
         for each in acquired.deliveries:
+            each.held_until, each.clock, each.can_claim = held_until, self._clock, can_claim
             known[each.offset], self._renewed_at[each] = each, now
+        for each in acquired.deliveries if held_until < now + 2 * self._interval else ():
+            self._queue_for(each)
         for ranges, kind in ((acquired.gaps, GAP), (acquired.unreadable, Outcome.RELEASE)):
             for offsets in ranges:
                 self._queue(place, Acknowledgement(offsets[0], offsets[-1], kind))
@@ -85,20 +148,39 @@ class Locks:
     def settle(self, delivery: Delivery, outcome: Outcome) -> None:
         """Queue the acknowledgement of a delivery, unless the delivery is lost."""
         if self._renewed_at.pop(delivery, None) is not None:
-            offset = delivery.offset
-            self._queue(delivery.partition_id, Acknowledgement(offset, offset, outcome, delivery))
+            delivery.outcome = outcome
+            self._queue_for(delivery)
 
     def renew(self, now: float) -> None:
-        """Queue the renewals that are due."""
+        """Queue the renewals that are due, and end the pauses that are over."""
+        if self._pauses:
+            self._pauses = {place: end for place, end in self._pauses.items() if end > now}
         if now >= self.next_renewal:
-            oldest = now - self.duration * _RENEW_ALONG
+            oldest = now - self._interval / 2
             for each in [each for each, since in self._renewed_at.items() if since <= oldest]:
                 del self._renewed_at[each]
-                self._renewed_at[each], self.has_renewals = now, True
-                self._queue(each.partition_id, Acknowledgement(each.offset, each.offset, RENEW, each))
+                self._renewed_at[each] = now
+                self._queue_for(each)
+
+    def _queue_for(self, delivery: Delivery) -> None:
+        """Queue the delivery's outcome, or else its renewal."""
+        offset, kind = delivery.offset, delivery.outcome or RENEW
+        self._queue(delivery.partition_id, Acknowledgement(offset, offset, kind, delivery))
 
     def _queue(self, place: PartitionId, acknowledgement: Acknowledgement) -> None:
         self._fresh.setdefault(place, {})[acknowledgement.first] = acknowledgement
+        if acknowledgement.kind == RENEW:
+            self._renewing.add(place)
+
+    def _has(self, delivery: Delivery) -> bool:
+        """Whether the delivery is still open, and has not moved."""
+        known = self._open.get(delivery.partition_id)
+        return known is not None and known.get(delivery.offset) is delivery
+
+    def _deliveries_in(self, listed: list[Acknowledgement]) -> list[Delivery]:
+        return [each for _, _, _, each in listed if each is not None and self._has(each)]
+
+    # -- requests and responses -------------------------------------------------------------------
 
     def take(self) -> Acknowledgements:
         """Remove the acknowledgements for the next request. Repetitions go first, to keep the order."""
@@ -110,49 +192,121 @@ class Locks:
                     del self._repeats[place]
             else:
                 listed = [each for _, each in sorted(self._fresh.pop(place).items())]
-            if listed := [each for each in listed if each.delivery is None or not each.delivery.is_lost]:
+            if listed := [each for each in listed if each.delivery is None or self._has(each.delivery)]:
                 taken[place] = listed
-        self.has_renewals &= bool(self._fresh or self._repeats)
+            if place not in self._fresh and place not in self._repeats:
+                self._renewing.discard(place)
         return taken
 
-    def confirm(self, listed: list[Acknowledgement]) -> None:
-        """Record that the broker has applied one partition's acknowledgements."""
+    def confirm(self, listed: list[Acknowledgement], sent_at: float = 0.0) -> bool:
+        """Record one partition's applied acknowledgements. Returns whether a doubt has ended."""
+        held_until, now, ends_doubt = self._held_until(sent_at, sent_at), self._clock(), False
         for _, _, kind, delivery in listed:
-            if delivery is not None and kind != RENEW and not delivery.is_lost:
+            if delivery is None or not self._has(delivery):
+                continue
+            if kind == RENEW:
+                ends_doubt |= delivery.held_until <= now
+                delivery.held_until = held_until
+            else:
                 delivery.is_confirmed = True
                 del self._open[delivery.partition_id][delivery.offset]
+        return ends_doubt
+
+    def reached(self, place: PartitionId) -> None:
+        """Record that the partition's leader decides on its locks again."""
+        self._doubts.pop(place, None)
 
     def repeat(self, place: PartitionId, listed: list[Acknowledgement]) -> None:
-        """Queue acknowledgements again."""
-        self._repeats.setdefault(place, []).append(listed)
-        self.has_renewals |= any(each.kind == RENEW for each in listed)
+        """Queue acknowledgements again. Newer acknowledgements join them, so that no renewal starves."""
+        for each in listed if place in self._open else ():
+            is_open = each.delivery is None or self._has(each.delivery)
+            if is_open and each.first not in self._fresh.get(place, ()):
+                self._queue(place, each)
 
     def refuse(self, place: PartitionId, listed: list[Acknowledgement]) -> list[Delivery]:
         """Record that some of these acknowledgements name no lock. Returns the delivery that is to blame."""
-        if len(listed) == 1:
-            return self._lose([each.delivery for each in listed if each.delivery is not None])
-        self.repeat(place, listed[: len(listed) // 2])
-        self.repeat(place, listed[len(listed) // 2 :])  # first, because newer locks are more likely alive
+        if len(listed) == 1 or place not in self._open:
+            return self._lose(self._deliveries_in(listed))
+        for each in self._deliveries_in(listed):
+            each.held_until = -math.inf
+        middle = len(listed) // 2  # the later half goes first, because newer locks are more likely alive
+        self._repeats.setdefault(place, []).extend((listed[:middle], listed[middle:]))
+        if any(each.kind == RENEW for each in listed):
+            self._renewing.add(place)
         return []
+
+    # -- doubts and losses ------------------------------------------------------------------------
+
+    def doubt(self, places: Iterable[PartitionId], now: float) -> list[Delivery]:
+        """Record that the broker no longer vouches for these partitions. Returns the lost deliveries."""
+        if not self.can_claim:
+            return self.lose(places)
+        for place in places:
+            end = self._doubts.get(place, now + self.duration)
+            if deliveries := self._remove(place):
+                self._put_in_doubt(place, deliveries, end)
+                self._pauses[place] = now + _CLAIM_PAUSE
+        return []
+
+    def disconnect(self, now: float) -> list[Delivery]:
+        """Record the end of the share session. Returns the lost deliveries."""
+        lost = self.doubt(list(self._open), now)
+        self.grace = None
+        return lost
+
+    def move(self, place: PartitionId, to: Locks, now: float) -> tuple[list[Delivery], list[Delivery]]:
+        """Pass a partition's deliveries to the session of its new leader. Returns the moved and the lost."""
+        if not self.can_claim or to.grace == 0:
+            return [], self.lose([place])
+        known = to._open.get(place, {})
+        lost = self._lose([each for each in self._open[place].values() if each.offset in known])
+        end, moved = self._doubts.get(place, now + self.duration), self._remove(place)
+        to.duration = min(to.duration, self.duration)
+        if moved:
+            to._put_in_doubt(place, moved, end)
+        return moved, lost
+
+    def _put_in_doubt(self, place: PartitionId, deliveries: list[Delivery], end: float) -> None:
+        known, now = self._open.setdefault(place, {}), self._clock()
+        for each in deliveries:
+            known[each.offset], each.held_until = each, -math.inf
+            if each.outcome is None:
+                self._renewed_at[each] = now
+            self._queue_for(each)
+        self._doubts[place] = end
+
+    def give_up(self, now: float) -> list[Delivery]:
+        """Lose the locks that have been in doubt for a lock time, and return their deliveries."""
+        lost: list[Delivery] = []
+        for place in [place for place, end in self._doubts.items() if end <= now]:
+            del self._doubts[place]
+            lost += self._lose([each for each in self._open[place].values() if each.held_until <= now])
+        return lost
 
     def lose(self, places: Iterable[PartitionId] | None = None) -> list[Delivery]:
         """Give up all locks, or those of some partitions, and return their deliveries."""
-        lost: list[Delivery] = []
-        for place in list(self._open if places is None else places):
-            lost += self._lose(list(self._open.get(place, {}).values()))
-            for known in (self._open, self._fresh, self._repeats):
-                known.pop(place, None)
-        if places is None:
-            self._fresh, self._repeats, self.has_renewals = {}, {}, False
+        given_up = list(self._open if places is None else places)
+        lost = [each for place in given_up for each in self._remove(place)]
+        for each in lost:
+            each.is_lost = True
         return lost
 
+    def _remove(self, place: PartitionId) -> list[Delivery]:
+        """Forget a partition, and return its deliveries."""
+        deliveries = list(self._open.pop(place, {}).values())
+        for each in deliveries:
+            self._renewed_at.pop(each, None)
+        for known in (self._fresh, self._repeats, self._pauses, self._doubts):
+            known.pop(place, None)
+        self._renewing.discard(place)
+        return deliveries
+
     def _lose(self, deliveries: list[Delivery]) -> list[Delivery]:
-        lost = [each for each in deliveries if not each.is_lost]
-        for each in lost:
+        for each in deliveries:
             each.is_lost = True
             self._renewed_at.pop(each, None)
             del self._open[each.partition_id][each.offset]
-        return lost
+        return deliveries
 
 
 def merged(listed: list[Acknowledgement]) -> Iterator[tuple[int, int, list[int]]]:

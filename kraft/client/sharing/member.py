@@ -62,6 +62,8 @@ class ShareMember:
         self.error: KafkaError | None = None
         self.may_fetch: Callable[[str, PartitionId], bool] = lambda _topic, _place: True
         """Asked for each partition, and again after `reroute`."""
+        self.on_held: list[Callable[[], object]] = []
+        """Called when locks that were in doubt are held again; see `Delivery.is_held`."""
         self._on_records, self._on_lost, self._on_failure = on_records, on_lost, on_failure
         self._membership = ShareMembership(cluster, options.group_id, self.reroute)
         self.member_id = self._membership.member_id
@@ -233,7 +235,7 @@ class ShareMember:
         self._precedence.delivered(session)
         if self._is_closing:
             for each in deliveries:
-                self.settle(each, Outcome.RELEASE)
+                self.settle(each, Outcome.GIVE_BACK)
         else:
             self._on_records(deliveries)
 
@@ -241,6 +243,11 @@ class ShareMember:
         """Pass on a session's lost deliveries."""
         if deliveries:
             self._on_lost(deliveries, reason)
+
+    def held(self) -> None:
+        """Pass on the end of a doubt."""
+        for observer in self.on_held:
+            observer()
 
     def fetched(self, place: PartitionId, code: ErrorCode) -> None:
         """Record the result of a partition's fetch."""
@@ -307,17 +314,30 @@ class ShareMember:
             for place, name in named.items():
                 lanes.setdefault(Lane(self._ranks[name.topic], broker), {})[place] = name
         for lane in lanes:
-            if lane not in self._sessions:
-                purpose = self.cluster.new_purpose("share")
-                self._sessions[lane] = ShareSession(self, lane.broker, purpose, self._fetcher_id(lane.rank))
+            self._session_of(lane)
+        self._follow_leaders(now)
         for lane, session in self._sessions.items():
-            wanted, broker = lanes.get(lane, {}).items(), lane.broker
+            wanted = lanes.get(lane, {}).items()
             session.wanted = {place: name for place, name in wanted if self.may_fetch(name.topic, place)}
-            moved = [each for each in session.locks.partitions if self._routes.has_moved(each, broker)]
-            self.lost(session.locks.lose(moved), "the partition has a new leader")
         self._precedence.routed(set(places), now)
         ranks = {0, *self._ranks.values()}
         self._retired = [lane for lane in self._sessions if lane.rank not in ranks]
+
+    def _session_of(self, lane: Lane) -> ShareSession:
+        if lane not in self._sessions:
+            purpose = self.cluster.new_purpose("share")
+            self._sessions[lane] = ShareSession(self, lane.broker, purpose, self._fetcher_id(lane.rank))
+        return self._sessions[lane]
+
+    def _follow_leaders(self, now: float) -> None:
+        """Pass the locks of each partition that has a new leader to the session with that leader."""
+        for lane, session in list(self._sessions.items()):
+            for place in session.locks.partitions:
+                if (leader := self._routes.leader_of(place)) is not None and leader != lane.broker:
+                    successor = self._session_of(Lane(lane.rank, leader))
+                    moved, lost = session.locks.move(place, successor.locks, now)
+                    self._unsettled.update((each, successor) for each in moved if each.outcome is None)
+                    self.lost(lost, "the partition has a new leader")
 
     def _fetcher_id(self, rank: int) -> str:
         """The member id of a rank's sessions. A broker has one share session for each member id."""

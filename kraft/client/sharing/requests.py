@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import groupby
 from uuid import UUID
 
 from kafkawire.protocol.share_groups.share_acknowledge import ShareAcknowledgeRequest
 from kafkawire.protocol.share_groups.share_fetch import ShareFetchRequest
 from kraft.client.sharing.capacity import Ask
-from kraft.client.sharing.deliveries import PartitionId
-from kraft.client.sharing.locks import RENEW, Acknowledgements, merged
+from kraft.client.sharing.deliveries import Outcome, PartitionId
+from kraft.client.sharing.locks import RENEW, Acknowledgement, Acknowledgements, merged
 
 _OPENING, _CLOSING, _LAST_EPOCH = 0, -1, 2**31 - 1
 _RECORD_LIMIT = 1
@@ -51,7 +52,7 @@ class SessionRequests:
             topic(
                 topic_id,
                 [
-                    partition(each.partition, [batch(*run) for run in merged(acknowledgements[each])])
+                    partition(each.partition, [batch(*run) for run in _batches(acknowledgements[each])])
                     if each in acknowledgements
                     else partition(each.partition)
                     for each in places
@@ -85,7 +86,7 @@ class SessionRequests:
             topic(
                 topic_id,
                 [
-                    partition(each.partition, [batch(*run) for run in merged(acknowledgements[each])])
+                    partition(each.partition, [batch(*run) for run in _batches(acknowledgements[each])])
                     for each in places
                 ],
             )
@@ -98,6 +99,21 @@ class SessionRequests:
         """Make the request that ends the share session."""
         self.reset()
         return ShareAcknowledgeRequest(self._group_id, self._member_id, _CLOSING)
+
+
+def _batches(listed: list[Acknowledgement]) -> Iterator[tuple[int, int, list[int], int, int, bool]]:
+    """The fields of each AcknowledgementBatch. Only a broker that knows the tags gets them."""
+    for (count, epoch), alike in groupby(listed, _claim_of):
+        for first, last, kinds in merged(list(alike)):
+            if kinds[0] == Outcome.GIVE_BACK:
+                yield first, last, [Outcome.RELEASE], count, epoch, count > 0
+            else:
+                yield first, last, kinds, count, epoch, False
+
+
+def _claim_of(acknowledgement: Acknowledgement) -> tuple[int, int]:
+    delivery = acknowledgement.delivery
+    return (delivery.count, delivery.batch_epoch) if delivery is not None and delivery.can_claim else (0, 0)
 
 
 def _by_topic(places: Iterable[PartitionId]) -> Iterable[tuple[UUID, list[PartitionId]]]:

@@ -83,11 +83,11 @@ class Routes:
         self._topics = topics
         self._names = {UUID(bytes=known[name].topic_id): name for name in topics if name in known}
 
-    def has_moved(self, place: PartitionId, broker: int) -> bool:
-        """Whether the partition is known to have another leader."""
+    def leader_of(self, place: PartitionId) -> int | None:
+        """The partition's leader, if that is known."""
         name = self._names.get(place.topic_id)
         leader = None if name is None else self._cluster.known_leader(name, place.partition)
-        return leader is not None and leader.node_id != broker
+        return None if leader is None else leader.node_id
 
     def fetched(self, place: PartitionId, code: ErrorCode, now: float) -> None:
         """Record the result of a partition's fetch; a permanent error raises KafkaError."""

@@ -5,7 +5,7 @@ next request arrives, so an acknowledgement is sent right behind such a fetch. A
 acknowledgement wait, so its fetches wait only briefly while the session holds locks.
 
 The broker releases a session's records when the connection closes. Every failure therefore ends the same way:
-the connection is closed, and the locks count as lost.
+the connection is closed, and the locks are in doubt or lost (see `locks`).
 """
 
 from __future__ import annotations
@@ -34,13 +34,13 @@ from kraft.client.sharing.membership import OWN_FEATURE
 from kraft.client.sharing.requests import SessionRequests
 
 _EXPIRED = "the lock has expired, as it does while the event loop is blocked or the process is paused"
+_UNCLAIMED = "no leader has confirmed the lock within the lock time"
 _NO_LOCK = frozenset({ErrorCode.INVALID_RECORD_STATE, ErrorCode.INVALID_REQUEST})
 _NO_PARTITION = frozenset(
     {
         ErrorCode.NOT_LEADER_OR_FOLLOWER,
         ErrorCode.FENCED_LEADER_EPOCH,
         ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
-        ErrorCode.UNKNOWN_TOPIC_ID,
     }
 )
 _ALARM_STEP, _ALARM_PAUSE = 0.002, 0.05
@@ -75,6 +75,7 @@ class SessionOwner(Protocol):
     def wake(self, _: object = None, /) -> None: ...
     def delivered(self, session: ShareSession, deliveries: list[Delivery], /) -> None: ...
     def lost(self, deliveries: list[Delivery], reason: str, /) -> None: ...
+    def held(self) -> None: ...
     def fetched(self, place: PartitionId, code: ErrorCode, /) -> None: ...
     def revalidate_leaders(self) -> None: ...
 
@@ -93,7 +94,7 @@ class ShareSession:
     def __init__(self, owner: SessionOwner, broker: int, purpose: str, member_id: str) -> None:
         self.broker = broker
         self.purpose = purpose
-        self.locks = Locks()
+        self.locks = Locks(asyncio.get_running_loop().time)
         self.wanted: Mapping[PartitionId, TopicPartition] = {}
         self.connecting: asyncio.Task[Connection] | None = None
         self._owner = owner
@@ -121,7 +122,7 @@ class ShareSession:
     @property
     def is_quiet(self) -> bool:
         """Whether no request is in flight, and no acknowledgement waits."""
-        return not self._sent and not self.locks.unsent
+        return not self._sent and not self.locks.unsent and not self.locks.is_pausing
 
     @property
     def is_drained(self) -> bool:
@@ -130,12 +131,13 @@ class ShareSession:
 
     @property
     def is_open(self) -> bool:
-        """Whether the broker may know this session."""
-        return self._requests.is_open or bool(self._sent)
+        """Whether the broker may know this session, or has yet to learn that tasks are finished."""
+        finishing = (each for each in self.locks.settled if each.outcome and not each.outcome.is_release)
+        return self._requests.is_open or bool(self._sent) or any(finishing)
 
     def next_event(self, now: float) -> float:
         """The next time at which the session acts without a response."""
-        times = (self._check_at, self._resumes_at, self._waits_from, self.locks.next_renewal)
+        times = (self._check_at, self._resumes_at, self._waits_from, *self.locks.next_events)
         return min((each for each in times if each > now), default=math.inf)
 
     def source(self, now: float) -> Source | None:
@@ -169,6 +171,8 @@ class ShareSession:
             if self.connecting is not None and self.connecting.done():
                 connecting, self.connecting = self.connecting, None
                 self._connection = None if connecting.cancelled() else connecting.result()
+                if self._connection is not None:
+                    self._connection.on_lost.append(self._owner.wake)
             while self._sent and self._sent[0].response.done():
                 self._take(self._sent.popleft(), now)
             self._check(now)
@@ -179,6 +183,7 @@ class ShareSession:
                 self.drop(str(error))
                 raise
             self._start_over(error.code, now)
+        self._owner.lost(self.locks.give_up(now), _UNCLAIMED)
         self.locks.renew(now)
 
     def _check(self, now: float) -> None:
@@ -199,7 +204,9 @@ class ShareSession:
             self._owner.revalidate_leaders()
 
     def _start_over(self, cause: ErrorCode | OSError, now: float) -> None:
-        self.drop(f"broker {self.broker}: {cause.name if isinstance(cause, int) else failure_reason(cause)}")
+        self._disconnect()
+        reason = cause.name if isinstance(cause, int) else failure_reason(cause)
+        self._owner.lost(self.locks.disconnect(now), f"broker {self.broker}: {reason}")
         self._rest(ApiKey.SHARE_FETCH, cause, now)
         self._owner.revalidate_leaders()
 
@@ -210,6 +217,11 @@ class ShareSession:
 
     def drop(self, reason: str) -> None:
         """Close the connection, and report the open deliveries as lost."""
+        self._disconnect()
+        self.locks.grace = None
+        self._owner.lost(self.locks.lose(), reason)
+
+    def _disconnect(self) -> None:
         if self._connection is not None:
             self._connection.close()
         for each in self._sent:
@@ -217,7 +229,6 @@ class ShareSession:
         self._sent.clear()
         self._requests.reset()
         self._connection, self._may_have_records, self._check_at = None, True, math.inf
-        self._owner.lost(self.locks.lose(), reason)
 
     def _take(self, sent: _Sent, now: float) -> None:
         response = sent.response.result()
@@ -225,6 +236,9 @@ class ShareSession:
             raise KafkaError(ErrorCode.of(response.error_code), response.error_message or "")
         if response.acquisition_lock_timeout_ms > 0 and self._owner.options.renews:
             self.locks.set_duration(response.acquisition_lock_timeout_ms / 1000)
+        if sent.ask is not None:
+            lost = self.locks.set_grace(response.claim_grace_ms / 1000)
+            self._owner.lost(lost, f"broker {self.broker} takes over no locks")
         results = {
             PartitionId(topic.topic_id, each.partition_index): each
             for topic in response.responses
@@ -235,41 +249,55 @@ class ShareSession:
                 code = ErrorCode.UNKNOWN_SERVER_ERROR
             else:
                 code = ErrorCode.of(result.acknowledge_error_code if sent.ask else result.error_code)
-            self._acknowledged(place, sent.acknowledgements, code, now)
+            self._acknowledged(place, sent, code, now)
         if now >= self._resumes_at:
             self._backoff.reset()
-        if sent.ask is not None:
-            self._note_supply(sent, sent.ask, self._acquire(results, now), now)
+        if sent.ask is not None and self._names:
+            self._note_supply(sent, sent.ask, self._acquire(results, sent.at, now), now)
 
-    def _acknowledged(self, place: PartitionId, sent: Acknowledgements, code: ErrorCode, now: float) -> None:
+    def _acknowledged(self, place: PartitionId, sent: _Sent, code: ErrorCode, now: float) -> None:
+        listed = sent.acknowledgements[place]
         if code is ErrorCode.NONE:
-            self.locks.confirm(sent[place])
+            self.locks.reached(place)
+            if self.locks.confirm(listed, sent.at):
+                self._owner.held()
         elif code in _NO_LOCK:
-            self._owner.lost(self.locks.refuse(place, sent[place]), _EXPIRED)
-        elif code in _NO_PARTITION or not may_read_again(code):
+            self.locks.reached(place)
+            self._owner.lost(self.locks.refuse(place, listed), _EXPIRED)
+        elif code in _NO_PARTITION or (code is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS and self.locks.grace):
+            self._doubt(place, code, now)
+        elif code is ErrorCode.UNKNOWN_TOPIC_ID or not may_read_again(code):
             self._owner.lost(self.locks.lose([place]), f"broker {self.broker}: {code.name}")
             self._owner.revalidate_leaders()
         else:  # the broker could not store the acknowledgements, and has undone them
-            self.locks.repeat(place, sent[place])
+            self.locks.repeat(place, listed)
             self._rest(ApiKey.SHARE_ACKNOWLEDGE, code, now)
+
+    def _doubt(self, place: PartitionId, code: ErrorCode, now: float) -> None:
+        self._owner.lost(self.locks.doubt([place], now), f"broker {self.broker}: {code.name}")
+        if code in _NO_PARTITION:
+            self._owner.revalidate_leaders()
 
     def _acquire(
         self,
         results: Mapping[PartitionId, ShareFetchResponse.ShareFetchableTopicResponse.PartitionData],
+        asked_at: float,
         now: float,
     ) -> int | None:
         """Hand out a fetch's records. Returns their number, or None if there were only other offsets."""
         deliveries, has_others = list[Delivery](), False
         for place, name in self._names.items():
             result = results.get(place)
-            self._owner.fetched(place, ErrorCode.of(0 if result is None else result.error_code))
+            self._owner.fetched(place, code := ErrorCode.of(0 if result is None else result.error_code))
+            if code in _NO_PARTITION:
+                self._doubt(place, code, now)
             if result is not None and result.acquired_records:
                 ranges = [
                     (range(each.first_offset, each.last_offset + 1), each.delivery_count)
                     for each in result.acquired_records
                 ]
                 acquired = read_acquired(result.records, ranges, name, place, self.broker)
-                self._owner.lost(self.locks.acquire(place, acquired, now), _EXPIRED)
+                self._owner.lost(self.locks.acquire(place, acquired, now, now - asked_at), _EXPIRED)
                 deliveries += acquired.deliveries
                 has_others |= bool(acquired.gaps or acquired.unreadable)
                 if acquired.unreadable:
@@ -304,10 +332,12 @@ class ShareSession:
             if now < self._resumes_at:
                 return
             if self._connection is None:
-                if self.wanted and self.connecting is None:
+                if (self.wanted or self.locks.partitions) and self.connecting is None:
                     connect = self._owner.cluster.connection(self.broker, self.purpose)
                     self.connecting = asyncio.create_task(connect)
                     self.connecting.add_done_callback(self._owner.wake)
+            elif not self._requests.is_open and self.locks.partitions:
+                self._open_for_claims(now)
             elif ask is not None:
                 taken, self._names, self._asked_at = self.locks.take(), self.wanted, now
                 self._may_have_records, self._must_look = self._may_have_records or self._must_look, False
@@ -317,6 +347,11 @@ class ShareSession:
                 self._send(ApiKey.SHARE_ACKNOWLEDGE, self._requests.acknowledge(taken), now, taken)
         except CONNECTION_FAILURES as failure:
             self._start_over(failure, now)
+
+    def _open_for_claims(self, now: float) -> None:
+        """Only a fetch opens a share session, and that fetch cannot acknowledge records."""
+        ask, self._names = Ask(0, 0.0), {}
+        self._send(ApiKey.SHARE_FETCH, self._requests.fetch({}, ask, {}), now, {}, ask)
 
     def _must_interrupt(self, *, recall: bool) -> bool:
         if len(self._sent) > 1 or not self.is_waiting or not self.is_own:

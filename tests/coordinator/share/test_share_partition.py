@@ -199,7 +199,7 @@ def test_only_the_task_that_kills_its_worker_is_given_up(limit: int, poison: int
         held = []
         while ranges := bench.acquire(exact=True):
             held += ranges
-        assert not bench.core.has_supply_for("a", 10)
+        assert not bench.core.has_supply_for("a", 10, bench.now)
         if any(first <= poison <= last for first, last, _ in held):
             bench.core.release_member("a", is_lost=True)
             bench.flush()

@@ -1,6 +1,7 @@
 """ShareAcknowledge (key 79): accepts, releases, rejects or renews acquired records. Versions 1-2.
 
 The response leaves when the share coordinator has replicated the changes. A renewal needs no write.
+A claim gets COORDINATOR_LOAD_IN_PROGRESS until a new leader has read the stored state.
 
 1. `ShareRequestHandler` (`share_requests.py`) decodes the request, and advances its share session.
 2. `DelayedAcknowledge.acknowledge` passes each partition's offsets to its `SharePartitionDriver`.
@@ -15,9 +16,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from coordinator.share.acknowledgements import AcknowledgementBatch, ranges_of
+from coordinator.share.partition import CLAIM_GRACE
 from coordinator.share.sessions import ShareSession
 from kafkawire.access.acls import AclOperation
 from kafkawire.aliases import TopicIdPartition
+from kafkawire.apis import OWN_SOFTWARE
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frequent.share_responses import ShareResult, encode_share_response
 from kraft.server.broker.context import BrokerContext
@@ -56,12 +59,11 @@ class DelayedAcknowledge:
             try:
                 ranges = ranges_of(batches, may_renew=may_renew)
                 self._check_topic(key)
-                driver = self._manager.find(group_id, key)
                 if not ranges:
+                    self._manager.find(group_id, key)  # raises unless this broker leads the partition
                     continue
-                if driver is None:
-                    self._refuse(key, ErrorCode.INVALID_RECORD_STATE, "no record is acquired")
-                elif driver.acknowledge(member_id, ranges, self):
+                driver = self._manager.find_or_create(group_id, key)
+                if driver.acknowledge(member_id, ranges, driver.claims_in(batches), self):
                     self._awaited_writes += 1
             except KafkaError as error:
                 self._refuse(key, error.code, error.message)
@@ -94,9 +96,12 @@ class DelayedAcknowledge:
 
     def _respond(self) -> None:
         hints = [result.leader for result in self._results.values() if result.leader is not None]
-        image, listener = self._context.metadata.image, self._request.connection.session.listener
-        endpoints = endpoints_of_hints(image, listener, hints) if hints else ()
+        image, client = self._context.metadata.image, self._request.connection.session
+        endpoints = endpoints_of_hints(image, client.listener, hints) if hints else ()
+        grace_ms = round(CLAIM_GRACE * 1000) if OWN_SOFTWARE in client.software[:1] else 0
         lock_ms = self._manager.context.settings(self._session.group_id).record_lock_duration_ms
         results, self._results = self._results, {}
-        response = encode_share_response(self._request.header[:3], lock_ms, results, endpoints)
+        response = encode_share_response(
+            self._request.header[:3], lock_ms, results, endpoints, None, grace_ms
+        )
         self._request.connection.send_at_once(self._slot, response)

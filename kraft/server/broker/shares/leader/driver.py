@@ -8,12 +8,15 @@ A deposed leader must not hand out a record that its successor has finished, so 
 1. A successful write proves that no successor had read the state when the write began.
 2. The leader serves only fetches that arrived before `LEASE` seconds from then. A later fetch causes a write.
 3. A successor waits for `LEASE` seconds after its read.
+
+The response to a claim needs the lease too. A member whose fetch or claim has succeeded therefore knows that
+no successor delivers its records within `CLAIM_GRACE` from the request.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from math import inf
 from typing import Final, Protocol
@@ -21,9 +24,9 @@ from uuid import UUID
 
 from msgspec.structs import replace
 
-from coordinator.share.acknowledgements import Acknowledged
+from coordinator.share.acknowledgements import Acknowledged, AcknowledgementBatch, claims_of
 from coordinator.share.acquisition import Acquisition, Allowance
-from coordinator.share.partition import SharePartition
+from coordinator.share.partition import CLAIM_GRACE, SharePartition
 from coordinator.share.runs import Phase
 from coordinator.share.sessions import ShareSession
 from coordinator.share.summary import ShareSummary
@@ -118,6 +121,8 @@ class SharePartitionDriver:
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = inf
         self._lease_end = self._reports_at = -inf
+        self._stays_until = -inf
+        """A driver that a claim has loaded waits for the claim's repetition, also without share sessions."""
         replica.watchers[self] = None
 
     def _events(self) -> Events:
@@ -153,14 +158,20 @@ class SharePartitionDriver:
 
     def has_records_for(self, member: str) -> bool:
         """Whether the member could acquire a record."""
-        return self.core is not None and self.core.has_supply_for(member, self._log_end(self.core))
+        if (core := self.core) is None:
+            return False
+        end, now = self._log_end(core), self._now()
+        core.note_demand(member, end, now)
+        return core.has_supply_for(member, end, now)
+
+    def _is_leased(self, arrived: float) -> bool:
+        """Whether a request may be served without a write. Without a follower, there is no successor."""
+        return arrived < self._lease_end or not (isinstance(self.role, LeaderRole) and self.role.followers)
 
     def lacks_lease(self, fetch: WaitingFetch, arrived: float) -> bool:
         """Whether records wait for a longer lease. The fetch is then attempted again after a write."""
-        role, core = self.role, self.core
-        if arrived < self._lease_end or not (isinstance(role, LeaderRole) and role.followers):
-            return False  # without a follower, there is no successor
-        if core is None or not core.supply(self._log_end(core)):
+        core = self.core
+        if self._is_leased(arrived) or core is None or not core.supply(self._log_end(core)):
             return False
         if fetch not in self.unleased:
             self.unleased[fetch] = None
@@ -183,11 +194,15 @@ class SharePartitionDriver:
     ) -> tuple[list[tuple[int, int, int]], list[Payload]] | None:
         """Acquire records. Returns their ranges and their batches, or None. Raises KafkaError."""
         core, batches = self.core, self._batches
-        if core is None or not core.supply(end := self._log_end(core)):
+        if core is None:
+            return None
+        end, now = self._log_end(core), self._now()
+        core.note_demand(member, end, now)
+        if not core.supply(end):
             return None
         batches.begin(end, read_committed=core.settings.read_committed)
         acquisition = Acquisition(batches, allowance)
-        core.acquire(member, acquisition, self._now())
+        core.acquire(member, acquisition, now)
         payloads = [batches.payload(batch, ranges) for batch, ranges in acquisition.pieces]
         batches.finish(core.start)
         self._set_timer(core.next_deadline)
@@ -208,18 +223,35 @@ class SharePartitionDriver:
                 "share.unreadable", offset=first, end=end, awaits_repair=self._batches.can_be_repaired
             )
 
-    def acknowledge(self, member: str, ranges: Sequence[Acknowledged], request: AwaitedWrite) -> bool:
-        """Note acknowledgements for the next write. Raises KafkaError; nothing has changed then.
+    def claims_in(self, batches: Sequence[AcknowledgementBatch]) -> dict[int, int]:
+        """The claims to records that the log has not lost. See `claims_of`."""
+        return claims_of(batches, self._is_kept)
+
+    def _is_kept(self, epoch: int, offset: int) -> bool:
+        log = self.replica.log
+        found, end = log.end_offset_for_epoch(epoch)
+        return offset < log.start_offset or (found == epoch and offset < end)
+
+    def acknowledge(
+        self, member: str, ranges: Sequence[Acknowledged], claims: Mapping[int, int], request: AwaitedWrite
+    ) -> bool:
+        """Note acknowledgements for the next write. Raises KafkaError; only claims have had an effect then.
 
         Returns whether `request.write_ended` will be called. Renewals alone need no write.
         """
-        if self.core is None:
+        core, now = self.core, self._now()
+        self.wake()
+        if core is None and claims:
+            self._stays_until = now + CLAIM_GRACE
+            self.load()
+            raise KafkaError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, "the share partition is loading")
+        if core is None:
             raise KafkaError(ErrorCode.INVALID_RECORD_STATE, "no record is acquired")
-        if not self.core.acknowledge(member, ranges, self._now()):
-            self._set_timer(self.core.next_deadline)
+        if claims:
+            ranges = core.claim(member, ranges, claims, now)
+        if not core.acknowledge(member, ranges, now) and (not claims or self._is_leased(now)):
             return False
         self._for_next_write.append(request)
-        self.wake()
         return True
 
     def release_member(self, member: str, *, is_lost: bool) -> None:
@@ -281,13 +313,17 @@ class SharePartitionDriver:
         core = self.core
         if self._state is State.CLOSED:
             return
-        if self.replica.role is not self.role or (not self.sessions and (core is None or core.is_at_rest)):
+        is_idle = not self.sessions and (core is None or core.is_at_rest)
+        if is_idle and self._now() < self._stays_until:
+            is_idle = False
+            self._set_timer(self._stays_until)
+        if self.replica.role is not self.role or (is_idle and not (self._in_write or self._for_next_write)):
             self.close()
         elif core is None:
             if self.waiting:
                 self.load()
         else:
-            if self._state is State.LOADED and (core.needs_write or self.unleased):
+            if self._state is State.LOADED and (core.needs_write or self.unleased or self._for_next_write):
                 self._begin_write(core)
             if core.awaiting_dead_letter and (self._dead_letters is None or self._dead_letters.task.done()):
                 self._dead_letters = DeadLetterWriter(
@@ -398,6 +434,8 @@ class SharePartitionDriver:
             self.core = SharePartition(key, self.role.epoch, settings, stored, start, self._now())
             if has_predecessor:
                 self.core.revalidate()  # the offsets may have been reset during the wait
+                if stored.leader_epoch != self.role.epoch and isinstance(self.role, LeaderRole):
+                    self.core.await_claims(self.role.start_offset, self._now())
             self._state = next_state(self._state, Event.SUCCEEDED)
             self._backoff.reset()
             self.load_error = ErrorCode.NONE

@@ -47,9 +47,13 @@ class SharePartitionManager:
             return None
         return driver
 
+    def find_or_create(self, group_id: str, key: TopicIdPartition) -> SharePartitionDriver:
+        """The share partition's driver, which may be new. Raises like `find`."""
+        return self.find(group_id, key) or self._create(group_id, key)
+
     def find_for_fetch(self, session: ShareSession, key: TopicIdPartition) -> SharePartitionDriver:
         """The driver for a fetch. A missing driver is created, and begins to load. Raises like `find`."""
-        driver = self.find(session.group_id, key) or self._create(session.group_id, key)
+        driver = self.find_or_create(session.group_id, key)
         driver.attach(session)
         return driver
 

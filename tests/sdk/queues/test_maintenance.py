@@ -1,0 +1,210 @@
+"""Restarts of brokers and workers repeat no task, and cost no attempt."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Any, NamedTuple
+
+import pytest
+
+import kraft
+from coordinator.share.partition import CLAIM_GRACE
+from kraft.client.sharing.deliveries import Delivery, Outcome
+from kraft.client.sharing.member import ShareMember, ShareOptions
+from kraft.sdk.queues.group_settings import configure_group
+from kraft.testing import Simulation, simulated
+from tests.sdk.simulated.programs import connect
+
+pytestmark = pytest.mark.cluster
+
+one_broker = simulated(histories=1, faults=(), duration=0, brokers=1)
+three_brokers = simulated(histories=1, faults=(), duration=0, brokers=3)
+
+
+async def stop(sim: Any, broker: int) -> None:
+    """Stop a broker as SIGTERM does."""
+    machine = sim._machines[broker]
+    sim._faults._keep_down(machine, cleanly=True)
+    await sim.until(lambda: machine.process is None)
+
+
+async def start(sim: Any, broker: int) -> None:
+    """Start a broker, and wait until its replicas are in sync."""
+    machine = sim._machines[broker]
+    sim._faults._release(machine)
+    await sim.until(lambda: machine.process.serving and not any("sync" in each for each in sim._pending()))
+
+
+class Member(NamedTuple):
+    engine: ShareMember
+    got: list[Delivery]
+    lost: list[Delivery]
+
+
+@asynccontextmanager
+async def member_of(k: kraft.Client, limit: int) -> AsyncIterator[Member]:
+    got, lost, failures = [], [], []
+    note_loss = lambda deliveries, _: lost.extend(deliveries)  # noqa: E731
+    engine = ShareMember(k.runtime.cluster, ShareOptions("q"), got.extend, note_loss, failures.append)
+    engine.subscribe(["jobs"])
+    await engine.start()
+    engine.limit = limit
+    try:
+        yield Member(engine, got, lost)
+    finally:
+        await engine.close(20)
+    assert failures == []
+
+
+async def queue_of(k: kraft.Client, count: int, **options: Any) -> kraft.Topic:
+    jobs = k.topic("jobs", value=int)
+    await jobs.create(partitions=1)
+    await jobs.send_many(range(count))
+    await configure_group(k.runtime, "jobs", "q", options, 2)
+    return jobs
+
+
+def offsets(deliveries: list[Delivery]) -> list[int]:
+    return [each.offset for each in deliveries]
+
+
+@one_broker
+async def test_a_task_that_is_given_back_costs_no_attempt_and_no_pause(sim: Simulation) -> None:
+    async with connect() as k:
+        await queue_of(k, 1, attempts=2, backoff=30)
+        async with member_of(k, 1) as member:
+            for number in range(5):
+                await sim.until(lambda: member.engine.unsettled)
+                assert member.got[number].is_free_to_give_back
+                member.engine.settle(member.got[number], Outcome.GIVE_BACK)
+            assert ({each.count for each in member.got}, member.lost, sim.now < 10) == ({1}, [], True)
+
+
+@one_broker
+async def test_locks_and_outcomes_outlive_a_restart_of_the_only_broker(sim: Simulation) -> None:
+    async with connect() as k:
+        jobs = await queue_of(k, 5)
+        async with member_of(k, 4) as holder:
+            await sim.until(lambda: len(holder.got) == 4)
+            (done, refused, unbegun, running), held = holder.got, []
+            holder.engine.limit = 0
+            holder.engine.on_held.append(lambda: held.append(running.is_held))
+            async with member_of(k, 0) as rival:
+                await stop(sim, 1)
+                assert not any(each.is_held or each.is_lost for each in holder.got)
+                holder.engine.settle(done, Outcome.ACCEPT)
+                holder.engine.settle(refused, Outcome.REJECT)
+                holder.engine.settle(unbegun, Outcome.GIVE_BACK)
+                rival.engine.limit = 10
+                await sim.elapse(3)
+                await start(sim, 1)
+                await jobs.send(5)
+                await holder.engine.flush()
+                await sim.elapse(1)
+                assert (sorted(offsets(rival.got)), held) == ([2, 5], [True])
+                await sim.elapse(CLAIM_GRACE + 40)
+                assert sorted(offsets(rival.got)) == [2, 4, 5]
+                assert {each.count for each in rival.got} == {1}
+                assert (done.is_confirmed, running.is_held, holder.lost) == (True, True, [])
+
+
+@one_broker
+async def test_a_lock_is_lost_after_a_lock_time_in_doubt(sim: Simulation) -> None:
+    async with connect() as k:
+        await queue_of(k, 1, lock=3)
+        async with member_of(k, 1) as member:
+            await sim.until(lambda: member.got)
+            await stop(sim, 1)
+            await sim.elapse(2)
+            assert member.lost == []
+            await sim.elapse(1.5)
+            assert member.lost == member.got
+            await start(sim, 1)
+
+
+@three_brokers
+async def test_a_member_that_closes_during_a_change_of_the_leader_stores_its_outcomes(sim: Any) -> None:
+    async with connect() as k:
+        await queue_of(k, 2)
+        async with member_of(k, 2) as member:
+            await sim.until(lambda: len(member.got) == 2)
+            await stop(sim, member.got[0].broker)
+            for each in member.got:
+                member.engine.settle(each, Outcome.ACCEPT)
+        assert [each.is_confirmed for each in member.got] == [True, True]
+
+
+@one_broker
+async def test_a_lock_is_in_doubt_while_its_leader_is_silent_for_the_grace(sim: Any) -> None:
+    async with kraft.connect("localhost:9092") as k:
+        await queue_of(k, 1)
+        async with member_of(k, 1) as holder:
+            await sim.until(lambda: holder.got)
+            (task,), loop = holder.got, sim._machines[1].process.loop
+            loop.pause()
+            await sim.elapse(CLAIM_GRACE)
+            assert (task.is_held, task.is_lost) == (False, False)
+            loop.resume()
+            await sim.until(lambda: task.is_held)
+
+
+@one_broker
+async def test_a_second_worker_gets_half_of_the_locks(sim: Simulation) -> None:
+    async with connect() as k:
+        await queue_of(k, 6000)
+        async with member_of(k, 2000) as first:
+            await sim.until(lambda: len(first.got) == 2000)
+            async with member_of(k, 2000) as second:
+                await sim.elapse(1)
+                for part in range(15):
+                    for each in first.got[100 * part : 100 * part + 100]:
+                        first.engine.settle(each, Outcome.ACCEPT)
+                    await sim.elapse(0.2)
+                assert (first.engine.unsettled, second.engine.unsettled) == (1000, 1000)
+
+
+@three_brokers
+async def test_a_rolling_restart_of_brokers_and_workers_runs_each_task_once(sim: Simulation) -> None:
+    runs, counts = Counter[int](), set()
+
+    async def run(task: kraft.Task) -> None:
+        runs[task.value] += 1
+        counts.add(task.delivery_count)
+        await sim.elapse(8 if task.value % 500 == 0 else 0.25)
+
+    async def work(stopped: asyncio.Event) -> None:
+        async with kraft.connect("localhost:9092") as own:
+            queue = own.topic("jobs", value=int).queue("q", deliver_delayed=False)
+            async with queue.handle_in_background(run, concurrency=40):
+                await stopped.wait()
+
+    def start_worker() -> tuple[asyncio.Event, asyncio.Task[None]]:
+        stopped = asyncio.Event()
+        return stopped, asyncio.create_task(work(stopped))
+
+    async def send(jobs: kraft.Topic) -> None:
+        for first in range(0, 10_000, 100):
+            await jobs.send_many(range(first, first + 100), key=lambda number: number)
+            await sim.elapse(0.4)
+
+    async with kraft.connect("localhost:9092") as k:
+        jobs = k.topic("jobs", value=int)
+        await jobs.create(partitions=3)
+        workers, sending = [start_worker() for _ in range(3)], asyncio.create_task(send(jobs))
+        await sim.until(lambda: len(runs) > 500)
+        for broker in (1, 2, 3):
+            await stop(sim, broker)
+            workers.pop(0)[0].set()
+            await start(sim, broker)
+            workers.append(start_worker())
+            await sim.elapse(4)
+        assert len(runs) < 10_000, "the restarts happened under load"
+        await sending
+        await sim.until(lambda: len(runs) == 10_000 and not any(sim._pending()))
+        for stopped, _ in workers:
+            stopped.set()
+        await asyncio.gather(*(task for _, task in workers))
+    assert ([task for task, count in runs.items() if count > 1], counts) == ([], {1})
