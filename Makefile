@@ -26,7 +26,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: tools prepare demo lint lint-console bench pictures interop bytecode lock clean \
 	test test-without-lint test-full test-long test-simulations test-long-runs test-properties test-tools \
-	test-lowest test-pythons test-bytecode test-celery \
+	test-lowest test-pythons test-bytecode test-django test-celery \
 	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest
 
 $(RUNTIME): pyproject.toml kraft/version.py $(LOCK)
@@ -159,14 +159,20 @@ test-lowest:
 	HYPOTHESIS_PROFILE=quick $(LOWEST_VENV)/bin/python -m pytest --durations=30 -p no:randomly -n $(BUSY_WORKERS) \
 		--target=test --target=test-full $(or $(ARGS),$(LIBRARY_TESTS))
 
-# The code that reads bytecode, on each Python that pyproject.toml names.
+# The code that reads bytecode, on each Python that pyproject.toml names. The newest Python also tests Django 6,
+# which needs Python 3.12.
 PYTHONS := $(shell sed -n 's/.*"Programming Language :: Python :: \(3\.[0-9]*\)".*/\1/p' pyproject.toml)
+NEWEST_PYTHON := $(lastword $(PYTHONS))
 
 test-pythons:
 	set -e; for version in $(PYTHONS); do \
 		python=$$(.ci/find-python $$version); \
 		$(MAKE) test-bytecode PYTHON=$$python VENV=$(VENV)/pythons/$$version; \
 	done
+	$(MAKE) test-django PYTHON=$$(.ci/find-python $(NEWEST_PYTHON)) VENV=$(VENV)/pythons/$(NEWEST_PYTHON)
+
+test-django: $(WITH)test-django
+	$(PYTEST) tests/sdk/django
 
 test-bytecode: $(WITH)pytest
 	$(PYTEST) tests/sdk/reading/test_unwinding.py

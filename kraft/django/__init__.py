@@ -1,0 +1,9 @@
+"""A backend for Django's tasks, and the Django app with its table and commands.
+
+A task is a row in Django's database, which has its arguments, state and result. A record in a queue only
+tells a worker which row to run. `backend` writes the row, and `sending` sends the record after the commit.
+`running` runs a delivered task. `worker` also mends the two ways in which rows and records can part: it sends
+the records that their senders could not send, and `losses` fails the rows whose records are gone.
+"""
+
+__all__: list[str] = []

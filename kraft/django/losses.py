@@ -1,0 +1,174 @@
+"""Fails the tasks whose records are gone: dead letters, and cancelled, purged or expired tasks.
+
+One rule finds them all. A worker stores a task's outcome before it accepts the record. So a task is lost if
+it was sent, does not wait in the delay topic, and is unchanged after the group has finished its whole topic.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection
+from contextlib import closing, suppress
+from functools import partial
+from typing import Any, NamedTuple, TypeVar
+from uuid import UUID
+
+from django.db import connections
+from django.db.models import Q
+from django.utils import timezone
+
+from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode
+from kafkawire.protocol.share_groups.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
+from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, OffsetLookup, TopicPartition
+from kraft.client.coordinators import Coordinator, CoordinatorType
+from kraft.django.errors import TaskLostError
+from kraft.django.framework import InvalidTask, signals, task_backends
+from kraft.django.models import FAILED, READY, RUNNING, StoredTask, stored_tasks
+from kraft.django.options import BackendOptions
+from kraft.django.results import result_of, stored_error
+from kraft.django.sending import ensure_topic
+from kraft.sdk.flows.delay_format import delay_topic, with_delay_topics
+from kraft.sdk.flows.side_feeds import next_records, side_feed
+from kraft.sdk.runtime import ClientRuntime
+
+_log = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+_BATCH = 500
+"""Tasks of one check."""
+_END_CHECK = 0.02
+"""Seconds between checks for the delay topic's end. The position passes a marker without any record."""
+
+_LOST = (
+    "The task has left its queue without an outcome. It was cancelled or deleted, or is a dead letter: "
+    "its workers died or could not start it."
+)
+
+
+class _Suspect(NamedTuple):
+    id: UUID
+    attempts: int
+    run_after: object
+
+
+async def in_database(statements: Callable[[], T]) -> T:
+    """Run the ORM's calls on a thread, and keep no connection."""
+
+    def run() -> T:
+        try:
+            return statements()
+        finally:
+            connections.close_all()
+
+    return await asyncio.to_thread(run)
+
+
+def due_tasks(alias: str) -> Any:
+    """The unfinished rows whose records should be in their queues."""
+    is_due = Q(run_after__isnull=True) | Q(run_after__lte=timezone.now())
+    return stored_tasks().filter(is_due, backend=alias, status__in=(READY, RUNNING), send_at__isnull=True)
+
+
+def _announce(row: StoredTask) -> None:
+    """Django's receivers look for a failed task's exception in `sys.exc_info()`."""
+    with suppress(ImportError, InvalidTask):  # an unknown task has no TaskResult
+        result = result_of(row)
+        try:
+            raise TaskLostError(_LOST)  # noqa: TRY301
+        except TaskLostError:
+            signals.task_finished.send_robust(type(task_backends[row.backend]), task_result=result)
+
+
+class LossCheck:
+    """Looks for the lost tasks of one queue and priority. Asks the cluster every `interval` seconds."""
+
+    def __init__(
+        self, runtime: ClientRuntime, options: BackendOptions, queue: str, priority: int, interval: float
+    ) -> None:
+        self._runtime = runtime
+        self._options = options
+        self._queue = queue
+        self._priority = priority
+        self._interval = interval
+
+    async def run(self) -> None:
+        """Check the oldest tasks, until a check finds no loss. A check lasts as long as the backlog."""
+        topic = await ensure_topic(self._runtime, self._options, self._queue, self._priority)
+        while suspects := await in_database(self._oldest):
+            await self._await_group(topic)
+            suspects &= await in_database(self._oldest)
+            # Only now, and so rarely, because this reads the whole delay topic.
+            if delayed := {str(each.id).encode(): each for each in suspects if each.run_after is not None}:
+                suspects -= {delayed[key] for key in await self._waiting(topic, delayed)}
+                await self._await_group(topic)
+            if not suspects:
+                return
+            await in_database(partial(self._fail, suspects))
+
+    def _oldest(self) -> set[_Suspect]:
+        rows = due_tasks(self._options.alias).filter(queue_name=self._queue, priority=self._priority)
+        return {
+            _Suspect(*each) for each in rows.order_by("enqueued_at").values_list(*_Suspect._fields)[:_BATCH]
+        }
+
+    def _fail(self, suspects: Collection[_Suspect]) -> None:
+        alias, error = self._options.alias, stored_error(TaskLostError(_LOST))
+        for each in suspects:
+            unchanged = due_tasks(alias).filter(pk=each.id, attempts=each.attempts)
+            if (row := unchanged.first()) is None:
+                continue
+            row.status, row.finished_at, row.errors = FAILED, timezone.now(), [*row.errors, error]
+            if unchanged.update(status=FAILED, finished_at=row.finished_at, errors=row.errors, is_lost=True):
+                _log.warning("task %s has left its queue without an outcome, and is marked as failed", row)
+                _announce(row)
+
+    async def _offsets(self, topic: str, which: int) -> dict[int, int]:
+        """The ends lie behind the records of open transactions, such as a relay's."""
+        cluster, count = self._runtime.cluster, await self._runtime.partition_count(topic)
+        lookup = OffsetLookup(cluster, cluster.options.request_timeout, committed_only=False)
+        async with asyncio.timeout(cluster.options.request_timeout):
+            found = await lookup.by_time([TopicPartition(topic, index) for index in range(count)], which)
+        return {each.partition: place.offset for each, place in found.items()}
+
+    async def _await_group(self, topic: str) -> None:
+        """Wait until the group has finished each record that the topic has now, or the record is deleted."""
+        ends = await self._offsets(topic, LATEST)
+        while True:
+            firsts, starts = await self._offsets(topic, EARLIEST), await self._group_starts(topic, ends)
+            if all(max(firsts.get(index, 0), starts.get(index, 0)) >= end for index, end in ends.items()):
+                return
+            await asyncio.sleep(self._interval)
+            newer = await self._offsets(topic, LATEST)  # lower in a topic that was created anew
+            ends = {index: min(end, newer.get(index, 0)) for index, end in ends.items()}
+
+    async def _group_starts(self, topic: str, partitions: Collection[int]) -> dict[int, int]:
+        cluster, name = self._runtime.cluster, self._options.namespace
+        group = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup
+        asked = group(name, [group.DescribeShareGroupOffsetsRequestTopic(topic, list(partitions))])
+        with closing(Coordinator(cluster, CoordinatorType.GROUP, name)) as coordinator:
+            response = await coordinator.ask(
+                ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS,
+                DescribeShareGroupOffsetsRequest([asked]),
+                lambda response: ErrorCode.of(response.groups[0].error_code),
+                cluster.options.request_timeout,
+            )
+        described = (each for found in response.groups[0].topics for each in found.partitions)
+        return {each.partition_index: each.start_offset for each in described if not each.error_code}
+
+    async def _waiting(self, topic: str, keys: Collection[bytes]) -> set[bytes]:
+        """The keys whose records wait in the delay topic."""
+        partition, waiting = TopicPartition(delay_topic(topic), 0), set[bytes]()
+        if not await with_delay_topics(self._runtime, [topic]):
+            return waiting
+        end = (await self._offsets(partition.topic, LATEST))[0]
+        async with side_feed(
+            self._runtime, partition.topic, isolation_level="read_committed", auto_offset_reset="earliest"
+        ) as feed:
+            while feed.handout.positions().get(partition, 0) < end:
+                for each in await next_records(feed, _END_CHECK, 1000):
+                    if each.raw_key is not None and each.raw_key in keys:
+                        (waiting.discard if each.raw_value is None else waiting.add)(each.raw_key)
+        return waiting

@@ -1,0 +1,64 @@
+"""Turns rows into Django's `TaskResult`, and values and exceptions into the fields of a row."""
+
+from __future__ import annotations
+
+import json
+from traceback import format_exception
+from typing import Any
+
+from django.utils.module_loading import import_string
+
+from kraft.django.framework import Task, TaskError, TaskResult, TaskResultStatus, normalize_json
+from kraft.django.models import StoredTask
+
+_LONGEST_JSON = 10_000_000
+"""Bytes. MariaDB ends the connection after a statement of 16 MB, which would look like an outage."""
+_LONGEST_TRACEBACK = 100_000
+"""Characters that are stored, from the traceback's end."""
+
+
+def task_at(path: str) -> Any:
+    """The `Task` with this dotted path; raises ImportError."""
+    if not isinstance(task := import_string(path), Task):
+        raise ImportError(f"{path} is not a task. Put @task before the function.")  # noqa: TRY004
+    return task
+
+
+def result_of(row: StoredTask) -> Any:
+    """The `TaskResult` of a row; raises ImportError, or InvalidTask if the queue has left the settings."""
+    task = task_at(row.task_path).using(
+        priority=row.priority, queue_name=row.queue_name, run_after=row.run_after, backend=row.backend
+    )
+    result = TaskResult(
+        task=task,
+        id=str(row.id),
+        status=TaskResultStatus(row.status),
+        enqueued_at=row.enqueued_at,
+        started_at=row.started_at,
+        last_attempted_at=row.last_attempted_at,
+        finished_at=row.finished_at,
+        args=row.args,
+        kwargs=row.kwargs,
+        backend=row.backend,
+        errors=[TaskError(**each) for each in row.errors],
+        worker_ids=list(row.worker_ids),
+    )
+    object.__setattr__(result, "_return_value", row.return_value)  # as Django's own backends do
+    return result
+
+
+def stored_value(value: object) -> Any:
+    """A value as it returns from the database; raises TypeError or ValueError."""
+    text = json.dumps(normalize_json(value), allow_nan=False)
+    if len(text) > _LONGEST_JSON:
+        raise ValueError(f"A task's arguments or result may have {_LONGEST_JSON} bytes, not {len(text)}.")
+    return json.loads(text)
+
+
+def stored_error(error: BaseException) -> dict[str, str]:
+    """The fields of a `TaskError`. PostgreSQL stores neither a zero byte nor a lone surrogate."""
+    text = "".join(format_exception(error))[-_LONGEST_TRACEBACK:].replace("\0", "\\0")
+    return {
+        "exception_class_path": f"{type(error).__module__}.{type(error).__qualname__}",
+        "traceback": text.encode(errors="backslashreplace").decode(),
+    }

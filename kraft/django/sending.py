@@ -1,0 +1,66 @@
+"""Sends the record of a task, and creates the topics at their first use."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import uuid
+from datetime import datetime, timedelta
+
+import msgspec
+from django.utils import timezone
+
+from kraft.django.models import StoredTask
+from kraft.django.options import BackendOptions, sdk_priority
+from kraft.sdk.errors import explained
+from kraft.sdk.flows.delay_format import wrapped
+from kraft.sdk.flows.delays import ensure_delay_topic
+from kraft.sdk.outgoing import EncodedRecord
+from kraft.sdk.queues.priority_topics import ensure_priority_topic
+from kraft.sdk.queues.task_topics import create_task_topic
+from kraft.sdk.runtime import ClientRuntime
+
+
+class Ticket(msgspec.Struct, frozen=True):
+    """The value of a record: the task's id and name, and an id of the record itself."""
+
+    id: uuid.UUID
+    task: str
+    ticket: uuid.UUID
+
+
+def after_sending(options: BackendOptions) -> datetime:
+    """The time at which a sending that begins now has ended, unless its process has died."""
+    moment: datetime = timezone.now() + timedelta(seconds=options.send_timeout + 10)
+    return moment
+
+
+async def ensure_topic(runtime: ClientRuntime, options: BackendOptions, queue: str, priority: int = 0) -> str:
+    """Create the topic for a queue and one of Django's priorities, and return its name."""
+    runtime.check()
+    topic, cluster = options.topic(queue), runtime.cluster
+    if topic not in cluster.topics:
+        with explained():
+            await cluster.refresh([topic])
+    if topic not in cluster.topics:
+        await create_task_topic(
+            runtime,
+            topic,
+            partitions=options.partitions,
+            replicas=options.replicas,
+            config=options.topic_config,
+        )
+    return await ensure_priority_topic(runtime, topic, sdk_priority(priority))
+
+
+async def send(runtime: ClientRuntime, options: BackendOptions, row: StoredTask) -> None:
+    """Store a new record for the row. After a KafkaError or a TimeoutError, the record may still arrive."""
+    key, value = str(row.id).encode(), msgspec.json.encode(Ticket(row.id, row.task_path, uuid.uuid4()))
+    due_ms = 0 if row.run_after is None else math.ceil(row.run_after.timestamp() * 1000)
+    async with asyncio.timeout(options.send_timeout):
+        topic = await ensure_topic(runtime, options, row.queue_name, row.priority)
+        record = EncodedRecord(topic, value, key, [("id", key), ("task", row.task_path.encode())])
+        if due_ms > runtime.clock_ms():
+            await ensure_delay_topic(runtime, topic)
+            record = wrapped(record, key, due_ms)  # `kraft queues` cancels a task by this key
+        await runtime.sender.send(record)

@@ -1,0 +1,89 @@
+"""A Django project in the test's process, with real workers. A process can set up Django only once."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from importlib import import_module
+from pathlib import Path
+from typing import Any
+
+import django
+from django.conf import settings
+from django.db import connections
+
+from tests.waiting import PATIENCE, eventually
+
+ROOT = Path(__file__).resolve().parents[3]
+NAMESPACE = "django-tests"
+
+
+class Project:
+    def __init__(self, bootstrap: str, folder: Path) -> None:
+        self.bootstrap, self.folder = bootstrap, folder
+        database = {"NAME": str(folder / "db.sqlite3"), "OPTIONS": {"timeout": PATIENCE}}
+        database["OPTIONS"]["init_command"] = "PRAGMA synchronous=OFF"
+        self.settings = {
+            "SECRET_KEY": "test",
+            "FOLDER": str(folder),
+            "INSTALLED_APPS": ["kraft.django"],
+            "DATABASES": {"default": {"ENGINE": "django.db.backends.sqlite3", **database}},
+            "TASKS": self.backends(),
+        }
+        self._variables = {
+            "DJANGO_SETTINGS_MODULE": "tests.sdk.django.settings",
+            "DJANGO_TEST": json.dumps(self.settings),
+        }
+        self._workers: list[subprocess.Popen[bytes]] = []
+        (folder / "gate").touch()
+        settings.configure(**self.settings, LOGGING_CONFIG=None)
+        django.setup()
+        self.tasks = import_module("tests.sdk.django.tasks")
+        self.rows = import_module("kraft.django.models").StoredTask.objects
+
+    def backends(self, **changes: object) -> dict[str, Any]:
+        """A value of TASKS."""
+        options = {"bootstrap_servers": self.bootstrap, "namespace": NAMESPACE, "attempts": 2, "backoff": 0}
+        options |= {"send_timeout": PATIENCE, "partitions": 1, **changes}
+        queues = ["default", "first", "second", "stopping", "unserved"]
+        return {
+            "default": {"BACKEND": "kraft.django.backend.KraftBackend", "QUEUES": queues, "OPTIONS": options}
+        }
+
+    def close(self) -> None:
+        for each in self._workers:
+            each.kill()
+            each.wait()
+        connections.close_all()
+
+    def worker(self, *flags: str) -> subprocess.Popen[bytes]:
+        with open(self.folder / f"{len(self._workers)}.log", "wb") as log:
+            command = [sys.executable, "-m", "django", "kraft_worker", "--check-interval=0.2", *flags]
+            process = subprocess.Popen(command, cwd=ROOT, env=os.environ | self._variables, stderr=log)
+        self._workers.append(process)
+        return process
+
+    def log(self, worker: subprocess.Popen[bytes]) -> str:
+        return (self.folder / f"{self._workers.index(worker)}.log").read_text()
+
+    def signals(self, result: Any) -> list[str]:
+        """The status, the sender and the current exception of each signal about a task."""
+        lines = (self.folder / "journal").read_text().splitlines()
+        return [each.partition(" ")[2] for each in lines if each.startswith(result.id)]
+
+    def reach(self, result: Any, *statuses: str) -> Any:
+        """Refresh the result until it has one of the statuses, by default until the task has finished."""
+        wanted = statuses or ("SUCCESSFUL", "FAILED")
+        eventually(lambda: result.refresh() or result.status, lambda status: status in wanted)
+        return result
+
+    @contextlib.contextmanager
+    def closed_gate(self) -> Iterator[None]:
+        with open(self.folder / "gate") as gate:
+            fcntl.flock(gate, fcntl.LOCK_EX)
+            yield

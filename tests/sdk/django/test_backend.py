@@ -1,0 +1,299 @@
+"""Django's tasks on a real node, with real workers: `django.tasks` on Django 6, and else its backport."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import socket
+import subprocess
+import uuid
+from collections.abc import Iterator
+from datetime import timedelta
+from importlib import import_module
+from typing import Any
+
+import pytest
+from django.core.management import CommandError, call_command
+from django.db import connection, transaction
+from django.test import override_settings
+from django.utils import timezone
+
+import kraft.sync
+from kraft.django.errors import TaskLostError
+from kraft.django.options import sdk_priority
+from tests.sdk.django.projects import NAMESPACE, Project
+from tests.waiting import PATIENCE, eventually
+
+pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("django")]
+
+Worker = subprocess.Popen[bytes]
+TOPIC = f"{NAMESPACE}.default"
+
+
+@pytest.fixture(scope="session")
+def project(kraft_bootstrap: str, tmp_path_factory: pytest.TempPathFactory) -> Project:
+    project = Project(kraft_bootstrap, tmp_path_factory.mktemp("django"))
+    call_command("migrate", verbosity=0)
+    return project
+
+
+@pytest.fixture(scope="module", autouse=True)
+def worker(project: Project) -> Iterator[Worker]:
+    """The worker of the queue "default"."""
+    yield project.worker("--queue=default", "--concurrency=4")
+    project.close()
+
+
+@pytest.fixture(scope="module")
+def k(project: Project) -> Iterator[kraft.sync.Client]:
+    with kraft.sync.connect(project.bootstrap) as client:
+        yield client
+
+
+@pytest.fixture
+def framework(project: Project) -> Any:
+    return import_module("kraft.django.framework")
+
+
+def records_of(k: kraft.sync.Client, topic: str, result: Any) -> list[Any]:
+    with k.topic(topic, key=str).read(until_end=True, deliver_delayed=False) as records:
+        return [each for each in records if each.raw_key == result.id.encode()]
+
+
+def test_a_task_has_a_result_and_three_signals(project: Project) -> None:
+    result = project.tasks.divide.enqueue(6, by=4)
+    assert (result.status, result.args, result.kwargs) == ("READY", [6], {"by": 4})
+    assert project.reach(result).return_value == [1.5, "exactly"]
+    assert result.enqueued_at <= result.started_at == result.last_attempted_at <= result.finished_at
+    assert project.tasks.divide.get_result(result.id) == result
+    expected = [f"{status} KraftBackend None" for status in ("READY", "RUNNING", "SUCCESSFUL")]
+    eventually(lambda: project.signals(result), lambda seen: seen == expected)
+
+
+def test_a_coroutine_gets_its_context(project: Project) -> None:
+    result = asyncio.run(project.tasks.introspect.aenqueue())
+    assert project.reach(result).return_value == [result.id, "RUNNING", 1]
+
+
+def test_an_exception_fails_the_task_without_another_attempt(project: Project) -> None:
+    result = project.reach(project.tasks.divide.enqueue(1, by=0))
+    (error,) = result.errors
+    assert (result.status, result.attempts, error.exception_class) == ("FAILED", 1, ZeroDivisionError)
+    assert "number / by" in error.traceback
+    eventually(lambda: project.signals(result)[-1].startswith("FAILED KraftBackend ZeroDivisionError"))
+
+
+@pytest.mark.parametrize(("how", "error"), [("exit", SystemExit), ("object", TypeError), ("nan", ValueError)])
+def test_an_exit_or_a_value_without_json_fails_the_task(project: Project, how: str, error: type) -> None:
+    result = project.reach(project.tasks.misbehave.enqueue(how))
+    assert [each.exception_class for each in result.errors] == [error]
+
+
+def test_a_task_is_sent_only_by_the_commit(project: Project, k: kraft.sync.Client, framework: Any) -> None:
+    project.reach(project.tasks.divide.enqueue(1, by=1))  # the topic exists
+    with transaction.atomic():
+        kept = project.tasks.divide.enqueue(1, by=1)
+        with transaction.atomic():
+            undone = project.tasks.divide.enqueue(2, by=1)
+            transaction.set_rollback(True)
+        assert records_of(k, TOPIC, kept) == []
+    assert project.reach(kept).status == "SUCCESSFUL"
+    assert records_of(k, TOPIC, undone) == project.signals(undone) == []
+    for missing in (undone.id, "no id"):
+        with pytest.raises(framework.TaskResultDoesNotExist):
+            project.tasks.divide.get_result(missing)
+
+
+def test_a_worker_sends_the_task_of_a_sender_without_a_cluster(
+    project: Project, caplog: pytest.LogCaptureFixture
+) -> None:
+    with socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        address = f"127.0.0.1:{refusing.getsockname()[1]}"
+        with override_settings(TASKS=project.backends(bootstrap_servers=address, send_timeout=0.05)):
+            result = project.tasks.divide.enqueue(1, by=1)
+    assert f"{result.id} is stored but not sent" in caplog.text
+    assert project.reach(result).status == "SUCCESSFUL"
+
+
+def test_a_second_record_runs_neither_a_running_nor_a_finished_task(
+    project: Project, k: kraft.sync.Client
+) -> None:
+    topic = k.topic(TOPIC)
+    with project.closed_gate():
+        result = project.reach(project.tasks.hold.enqueue(), "RUNNING")
+        (record,) = records_of(k, TOPIC, result)
+        ticket = str(project.rows.get(pk=result.id).ticket).encode()
+        topic.send(record.value.replace(ticket, str(uuid.uuid4()).encode()))
+        project.reach(project.tasks.divide.enqueue(1, by=1))
+    project.reach(result)
+    topic.send(record.value)
+    await_a_check(project)
+    assert project.reach(result).attempts == 1
+
+
+def await_a_check(project: Project) -> None:
+    """Make a task without a record. Its failure shows that the group has finished all earlier records."""
+    result = project.tasks.divide.using(queue_name="unserved").enqueue(1, by=1)
+    project.rows.filter(pk=result.id).update(queue_name="default")
+    assert [each.exception_class for each in project.reach(result).errors] == [TaskLostError]
+
+
+def test_a_delayed_task_waits_and_a_cancelled_task_fails(project: Project, k: kraft.sync.Client) -> None:
+    now, divide, delay_topic = timezone.now(), project.tasks.divide, f"kraft-delayed.{TOPIC}"
+    soon = divide.using(run_after=now + timedelta(seconds=0.5)).enqueue(1, by=1)
+    late, cancelled = (divide.using(run_after=now + timedelta(days=7)).enqueue(1, by=1) for _ in range(2))
+    assert project.reach(soon).started_at >= soon.task.run_after
+    assert soon.status == "SUCCESSFUL"
+
+    (waiting,) = records_of(k, delay_topic, cancelled)
+    assert k.topic(TOPIC).cancel_delayed((delay_topic, 0, waiting.offset))
+    project.rows.filter(pk__in=[late.id, cancelled.id]).update(run_after=now)  # as if the relay were late
+    assert [each.exception_class for each in project.reach(cancelled).errors] == [TaskLostError]
+    eventually(lambda: project.signals(cancelled)[-1].startswith("FAILED KraftBackend TaskLostError"))
+    assert divide.get_result(late.id).status == "READY"
+    project.rows.filter(pk=late.id).delete()
+
+
+def test_a_dead_letter_fails_and_its_replay_runs(project: Project, k: kraft.sync.Client) -> None:
+    with transaction.atomic():
+        result = project.tasks.divide.enqueue(1, by=1)
+        row = project.rows.filter(pk=result.id)
+        row.update(task_path="tests.sdk.django.tasks.not_deployed")
+    eventually(lambda: row.get().status == "FAILED")
+    row.update(task_path=project.tasks.divide.module_path)
+    (letter,) = eventually(lambda: records_of(k, f"dlq.{NAMESPACE}", result))
+    k.topic(TOPIC).send(letter.value)
+    assert [each.exception_class for each in project.reach(result, "SUCCESSFUL").errors] == [TaskLostError]
+
+
+def test_a_record_without_a_row_becomes_a_dead_letter(project: Project, k: kraft.sync.Client) -> None:
+    project.reach(project.tasks.divide.enqueue(1, by=1))  # the dead letter topic exists
+    with transaction.atomic():
+        result = project.tasks.divide.enqueue(1, by=1)
+        project.rows.filter(pk=result.id).delete()
+    eventually(lambda: records_of(k, f"dlq.{NAMESPACE}", result))
+
+
+def test_an_outage_of_the_database_costs_no_attempt(project: Project, worker: Worker) -> None:
+    project.reach(project.tasks.divide.enqueue(1, by=1))  # the worker has started
+    with connection.cursor() as cursor:
+        with transaction.atomic():
+            result = project.tasks.divide.enqueue(1, by=1)
+            cursor.execute("alter table kraft_storedtask rename to away")
+        try:
+            eventually(lambda: project.log(worker).count("waits for the database") > 2)
+        finally:
+            cursor.execute("alter table away rename to kraft_storedtask")
+    assert (project.reach(result).status, result.errors) == ("SUCCESSFUL", [])
+
+
+def test_a_worker_takes_all_priorities_of_its_queues(project: Project, k: kraft.sync.Client) -> None:
+    """The order among the topics is the SDK's, whose tests check that order in virtual time."""
+    places = {
+        "second.priority-plus-9": (100, "second"),
+        "first": (0, "first"),
+        "first.priority-minus-1": (-1, "first"),
+    }
+    results = {
+        f"{NAMESPACE}.{name}": project.tasks.divide.using(priority=priority, queue_name=queue).enqueue(
+            1, by=1
+        )
+        for name, (priority, queue) in places.items()
+    }
+    worker = project.worker("--queue=second", "--queue=first", "--strict", "--until-end")
+    assert worker.wait(PATIENCE) == 0, project.log(worker)
+    assert f"ready for {NAMESPACE}.second, {NAMESPACE}.first, order=strict" in project.log(worker)
+    for topic, result in results.items():
+        assert len(records_of(k, topic, result)) == 1
+        assert project.tasks.divide.get_result(result.id).status == "SUCCESSFUL"
+
+
+def test_priorities_keep_their_order_and_sign() -> None:
+    steps = [sdk_priority(each) for each in range(-100, 101)]
+    assert steps == sorted(steps)
+    assert (steps[0], steps[95:106], steps[-1]) == (-9, list(range(-5, 6)), 9)
+
+
+def test_a_killed_workers_task_runs_again_and_sigterm_lets_it_finish(project: Project) -> None:
+    hold = project.tasks.hold.using(queue_name="stopping")
+    with project.closed_gate():
+        killed, result = project.worker("--queue=stopping"), hold.enqueue()
+        project.reach(result, "RUNNING")
+        killed.kill()
+        stopped = project.worker("--queue=stopping")
+        eventually(lambda: project.reach(result, "RUNNING").attempts == 2)
+        stopped.terminate()
+        eventually(lambda: "stops after its running tasks" in project.log(stopped))
+        later = hold.enqueue()
+    assert stopped.wait(PATIENCE) == 0
+    assert (project.reach(result).status, len(set(result.worker_ids))) == ("SUCCESSFUL", 2)
+    assert hold.get_result(later.id).status == "READY"
+
+    with project.closed_gate():
+        impatient = project.worker("--queue=stopping")
+        project.reach(later, "RUNNING")
+        impatient.terminate()
+        eventually(lambda: "stops after its running tasks" in project.log(impatient))
+        impatient.terminate()
+        assert impatient.wait(PATIENCE) == 1
+    assert "has given its running tasks back" in project.log(impatient)
+
+
+def test_pruning_deletes_only_old_results(project: Project) -> None:
+    old, new = (project.reach(project.tasks.divide.enqueue(1, by=1)) for _ in range(2))
+    waiting = project.tasks.divide.using(queue_name="unserved").enqueue(1, by=1)
+    rows, long_ago = project.rows.filter(pk__in=[old.id, new.id, waiting.id]), timezone.now() - timedelta(15)
+    rows.update(enqueued_at=long_ago)
+    rows.filter(pk=old.id).update(finished_at=long_ago)
+    assert call_command("kraft_prune", "--dry-run", stdout=io.StringIO()) == "Finished tasks to delete: 1"
+    assert call_command("kraft_prune", stdout=io.StringIO()) == "Finished tasks deleted: 1"
+    assert {str(each.pk) for each in rows} == {new.id, waiting.id}
+
+
+def test_a_task_that_could_not_run_is_refused(project: Project, framework: Any) -> None:
+    before = project.rows.count()
+    with pytest.raises(framework.InvalidTask, match="plain is not a task"):
+        project.tasks.under_another_name.enqueue()
+    with pytest.raises(TypeError, match="Unsupported type"):
+        project.tasks.divide.enqueue(object(), by=1)
+    with pytest.raises(ValueError, match="may have 10000000 bytes"):
+        project.tasks.divide.enqueue("x" * 10_000_000, by=1)
+    assert project.rows.count() == before
+
+
+@pytest.mark.parametrize(
+    ("options", "queue", "words"),
+    [
+        ({"visibility_timeout": 1}, "default", "visibility_timeout"),
+        ({"namespace": "a.b"}, "default", "namespace 'a.b' is wrong"),
+        ({"replicas": 0}, "default", "replicas=0 is wrong"),
+        ({}, "with space", "'with space' is wrong"),
+        ({}, "mail.priority-plus-1", "the topic of a priority"),
+    ],
+)
+def test_the_check_names_a_wrong_setting(project: Project, options: dict, queue: str, words: str) -> None:
+    backends = project.backends(**options)
+    backends["default"]["QUEUES"] = [queue]
+    with override_settings(TASKS=backends):
+        (finding,) = project.tasks.divide.get_backend().check()
+    assert words in finding.msg
+
+
+@pytest.mark.parametrize(
+    ("command", "words"),
+    [
+        ("kraft_worker --backend=other", "no KraftBackend with the alias 'other'"),
+        ("kraft_worker --queue=other", "QUEUES lacks 'other'"),
+        ("kraft_worker --strict", "needs an order"),
+        ("kraft_worker --concurrency=0", "--concurrency 0 is wrong"),
+        ("kraft_prune --days=-1", "--days -1.0 is wrong"),
+    ],
+)
+def test_a_wrong_flag_is_refused(command: str, words: str) -> None:
+    with pytest.raises(CommandError, match=words):
+        call_command(*command.split())
+
+
+def test_the_migrations_make_the_model() -> None:
+    call_command("makemigrations", "kraft", "--check", "--dry-run", verbosity=0)
