@@ -66,7 +66,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     has_tests = collection_path.is_dir() or collection_path.match("test_*.py")
-    if config.option.target and has_tests:
+    # Beside TESTS lie virtual environments, with thousands of folders.
+    if config.option.target and has_tests and collection_path.is_relative_to(TESTS):
         return _targets_below(collection_path).isdisjoint(config.option.target) or None
     return None
 

@@ -11,6 +11,7 @@ import enum
 import importlib
 import inspect
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, get_args, is_typeddict
@@ -136,7 +137,8 @@ def _events() -> dict[str, list[str]]:
     """The events of a node's log with their fields, which `--log-format json` prints."""
     fields: dict[str, set[str]] = {}
     for path in Path(kraft.__file__).parent.rglob("*.py"):
-        for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
+        text = path.read_text(encoding="utf-8")
+        for node in ast.walk(ast.parse(text)) if re.search(r"\.(info|warning|error)\(", text) else ():
             match node:
                 case ast.Call(ast.Attribute(attr="info" | "warning" | "error"), [ast.Constant(str(event))]):
                     fields.setdefault(event, set()).update(each.arg for each in node.keywords if each.arg)
