@@ -42,6 +42,7 @@ async def racks(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Obser
     async with LocalCluster(plan, SETTINGS, in_own_rack) as nodes, ClusterClient(plan.bootstrap) as client:
         await nodes.start()
         cluster = ObservedCluster(nodes, client)
+        await cluster.applied_everywhere()
         yield cluster
         assert cluster.tracebacks() == []
 

@@ -39,6 +39,7 @@ from replication.fetches.fetch_messages import FetchFrom, ReplicaFetch, ReplicaF
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
+from tests.applied_metadata import applied_everywhere
 from tests.own_nodes import OwnNodes
 from tests.waiting import until
 
@@ -143,6 +144,7 @@ async def two_brokers(directory: Path, settings: dict[str, str]) -> AsyncIterato
         await nodes.start(nodes.plan.nodes)
         async with ClusterClient(nodes.plan.bootstrap) as client:
             await Admin(client).create_topic("t", partitions=1, replication_factor=2)
+            await applied_everywhere(nodes.plan.nodes)
             leader = (await client.leader("t", 0)).node_id
             fetch = partial(client.call, leader, ApiKey.FETCH, fetch_of(1), TIMEOUT)
             await until(fetch, lambda response: not response.results[0].error_code)  # the log is open

@@ -19,6 +19,7 @@ from coordinator.share.acknowledgements import ACCEPT, REJECT
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kraft.launch.local_cluster import HOST, LocalCluster, plan_cluster
+from tests.applied_metadata import applied_everywhere
 from tests.forked_nodes import forked_cluster
 from tests.node.protocol.conftest import Wire
 from tests.node.shares.share_members import (
@@ -144,6 +145,7 @@ def test_a_follower_spares_a_dead_record_and_writes_its_dead_letter_without_any_
             "errors_deadletterqueue_copy_record_enable": "true",
         }
         queue = Queue(wires[3], [3, 2, 1], **keys)
+        asyncio.run(applied_everywhere(cluster.plan.nodes))
         queue.send(b"rejected")
 
         def coordinator() -> Wire | None:
