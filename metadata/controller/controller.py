@@ -10,17 +10,18 @@ from __future__ import annotations
 from collections.abc import Callable, Generator, Sequence
 from contextlib import contextmanager
 from math import inf
-from typing import assert_never
+from typing import Final, assert_never
 from uuid import UUID
 
 from msgspec.structs import replace
 
-from kafkawire.errors import KafkaError
+from kafkawire.errors import ErrorCode, KafkaError
 from metadata.controller import brokers
 from metadata.controller.clocks import MachineClocks
 from metadata.controller.commands.acl_commands import CreateAcls, DeleteAcls
 from metadata.controller.commands.all_commands import (
     AllocateProducerIds,
+    AllocateProducerIdsReply,
     AlterPartition,
     BrokerConnected,
     BrokerDisconnected,
@@ -79,7 +80,6 @@ from metadata.controller.partitions.partitions import (
 )
 from metadata.controller.partitions.reassignments import alter_reassignments
 from metadata.controller.partitions.reported_logs import note_missing_logs, note_shortened_logs
-from metadata.controller.producer_ids import allocate_producer_ids
 from metadata.controller.sessions import Sessions
 from metadata.controller.settings.acls import create_acls, delete_acls
 from metadata.controller.settings.client_quotas import alter_quotas
@@ -93,10 +93,24 @@ from metadata.controller.steering import decide_autopilot, enabling_records
 from metadata.controller.topics.topics import Topics
 from metadata.disk_use import DiskUse
 from metadata.image import BrokerImage, MetadataImage
-from metadata.records import MetadataIdRecord, MetadataRecord
+from metadata.records import MetadataIdRecord, MetadataRecord, ProducerIdsRecord
 
 BALANCE_DELAY = 30.0
 """Seconds from an ISR change, or the election of a controller, until preferred leaders are elected."""
+
+BLOCK_LENGTH: Final = 1000
+"""Ids in a block (Kafka's `ProducerIdsBlock.PRODUCER_ID_BLOCK_SIZE`)."""
+
+_MAX_ID: Final = 2**63 - 1
+
+
+def allocate_producer_ids(view: View, command: AllocateProducerIds) -> Decision[AllocateProducerIdsReply]:
+    """The next block. Raises KafkaError(UNKNOWN_SERVER_ERROR) when the int64 range is exhausted."""
+    first = max(view.image.next_producer_id, command.above + 1)
+    if first > _MAX_ID - BLOCK_LENGTH:
+        raise KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, "Exhausted all producer ids.")
+    record = ProducerIdsRecord(command.broker_id, command.broker_epoch, first + BLOCK_LENGTH)
+    return Decision((record,), AllocateProducerIdsReply(first, BLOCK_LENGTH))
 
 
 class Deciding:

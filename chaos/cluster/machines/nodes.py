@@ -16,14 +16,13 @@ from typing import Any, cast
 
 from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.machines.failing_disks import DISKS, FailingStorage
-from chaos.cluster.machines.late_metadata import LateBroker
 from chaos.cluster.machines.links import ProvenIdentity, SimulatedPeer, SimulatedServer
 from chaos.cluster.machines.loops import ProcessLoop, Simulator
 from chaos.cluster.machines.streams import StreamEnd, Streams, StreamTransport
 from chaos.simulation.batches import BatchOnDisk, stored_batches
 from chaos.simulation.disk import CuttableStorage, DiskConditions, PowerCutError, SimulatedDisk
 from chaos.simulation.virtual_time import SimulatedClock
-from kraft.server.broker.broker import BrokerNetwork
+from kraft.server.broker.broker import BrokerNetwork, BrokerServer
 from kraft.server.broker.cluster.controller_links import Controllers, VoterFile
 from kraft.server.broker.cluster.lifecycle import BrokerSupersededError
 from kraft.server.broker.cluster.registration import BrokerAddresses, BrokerIdentity
@@ -43,6 +42,7 @@ from kraft.server.transport.client.client import PeerOptions
 from logstore.checkpoints import META_PROPERTIES, MetaProperties, write_meta_properties
 from logstore.disk.storage import StorageError
 from metadata.controller.decision import ControllerConfig
+from metadata.delta import MetadataDelta
 from metadata.levels import Level
 from metadata.records import Endpoint, PeerEndpoint
 
@@ -53,6 +53,31 @@ LOG_DIR = "data"
 LEAVE_TIMEOUT = 3.0
 DIALS = (0.05, 1.0)
 """Initial and maximum reconnect backoff in seconds."""
+
+
+class LateBroker(BrokerServer):
+    """A `BrokerServer` whose metadata can be held back."""
+
+    _is_held_back = False
+    _missed: MetadataDelta | None = None
+
+    def hold_back(self) -> None:
+        """Withhold new metadata from the broker."""
+        self._is_held_back = True
+
+    def catch_up(self) -> None:
+        """Deliver all withheld metadata at once."""
+        self._is_held_back = False
+        missed, self._missed = self._missed, None
+        if missed is not None:
+            self.on_metadata(missed)
+
+    def on_metadata(self, delta: MetadataDelta) -> None:
+        """See `MetadataPublisher`. Images are cumulative, so the newest image is enough."""
+        if self._is_held_back:
+            self._missed = delta
+        else:
+            super().on_metadata(delta)
 
 
 @dataclass(frozen=True, slots=True)

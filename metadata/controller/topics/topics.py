@@ -89,7 +89,10 @@ coordinator prunes its own topic, whose updates compaction would destroy.
 
 
 class MutationCharges:
-    """The charges of one command. `throttle_ms` is the wait that the reply asks for."""
+    """The charges of one command. `throttle_ms` is the wait that the reply asks for (KIP-599).
+
+    The active controller keeps the buckets. A new controller starts with full buckets, as in Kafka.
+    """
 
     def __init__(self, buckets: Buckets[TokenBucket], quota: MutationQuota | None, now: float) -> None:
         self._buckets = buckets

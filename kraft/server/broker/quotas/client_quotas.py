@@ -15,6 +15,8 @@ over the links between nodes, and never pass here.
 
 from __future__ import annotations
 
+import asyncio
+import socket
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Final
@@ -28,7 +30,6 @@ from kraft.server.broker.network.dispatch import Dispatcher, FrameHandler, Reque
 from kraft.server.broker.network.outgoing import ResponsePart
 from kraft.server.broker.network.session import NO_FETCH_LIMIT
 from kraft.server.broker.quotas.account import QuotaAccount
-from kraft.server.broker.quotas.connection_rates import ConnectionRates
 from kraft.server.broker.quotas.report import ThrottleReport, name_stored_quotas
 from kraft.server.stepping.turns import RequestOrigin, Turns
 from metadata.controller.commands.topic_commands import MutationQuota
@@ -43,6 +44,50 @@ _FETCHES: Final = (ApiKey.FETCH, ApiKey.SHARE_FETCH)
 _EXEMPT: Final = (ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE, ApiKey.WRITE_TXN_MARKERS)
 
 _Response = Sequence[ResponsePart]
+
+MAX_DELAYED: Final = 64
+"""Refused sockets that wait to be closed. Further sockets are closed at once, to spare file descriptors."""
+
+
+class ConnectionRates:
+    """The connection rates of one broker. `now` gives monotonic seconds."""
+
+    def __init__(self, windows: Windows, report: ThrottleReport, now: Callable[[], float]) -> None:
+        self.limits = AddressLimits({})
+        self.buckets = Buckets(RateBucket, windows)
+        self._longest_delay = windows.seconds
+        self._report = report
+        self._now = now
+        self._delayed: dict[socket.socket, asyncio.TimerHandle] = {}
+
+    def admits(self, accepted: socket.socket, address: str) -> bool:
+        """Count a new connection, or take over its socket and return False.
+
+        A refused socket is closed after a delay, which slows a client that reconnects at once.
+        """
+        limit = self.limits.of(address)
+        if limit is None:
+            return True
+        bucket, now = self.buckets[limit.bucket], self._now()
+        wait = min(bucket.wait(limit.rate, now) + 1 / limit.rate, self._longest_delay)
+        if not milliseconds(wait) or bucket.is_unused:
+            bucket.record(1, limit.rate, now)
+            return True
+        self._report.note(QuotaKind.CONNECTION, limit, wait, address, now)
+        if len(self._delayed) < MAX_DELAYED:
+            self._delayed[accepted] = asyncio.get_running_loop().call_later(wait, self._close, accepted)
+        else:
+            accepted.close()
+        return False
+
+    def _close(self, refused: socket.socket) -> None:
+        self._delayed.pop(refused).cancel()
+        refused.close()
+
+    def close(self) -> None:
+        """Close all refused sockets."""
+        for refused in tuple(self._delayed):
+            self._close(refused)
 
 
 class ClientQuotas:
