@@ -126,7 +126,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         """None after any traffic, until `idle_since` reads the clock."""
         self.on_lost: list[Callable[[], object]] = []
         """Called when the connection is gone, the newest observer first."""
-        self.before_sending: list[Amend] = []
+        self.before_sending: tuple[Amend, ...] = ()
         """An amendment applies to each response that is deferred while the amendment is listed."""
         self._mute_ends: asyncio.TimerHandle | None = None
 
@@ -227,7 +227,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def defer(self, *, hold: bool) -> ResponseSlot:
         """Reserve the slot of a later response. With `hold`, later requests wait for that response."""
-        slot = ResponseSlot(self, tuple(self.before_sending), holds=hold)
+        slot = ResponseSlot(self, self.before_sending, holds=hold)
         self._waiting.append(slot)
         if hold:
             self._flow.hold()

@@ -170,13 +170,13 @@ class ClientQuotas:
             return None
         earlier = connection.last_deferred()
         finish = partial(self._finish, connection, account, header[:2])
-        connection.before_sending.append(finish)
+        connection.before_sending += (finish,)
         self._handled = connection
         try:
             response = handler(request)
         finally:
             self._handled = None
-            connection.before_sending.pop()
+            connection.before_sending = connection.before_sending[:-1]
         is_unanswered = header.api_key == ApiKey.PRODUCE and connection.last_deferred() is earlier
         if response is not None or not is_unanswered:  # as in Kafka, acks=0 costs no request time
             self._charge_time(account, self._now() - began)
