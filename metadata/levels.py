@@ -41,6 +41,8 @@ class Level(IntEnum):
     """Share groups, and brokers that share a machine."""
     BEST_COPY = 7
     """Logs that list their segments, reports of damaged replicas, and elections that compare logs."""
+    KEPT_TASKS = 8
+    """Topics that keep unfinished tasks beyond their retention time."""
 
 
 NEWEST_LEVEL: Final = max(Level).value
@@ -48,7 +50,13 @@ FIRST_STATED_LEVEL: Final = Level.SELF_MANAGEMENT.value
 """Releases below this level state no levels, and do not compare the cluster's level with their own."""
 
 FIRST_RELEASES: Final[Mapping[int, str]] = MappingProxyType(
-    {Level.SECURITY: "0.3.0", Level.SELF_MANAGEMENT: "0.4.0", Level.QUEUES: "0.5.0", Level.BEST_COPY: "0.6.0"}
+    {
+        Level.SECURITY: "0.3.0",
+        Level.SELF_MANAGEMENT: "0.4.0",
+        Level.QUEUES: "0.5.0",
+        Level.BEST_COPY: "0.6.0",
+        Level.KEPT_TASKS: "0.7.0",
+    }
 )
 """The first release of kraft-node for each level."""
 

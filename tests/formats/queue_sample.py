@@ -1,13 +1,16 @@
 """The part of a sample that format 6 has added: a node of two processes with a half-finished queue.
 
-The node has stopped cleanly, so each process has a checkpoint of its closed logs.
+The node has stopped cleanly, so each process has a checkpoint of its closed logs. Since format 8, the queue's
+topic keeps its unfinished tasks.
 """
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import kraft
+from metadata.configs.topic_keys import KEEPS_UNFINISHED_TASKS
 from tests.joining.nodes import ask, machines
 from tests.waiting import PATIENCE
 
@@ -29,7 +32,7 @@ async def make(directory: Path) -> None:
         )
         async with kraft.connect(node.bootstrap) as client:
             jobs = client.topic("jobs", value=int)
-            await jobs.create(partitions=2, config={"retention.ms": "-1"})
+            await jobs.create(partitions=2, config={"retention.ms": "-1", KEEPS_UNFINISHED_TASKS: "true"})
             for number in TASKS:
                 await jobs.send(number, partition=number % 2)
             async with jobs.queue("work", backoff=0.1) as queue:
@@ -51,13 +54,15 @@ async def _dead_letter(client: kraft.Client) -> int:
         return (await anext(letters)).value
 
 
-async def check(directory: Path) -> None:
-    """Start the node. Only the released tasks return, and their first delivery still counts."""
+async def check(directory: Path, number: int) -> None:
+    """Start a node of format `number`. Only the released tasks return, and their first delivery counts."""
     assert len(list((directory / FOLDER).rglob("closed-logs"))) == 2
     async with machines(directory, (FOLDER,)) as (node,):
         await node.start(*FLAGS)
         brokers = await ask("brokers", "list", "-b", node.bootstrap)
         assert {each["node_id"]: each["machine"] for each in brokers["brokers"]} == {1: 1, 1001: 1}
+        configs = json.dumps(await ask("configs", "get", "--topic", "jobs", "-b", node.bootstrap))
+        assert (KEEPS_UNFINISHED_TASKS in configs) == (number >= 8), configs
         delivered = []
 
         async def note(task: kraft.Task) -> None:

@@ -30,4 +30,4 @@ async def test_a_founded_node_opens_whole(number: int, tmp_path: Path) -> None:
 @pytest.mark.parametrize("number", [each for each in sorted(WRITERS) if each >= 6])
 async def test_a_queue_on_two_processes_opens_whole(number: int, tmp_path: Path) -> None:
     unpack(number, tmp_path)
-    await queue_sample.check(tmp_path)
+    await queue_sample.check(tmp_path, number)

@@ -17,8 +17,10 @@ OLDEST = "a9d6281"
 """The later build of 0.1.0: the oldest release that mixes with this release in any order."""
 BEFORE_QUEUES = "c148bf16"
 """0.4.0."""
-PREVIOUS = "692f4a10"
-"""0.5.0: the release before this release."""
+FIRST_WITH_QUEUES = "692f4a10"
+"""0.5.0."""
+PREVIOUS = "e13919c6"
+"""0.6.0: the release before this release."""
 
 
 def unpacked_wheel(folder: Path, commit: str) -> Path:

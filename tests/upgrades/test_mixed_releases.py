@@ -18,7 +18,14 @@ from metadata.levels import FIRST_RELEASES, NEWEST_LEVEL, Level
 from tests.admin.support import CommandOutput, CommandRunner, isolate
 from tests.cluster.conftest import Load, ObservedCluster
 from tests.forked_nodes import forked_cluster
-from tests.upgrades.old_release import BEFORE_QUEUES, OLDEST, PREVIOUS, old_twin, unpacked_wheel
+from tests.upgrades.old_release import (
+    BEFORE_QUEUES,
+    FIRST_WITH_QUEUES,
+    OLDEST,
+    PREVIOUS,
+    old_twin,
+    unpacked_wheel,
+)
 from tests.waiting import until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long, pytest.mark.xdist_group("releases")]
@@ -224,8 +231,14 @@ async def test_a_release_without_queues_mixes_and_queues_wait_for_the_final_step
     assert f"has data of cluster.version {NEWEST_LEVEL}" in await refusal_of(old, 1)
 
 
-@pytest.mark.parametrize("old_site", [PREVIOUS], indirect=True)
-async def test_the_previous_release_mixes_and_returns_under_a_running_queue(mixed: MixedCluster) -> None:
+@pytest.mark.parametrize(
+    ("old_site", "level"),
+    [(FIRST_WITH_QUEUES, Level.QUEUES), (PREVIOUS, NEWEST_LEVEL - 1)],
+    indirect=["old_site"],
+)
+async def test_a_release_with_queues_mixes_and_returns_under_a_running_queue(
+    mixed: MixedCluster, level: int
+) -> None:
     old, new = mixed.old, mixed.new
     await mixed.start(old, *old.processes)
     await mixed.until_whole()
@@ -242,7 +255,7 @@ async def test_the_previous_release_mixes_and_returns_under_a_running_queue(mixe
         await replace_and_finish_tasks(new, 1, 101, 2, 102, 3)
         await replace_and_finish_tasks(old, 2, 101, 1, 3)
         await replace_and_finish_tasks(new, 3, 103, 1, 101, 2)
-        assert await mixed.level() == NEWEST_LEVEL - 1
+        assert await mixed.level() == level
         await mixed.finalize()
         await replace_and_finish_tasks(new, 2)
         assert sorted(done) == list(range(15))

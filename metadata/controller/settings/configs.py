@@ -208,7 +208,7 @@ def check_topic_configs(view: View, overrides: Mapping[str, str]) -> None:
     """Raise KafkaError(INVALID_CONFIG) for a wrong override, or for a key that some node may not obey."""
     validate_topic_configs(overrides)
     if KEEPS_UNFINISHED_TASKS in overrides:
-        _require_level(view, Level.BEST_COPY, KEEPS_UNFINISHED_TASKS)
+        _require_level(view, Level.KEPT_TASKS, KEEPS_UNFINISHED_TASKS)
 
 
 def _require_level(view: View, level: Level, name: str) -> None:

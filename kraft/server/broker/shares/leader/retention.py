@@ -81,7 +81,7 @@ class TaskRetention:
     async def find_spared(self) -> SparedRecords:
         """The waiting dead letters and the unfinished tasks, for one round of retention."""
         image = self._context.metadata.image
-        if SHARE_GROUP_STATE not in image.topics or not allows(image, Level.BEST_COPY):
+        if SHARE_GROUP_STATE not in image.topics or not allows(image, Level.KEPT_TASKS):
             return await self._manager.resume_dead_letters()
         spared, progress = await asyncio.gather(self._manager.resume_dead_letters(), self._find_progress())
         return replace(spared, tasks=progress)
