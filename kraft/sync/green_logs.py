@@ -11,6 +11,7 @@ import logging
 from collections import deque
 from collections.abc import Callable
 from functools import partial
+from typing import Any
 
 import gevent
 
@@ -20,7 +21,6 @@ _MOST_WAITING = 10_000
 """Log records that wait for a greenlet. The oldest record gives way."""
 
 _OF_THREAD = unpatched("_thread", "_local")()
-_handle = logging.Logger.handle
 
 
 class LogRelay:
@@ -30,6 +30,9 @@ class LogRelay:
         self._hub = gevent.get_hub()
         self._waiting: deque[Callable[[], None]] = deque(maxlen=_MOST_WAITING)
         self._is_scheduled = False
+        # A logger's own filter would miss the loggers of asyncio, of serializers, and of later imports.
+        # `Logger` inherits this method, so nothing is replaced, and no other patch of logging is saved.
+        logging.Logger.filter = _divert  # type: ignore[method-assign]
 
     def serve_this_thread(self) -> None:
         """Carry the current thread's log records from now on, of all loggers."""
@@ -37,7 +40,7 @@ class LogRelay:
 
     def carry(self, logger: logging.Logger, record: logging.LogRecord) -> None:
         """Let a greenlet handle the record, in the caller's context."""
-        self._waiting.append(partial(contextvars.copy_context().run, _handle, logger, record))
+        self._waiting.append(partial(contextvars.copy_context().run, _write, logger, record))
         if not self._is_scheduled:
             self._is_scheduled = True
             self._hub.loop.run_callback_threadsafe(gevent.spawn, self.write)
@@ -49,12 +52,14 @@ class LogRelay:
             self._waiting.popleft()()
 
 
-def _handle_in_greenlet(self: logging.Logger, record: logging.LogRecord) -> None:
+def _divert(self: logging.Logger, record: logging.LogRecord) -> Any:
     if (relay := getattr(_OF_THREAD, "relay", None)) is None:
-        _handle(self, record)
-    else:
-        relay.carry(self, record)
+        return logging.Filterer.filter(self, record)
+    relay.carry(self, record)
+    return False
 
 
-# A filter would miss the loggers of asyncio, of serializers, and of modules that are imported later.
-logging.Logger.handle = _handle_in_greenlet  # type: ignore[method-assign]
+def _write(logger: logging.Logger, record: logging.LogRecord) -> None:
+    """The rest of `Logger.handle`. Since Python 3.12, a filter may return another record."""
+    if verdict := logger.filter(record):
+        logger.callHandlers(verdict if isinstance(verdict, logging.LogRecord) else record)

@@ -160,6 +160,10 @@ class GreenThreads(ClientThreads):
         self._native_id = 0
         self._ending = _Doorbell()
 
+    def caller(self) -> object:
+        """The greenlet. With `patch_all(thread=False)`, all greenlets have the same `current_thread`."""
+        return gevent.getcurrent()
+
     def new_inbox(self) -> Inbox:
         return _GreenInbox()
 

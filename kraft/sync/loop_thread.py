@@ -18,7 +18,7 @@ from kraft.sdk.errors import CLOSED, FORKED, ClientClosedError, UsageError
 from kraft.sdk.reading.holders import WAITING_THREAD
 from kraft.sdk.runtime import RENEWING, ClientRuntime
 from kraft.sdk.workers import BlockingJob, JobInterruptedError
-from kraft.sync.threads import ClientThreads, Inbox, is_under_gevent
+from kraft.sync.threads import ClientThreads, Inbox, is_under_gevent, refuse_eventlet
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -27,8 +27,9 @@ T = TypeVar("T")
 class _Call(Generic[T]):
     """A task on the loop, and the inbox of the thread that waits for the task."""
 
-    def __init__(self, function: Callable[[], Awaitable[T]], inbox: Inbox) -> None:
+    def __init__(self, function: Callable[[], Awaitable[T]], inbox: Inbox, caller: object) -> None:
         self._function = function
+        self.caller = caller
         self.thread = threading.current_thread()
         self.inbox = inbox
         """Shared with the call that a signal handler interrupts, so that its callbacks still run."""
@@ -139,9 +140,10 @@ class LoopThread:
                 "A serializer, a token function or the on_failure of send_soon cannot call its own client. "
                 "Use another client."
             )
-        thread = threading.current_thread()
-        outer = next((each for each in self._calls.copy() if each.thread is thread), None)
-        call = _Call(partial(function, *args, **kwargs), outer.inbox if outer else self._threads.new_inbox())
+        caller = self._threads.caller()
+        outer = next((each for each in self._calls.copy() if each.caller is caller), None)
+        inbox = outer.inbox if outer else self._threads.new_inbox()
+        call = _Call(partial(function, *args, **kwargs), inbox, caller)
         self._calls.add(call)
         try:
             if self._post(partial(self._start, call)):
@@ -237,6 +239,7 @@ class LoopThread:
 
 
 def _new_threads() -> ClientThreads:
+    refuse_eventlet()
     if not is_under_gevent():
         return ClientThreads()
     from kraft.sync.greenlets import GreenThreads

@@ -10,16 +10,23 @@ from collections.abc import Callable
 from queue import SimpleQueue
 from typing import Any, Protocol, TypeVar
 
+from kraft.sdk.errors import UsageError
 from kraft.sdk.workers import BlockingJob, WorkerThreads
 
 T = TypeVar("T")
 
 
 def is_under_gevent() -> bool:
-    """Whether gevent has turned this process's threads into greenlets."""
-    return "gevent.monkey" in sys.modules and bool(
-        sys.modules["gevent.monkey"].is_module_patched("threading")
-    )
+    """Whether gevent has replaced the threads or the queues, so that real threads cannot share them."""
+    monkey = sys.modules.get("gevent.monkey")
+    return monkey is not None and any(map(monkey.is_module_patched, ("threading", "queue")))
+
+
+def refuse_eventlet() -> None:
+    """Raise UsageError if eventlet has patched this process. The event loop needs a real thread."""
+    patcher = sys.modules.get("eventlet.patcher")
+    if patcher is not None and patcher.is_monkey_patched("thread"):
+        raise UsageError("eventlet is not supported. Use gevent, threads or processes.")
 
 
 def unpatched(module: str, name: str) -> Any:
@@ -82,6 +89,10 @@ class ClientThreads:
         self.busy: Lock = threading.RLock()
         self.loop = ClientLoop(self.busy)
         self.workers = WorkerThreads()
+
+    def caller(self) -> object:
+        """The thread that makes a call."""
+        return threading.current_thread()
 
     def new_inbox(self) -> Inbox:
         """Make the inbox of one call."""

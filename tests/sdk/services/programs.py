@@ -7,6 +7,10 @@ if PROGRAM == "patched_first":
     from gevent import monkey
 
     monkey.patch_all()
+elif PROGRAM == "patched_but_threads":
+    from gevent import monkey
+
+    monkey.patch_all(thread=False)
 
 import asyncio  # noqa: E402
 import gc  # noqa: E402
@@ -107,6 +111,27 @@ def only_greenlets_write_logs() -> None:
     logger.removeHandler(handler)
     logger.setLevel(logging.NOTSET)
     assert hubs == {gevent.get_hub()}
+
+
+def patched_but_threads() -> None:
+    """The first client starts during a test's patch of logging, and its relay outlasts that patch."""
+    from unittest import mock
+
+    with mock.patch.object(logging.Logger, "handle"), kraft.sync.connect(BOOTSTRAP):
+        pass
+    patched_first()
+
+
+def under_eventlet() -> None:
+    with warnings.catch_warnings(action="ignore"):
+        import eventlet
+
+        eventlet.monkey_patch()
+    try:
+        numbers.send(0)
+    except kraft.UsageError as error:
+        print(error, flush=True)
+    os._exit(0)
 
 
 def patched_after_import() -> None:

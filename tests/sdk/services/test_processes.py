@@ -18,12 +18,19 @@ def client_threads() -> set[threading.Thread]:
 
 @pytest.mark.cluster
 @pytest.mark.parametrize(
-    ("program", "count"), [("forked", 4), ("patched_first", 51), ("patched_after_import", 51)]
+    ("program", "count"),
+    [("forked", 4), ("patched_first", 51), ("patched_after_import", 51), ("patched_but_threads", 51)],
 )
 def test_a_program(kraft_bootstrap: str, name: str, program: str, count: int) -> None:
     assert run(Path(__file__).with_name("programs.py"), program, kraft_bootstrap, name) == "done\n"
     with kraft.sync.connect(kraft_bootstrap) as k:
         assert k.topic(name).send(b"").offset == count
+
+
+@pytest.mark.cluster
+def test_eventlet_is_refused_by_name(kraft_bootstrap: str, name: str) -> None:
+    said = run(Path(__file__).with_name("programs.py"), "under_eventlet", kraft_bootstrap, name)
+    assert "eventlet is not supported" in said
 
 
 def test_a_lazy_client_serves_one_event_loop_after_the_other(bootstrap: str, name: str) -> None:
