@@ -12,16 +12,23 @@ from kafkawire.protocol.share_groups.describe_share_group_offsets import (
     DescribeShareGroupOffsetsRequest,
     DescribeShareGroupOffsetsResponse,
 )
+from kraft.celery.spans import read_span, span_feed
+from kraft.client.cluster import describe_topics
 from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, OffsetLookup, TopicPartition
 from kraft.client.coordinators import Coordinator, CoordinatorType
 from kraft.sdk.errors import explained
 from kraft.sdk.flows.delay_format import delay_topic, tombstone, with_delay_topics
-from kraft.sdk.flows.side_feeds import next_records, side_feed
+from kraft.sdk.queues.priority_topics import find_priority_topics
 from kraft.sdk.runtime import ClientRuntime
 
-_END_CHECK = 0.02
-"""Seconds between checks for the delay topic's end. The position passes a marker without any record."""
 _BATCH = 1000
+
+
+async def topics_of(runtime: ClientRuntime, topic: str) -> list[str]:
+    """The existing topics of a queue: its own topic, and those of its priorities."""
+    with explained():
+        own = [each.name for each in describe_topics(await runtime.cluster.metadata([topic]))]
+    return own + await find_priority_topics(runtime, [topic])
 
 
 async def _spans(runtime: ClientRuntime, topic: str) -> dict[int, range]:
@@ -73,20 +80,23 @@ async def purge(runtime: ClientRuntime, group: str, topic: str) -> int:
     return purged
 
 
-async def _purge_delayed(runtime: ClientRuntime, topic: str) -> int:
-    """Write a tombstone for each record that waits in the delay topic."""
+async def delayed_keys(runtime: ClientRuntime, topic: str) -> list[bytes]:
+    """The keys of the records that wait in a topic's existing delay topic."""
     partition, waiting = TopicPartition(delay_topic(topic), 0), dict[bytes, None]()
     end = (await _spans(runtime, partition.topic))[0].stop
-    async with side_feed(
-        runtime, partition.topic, isolation_level="read_committed", auto_offset_reset="earliest"
-    ) as feed:
-        while feed.handout.positions().get(partition, 0) < end:
-            for each in await next_records(feed, _END_CHECK, _BATCH):
+    async with span_feed(runtime, partition.topic) as feed:
+        async for records in read_span(feed, partition, 0, end):
+            for each in records:
                 if each.raw_value is None:
                     waiting.pop(each.raw_key or b"", None)
-                elif each.raw_key and each.offset < end:
+                elif each.raw_key:
                     waiting[each.raw_key] = None
-    names = list(waiting)
+    return list(waiting)
+
+
+async def _purge_delayed(runtime: ClientRuntime, topic: str) -> int:
+    """Write a tombstone for each record that waits in the delay topic."""
+    names = await delayed_keys(runtime, topic)
     for start in range(0, len(names), _BATCH):
         part = names[start : start + _BATCH]
         await asyncio.gather(*(runtime.sender.send(tombstone(topic, name)) for name in part))

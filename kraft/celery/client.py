@@ -4,28 +4,28 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Awaitable, Callable
+from collections import deque
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import ParamSpec, TypeVar
 
 from amqp.exceptions import RecoverableConnectionError
 
 from kafkawire.errors import KafkaError
-from kraft.celery.envelopes import Envelope
-from kraft.celery.mailboxes import Mailboxes
+from kraft.celery.bindings import StoredBindings
+from kraft.celery.mailboxes import Mailboxes, Results
 from kraft.celery.options import TransportOptions
-from kraft.celery.routing import Declarations
+from kraft.celery.publishing import Publication, Publisher
 from kraft.celery.topics import Topics
 from kraft.client.errors import OutcomeUnknownError
 from kraft.sdk.errors import ClientClosedError, explain
-from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.runtime import RENEWING, ClientRuntime
 from kraft.sync.loop_thread import LoopThread
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
-_TRANSIENT = 1
-"""AMQP's delivery mode of a message that may be lost."""
+_MOST_LEFT = 16
+"""Closed clients whose result queues are kept."""
 
 
 def for_kombu(error: KafkaError) -> Exception:
@@ -43,9 +43,14 @@ class SharedClient:
         self.options = options
         self.runtime = ClientRuntime(options.settings)
         self.topics = Topics(self.runtime, options)
-        self.mailboxes = Mailboxes(self.runtime, self.topics)
+        self.stored = StoredBindings(self.runtime, self.topics)
+        self.mailboxes = Mailboxes(self.runtime, self.topics, self.stored, _take_results(options))
+        self._publisher = Publisher(self.runtime, options, self.topics, self.stored, self.mailboxes)
+        self._chores: set[asyncio.Task[None]] = set()
+        self.runtime.on_close(self._end_chores, early=True)
         self.loop = LoopThread(self.runtime)
         self._opening = asyncio.Lock()
+        self._is_open = False
         self._users = 0
 
     @classmethod
@@ -66,6 +71,9 @@ class SharedClient:
     async def _open(self) -> None:
         async with self._opening:
             await self.runtime.open()
+            if not self._is_open:
+                await self.topics.sizes.apply_option()
+                self._is_open = True
 
     def release(self) -> None:
         """Close the client after its last user. A forked child leaves its parent's client alone."""
@@ -74,6 +82,9 @@ class SharedClient:
             if self._users or self not in _CLIENTS:
                 return
             _CLIENTS.remove(self)
+            with self.loop.busy:
+                if (results := self.mailboxes.leave_results()) is not None:
+                    _LEFT.append((self.options, results))
         self.loop.close(failing=True)
 
     def call(self, function: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -83,34 +94,47 @@ class SharedClient:
         except KafkaError as error:
             raise for_kombu(error) from None
 
-    def publish(self, envelope: Envelope, exchange: str, key: str, declared: Declarations) -> None:
-        """Store a message for each of its queues."""
-        self.call(self._publish, envelope, envelope.encode(exchange, key), exchange, key, declared)
+    def publish(self, message: Publication, timeout: float | None) -> None:
+        """Store a message for each of its queues, within `timeout` seconds."""
+        self.call(self._publish, message, timeout or self.options.publish_timeout)
 
-    async def _publish(
-        self, envelope: Envelope, value: bytes, exchange: str, key: str, declared: Declarations
-    ) -> None:
-        topics, confirms = self.topics, self.options.confirm_publish
-        if not self.mailboxes.are_followed:  # the message may ask for a reply
-            await self.mailboxes.follow()
-        if exchange:
-            route = declared.route(envelope, exchange, key, await topics.bindings())
-        else:
-            route = declared.route_by_name(envelope, key, is_private=key in self.mailboxes.by_name)
-        task_id, due_ms = envelope.schedule or ("", 0)
-        for queue in route.queues:
-            record = EncodedRecord(await topics.of_queue(queue), value)
-            await topics.send(record, due_ms=due_ms, task_id=task_id, confirms=confirms)
-        if route.reaches_private:
-            # A worker sends events from its main loop, which must not wait for the brokers.
-            is_transient = envelope.properties.get("delivery_mode") == _TRANSIENT
-            is_event = is_transient and declared.exchanges.get(exchange) == "topic"
-            record = EncodedRecord(await topics.of_exchange(exchange), value, key.encode())
-            await topics.send(record, confirms=confirms and not is_event)
+    async def _publish(self, message: Publication, seconds: float | None) -> None:
+        try:
+            async with asyncio.timeout(seconds) as limit:
+                await self._publisher.publish(message)
+        except TimeoutError:
+            if not limit.expired():
+                raise
+            problem = f"The message got no acknowledgement within {seconds} s, and may or may not be stored."
+            raise RecoverableConnectionError(problem) from None
+
+    def in_background(self, function: Callable[[], Coroutine[None, None, None]]) -> None:
+        """Run a chore on the event loop, until the chore ends or the client closes."""
+
+        def start() -> None:
+            self._chores.add(chore := asyncio.create_task(function()))
+            chore.add_done_callback(self._chores.discard)
+
+        self.loop.apply(start)
+
+    async def _end_chores(self) -> None:
+        for each in self._chores:
+            each.cancel()
+        await asyncio.gather(*self._chores, return_exceptions=True)
 
 
 _CLIENTS: list[SharedClient] = []
 _PAUSED: list[SharedClient] = []
+_LEFT: deque[tuple[TransportOptions, Results]] = deque(maxlen=_MOST_LEFT)
+"""Results outlast their connection: Celery closes that connection without a pool, and after an outage."""
+
+
+def _take_results(options: TransportOptions) -> Results | None:
+    for index, (earlier, results) in enumerate(_LEFT):
+        if earlier == options:
+            del _LEFT[index]
+            return results
+    return None
 
 
 def _pause_loops() -> None:
@@ -129,6 +153,7 @@ def _resume_loops() -> None:
 
 def _forget_loops() -> None:
     _CLIENTS.clear()
+    _LEFT.clear()
     _resume_loops()
 
 

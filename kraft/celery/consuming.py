@@ -101,8 +101,6 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
         from kraft.celery.intake import Intake
 
         topic = await client.topics.of_queue(queue)
-        if bindings := [each for each in self._declared.bindings if each.queue == queue]:
-            await client.topics.store(bindings, are_bound=True)
         if self._intake is None:
             self._intake = Intake(client.runtime, client.options, client.topics, doorbell.ring)
             self._intake.prefetch(self._prefetch)

@@ -12,12 +12,14 @@ from collections.abc import Mapping
 from datetime import UTC
 from typing import Any, NamedTuple
 
-from kombu import Message
+from kombu import Message, compression, serialization
 from kombu.utils.json import dumps, loads
 
-from kraft.celery.bodies import peek
-
 _MALFORMED = (ValueError, TypeError, LookupError, ArithmeticError, AttributeError, RecursionError)
+_HARMLESS = ("application/x-msgpack", "application/x-yaml")
+"""kombu disables these formats by default, although their decoders build only plain values."""
+_PICKLE = "application/x-python-serialize"
+_OF_PROTOCOL_1 = "kraft_task"
 _LONG_AGO = "2000-01-01T00:00:00+00:00"
 
 
@@ -40,13 +42,24 @@ class Envelope(NamedTuple):
     @property
     def payload(self) -> Mapping[str, Any]:
         """The keys of the body; empty if the body is no mapping, or cannot be read safely."""
-        return peek(self.body, self.content_type, self.content_encoding, self.headers.get("compression"))
+        body, kind = self.body, self.content_type
+        if kind == _PICKLE:
+            return {}
+        try:
+            if method := self.headers.get("compression"):
+                body = compression.decompress(body, method)
+            payload = serialization.loads(body, kind, self.content_encoding, force=kind in _HARMLESS)
+        except Exception:  # noqa: BLE001 - a decoder may raise anything; the consumer reports a broken body
+            return {}
+        return payload if isinstance(payload, dict) else {}
 
     @property
     def task(self) -> Mapping[str, Any] | None:
         """The fields of a Celery task: the headers in protocol 2, the body in protocol 1. Otherwise None."""
         if "task" in self.headers:
             return self.headers
+        if isinstance(noted := self.properties.get(_OF_PROTOCOL_1), dict):
+            return noted
         if "reply_to" in self.properties and "correlation_id" in self.properties:
             payload = self.payload
             return payload if "task" in payload and "id" in payload else None
@@ -75,6 +88,12 @@ class Envelope(NamedTuple):
         }
         body = self.body.encode() if isinstance(self.body, str) else self.body
         return b"%b\n%b" % (dumps(head).encode(), body or b"")
+
+
+def note_task(body: object, properties: dict[str, Any], **_: object) -> None:
+    """For Celery's signal `before_task_publish`: keep a task of protocol 1 readable in a pickled body."""
+    if isinstance(body, dict):
+        properties[_OF_PROTOCOL_1] = {key: body.get(key) for key in ("task", "id", "eta")}
 
 
 def _due_ms(eta: object) -> int:
@@ -142,5 +161,6 @@ def decode(value: bytes | None, channel: object, tag: int, *, redelivered: bool)
         raise ValueError("the record is not a message of this transport") from None
     if "revoked" in head and (revoked := revoked_here()) is not None:
         revoked.add(str(head["revoked"]))
-        headers.pop("expires", None)
+        if "celery.apps.worker" in sys.modules:  # another program may pass the task on, without the mark
+            headers.pop("expires", None)
     return Message(body, tag, kind, encoding, info, properties, headers, channel=channel)

@@ -1,22 +1,29 @@
 """Private queues, for remote control, events and replies: they live in the memory of one process.
 
 The process follows the topic of each exchange that has a private queue here, from the moment of the binding.
-A record's key is its routing key.
+A record's key is its routing key. The default exchange, "", reaches a queue by its name.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections import deque
+import uuid
+from collections import OrderedDict, deque
 from collections.abc import Callable
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
+from typing import NamedTuple
 
 from kafkawire.errors import KafkaError
-from kraft.celery.routing import Binding
+from kraft.celery.bindings import Announcement, StoredBindings
+from kraft.celery.routing import Binding, is_generated, is_remote_control, is_result_queue
+from kraft.celery.spans import read_span, span_feed
 from kraft.celery.topics import Topics
+from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, TopicPartition
 from kraft.client.retries import RESTARTS, Backoff
+from kraft.sdk.errors import explained
 from kraft.sdk.flows.side_feeds import SideFeed, next_records, side_feed
+from kraft.sdk.reading.records import ConsumerRecord
 from kraft.sdk.runtime import ClientRuntime
 
 _log = logging.getLogger(__name__)
@@ -25,43 +32,94 @@ MOST_MESSAGES = 100_000
 """Unread messages of one private queue. The oldest message gives way."""
 MOST_UNUSED = 1000
 """Private queues without a consumer. The oldest queue gives way."""
+_MOST_EXPECTED = 20_000
+"""Result queues that can be filled from the topic when they are declared. The oldest queue gives way."""
+_SKEW_MS = 300_000
+"""How far a worker's clock, which stamps a result, may be behind this process's clock."""
 _IDLE_WAIT, _BATCH = 60.0, 1000
 
 
 class Mailbox:
     """One private queue. `ring` wakes its consumer, and any thread may take `messages`."""
 
-    def __init__(self) -> None:
+    def __init__(self, name: str, since_ms: int) -> None:
+        self.name, self.since_ms = name, since_ms
         self.messages: deque[bytes] = deque(maxlen=MOST_MESSAGES)
         self.bindings: set[Binding] = set()
         self.ring: Callable[[], None] | None = None
+        self._has_overflown = False
+
+    @property
+    def is_reached_by_name(self) -> bool:
+        """False for Celery's own bound queues, so that a worker need not read all results."""
+        is_celerys = self.name.endswith(".pidbox") or self.name.startswith(("celeryev.", "bcast."))
+        return not (self.bindings and is_celerys)
 
     def put(self, value: bytes, *, first: bool = False) -> None:
         """Add a message."""
+        if len(self.messages) == MOST_MESSAGES and not self._has_overflown:
+            self._has_overflown = True
+            _log.warning("private queue %r has %d unread messages, and drops some", self.name, MOST_MESSAGES)
         (self.messages.appendleft if first else self.messages.append)(value)
         if (ring := self.ring) is not None:
             ring()
 
 
-class Mailboxes:
-    """The private queues of one client. Other threads may only look up names in `by_name`."""
+class Results(NamedTuple):
+    """The queues of `rpc://`, which a closed client leaves to the process's next client."""
 
-    def __init__(self, runtime: ClientRuntime, topics: Topics) -> None:
-        self.by_name: dict[str, Mailbox] = {}
-        self.are_followed = True
+    mailboxes: list[Mailbox]
+    position: int | None
+    expected: OrderedDict[str, int]
+
+
+class Mailboxes:
+    """The private queues of one client. Other threads may only look up names in `by_name` and `expected`."""
+
+    def __init__(
+        self, runtime: ClientRuntime, topics: Topics, stored: StoredBindings, results: Results | None
+    ) -> None:
+        mailboxes, position, expected = results or ([], None, OrderedDict())
+        self.by_name = {each.name: each for each in mailboxes}
+        self.expected = expected
+        """The time from which results may have come, for each result queue that is not filled yet."""
+        self.are_followed = not mailboxes
         """False while `follow` has work."""
-        self._runtime = runtime
-        self._topics = topics
+        self._runtime, self._topics, self._stored = runtime, topics, stored
         self._tails: dict[str, asyncio.Task[None]] = {}
+        self._positions = {} if position is None else {"": position}
+        """The offset of each followed exchange's next record."""
+        self._announced: set[Announcement] = set()
+        self._owner = uuid.uuid4().hex
         self._changing = asyncio.Lock()
         runtime.on_close(self._close, early=True)
 
+    def leave_results(self) -> Results | None:
+        """Give up the result queues before the client closes. The caller holds the event loop's lock."""
+        mailboxes = [self.by_name.pop(name) for name in list(self.by_name) if is_result_queue(name)]
+        position = self._positions.get("") if mailboxes else None
+        return Results(mailboxes, position, self.expected) if mailboxes or self.expected else None
+
+    def expect(self, name: str) -> None:
+        """Note that a task's result may come for a queue that is declared only later, or never."""
+        if name not in self.by_name and name not in self.expected and is_result_queue(name):
+            self._expect_since(name, self._runtime.clock_ms())
+
+    def _expect_since(self, name: str, since_ms: int) -> None:
+        self.expected[name] = since_ms
+        if len(self.expected) > _MOST_EXPECTED:
+            self.expected.popitem(last=False)
+
     def declare(self, name: str) -> None:
-        """Add a queue. A queue that gets no binding receives replies, from the next `follow` on."""
-        unused = [known for known, each in self.by_name.items() if each.ring is None]
+        """Add a queue. The queue receives by its name from the next `follow` on."""
+        unused = [each for each in self.by_name.values() if each.ring is None]
         if len(unused) >= MOST_UNUSED:
-            del self.by_name[unused[0]]
-        self.by_name.setdefault(name, Mailbox())
+            oldest = self.by_name.pop(unused[0].name)
+            if is_result_queue(oldest.name):
+                self._expect_since(oldest.name, oldest.since_ms)
+            else:
+                _log.warning("private queue %r is deleted: %d have no consumer", oldest.name, len(unused))
+        self.by_name.setdefault(name, Mailbox(name, self.expected.get(name, self._runtime.clock_ms())))
         self.are_followed = False
 
     async def bind(self, binding: Binding, *, is_bound: bool) -> None:
@@ -73,32 +131,94 @@ class Mailboxes:
     async def delete(self, name: str) -> None:
         """Remove a queue with its messages."""
         self.by_name.pop(name, None)
-        await self._drop_tails()
+        await self._let_go()
 
     def _exchanges(self) -> set[str]:
         bound = {binding.exchange for each in self.by_name.values() for binding in each.bindings}
-        return bound if all(each.bindings for each in self.by_name.values()) else bound | {""}
+        return bound | {""} if any(each.is_reached_by_name for each in self.by_name.values()) else bound
+
+    def _announcements(self) -> set[Announcement]:
+        mailboxes = self.by_name.values()
+        names = [each.name for each in mailboxes if each.is_reached_by_name and not is_generated(each.name)]
+        bindings = [binding for each in mailboxes for binding in each.bindings]
+        return {Announcement(queue=name, owner=self._owner) for name in names} | {
+            Announcement(each.exchange, each.kind)
+            for each in bindings
+            if not is_remote_control(each.exchange)
+        }
 
     async def follow(self) -> None:
-        """Follow the topics of exactly the exchanges that have queues."""
+        """Follow the topics of exactly the exchanges that have queues, and tell the senders of the queues."""
         async with self._changing:
-            while missing := self._exchanges() - self._tails.keys():
-                exchange, opened = min(missing), AsyncExitStack()
-                feed = await self._open(exchange, opened)
-                self._tails[exchange] = asyncio.create_task(self._tail(exchange, feed, opened))
-                await asyncio.sleep(0)  # the task must begin, or its cancellation would leave the feed open
+            while True:
+                if missing := self._exchanges() - self._tails.keys():
+                    exchange, opened = min(missing), AsyncExitStack()
+                    feed = await self._open(exchange, opened)
+                    self._tails[exchange] = asyncio.create_task(self._tail(exchange, feed, opened))
+                    await asyncio.sleep(0)  # the task must begin, or its cancellation leaves the feed open
+                elif late := [each for name, each in self.by_name.items() if name in self.expected]:
+                    await self._fill(late[0])
+                elif untold := self._announcements() - self._announced:
+                    await self._stored.add(announcement := untold.pop())
+                    self._announced.add(announcement)
+                else:
+                    break
             self.are_followed = True
-        await self._drop_tails()
+        await self._let_go()
 
-    async def _drop_tails(self) -> None:
-        tails = [self._tails.pop(each) for each in sorted(self._tails.keys() - self._exchanges())]
+    async def _let_go(self) -> None:
+        """End the tails and the announcements of deleted queues. An exchange's announcement stays."""
+        wanted = self._exchanges()
+        tails = [self._tails.pop(each) for each in sorted(self._tails.keys() - wanted)]
+        self._positions = {name: each for name, each in self._positions.items() if name in wanted}
         for each in tails:
             each.cancel()
         await asyncio.gather(*tails, return_exceptions=True)
+        if gone := {each for each in self._announced if each.queue and each.queue not in self.by_name}:
+            self._announced -= gone
+            with suppress(KafkaError):  # as after a killed process
+                await self._stored.remove(gone, confirms=False)
 
     async def _open(self, exchange: str, opened: AsyncExitStack) -> SideFeed:
-        topic = await self._topics.of_exchange(exchange)
-        return await opened.enter_async_context(side_feed(self._runtime, topic, auto_offset_reset="latest"))
+        """Open a feed at the topic's end. An exchange with a position first gets the records since then."""
+        partition = TopicPartition(await self._topics.of_exchange(exchange), 0)
+        async with AsyncExitStack() as opening:
+            # A command of the remote control must never come twice, while a result may.
+            reset = "latest" if exchange else "earliest"
+            feed = await opening.enter_async_context(
+                side_feed(self._runtime, partition.topic, auto_offset_reset=reset)
+            )
+            end = await self._offset(feed, partition, LATEST)
+            if (start := self._positions.get(exchange, end)) != end:
+                first = await self._offset(feed, partition, EARLIEST)
+                if start < first:
+                    _log.warning("%d messages of %s have expired unread", first - start, partition.topic)
+                async for records in read_span(
+                    feed, partition, start if first <= start < end else first, end
+                ):
+                    self._sort(exchange, records)
+            feed.handout.seek({partition: end})
+            self._positions[exchange] = end
+            opened.push_async_exit(opening.pop_all())
+        return feed
+
+    async def _offset(self, feed: SideFeed, partition: TopicPartition, time: int) -> int:
+        with explained():
+            async with asyncio.timeout(self._runtime.cluster.options.request_timeout):
+                return (await feed.consumer.fetcher.lookup.by_time([partition], time))[partition].offset
+
+    async def _fill(self, mailbox: Mailbox) -> None:
+        """Read the results that came before their queue was declared."""
+        partition, earlier = TopicPartition(await self._topics.of_exchange(""), 0), deque[bytes]()
+        end, key = self._positions.get("", 0), mailbox.name.encode()
+        mailbox.messages.clear()
+        async with span_feed(self._runtime, partition.topic) as feed:
+            if (start := await self._offset(feed, partition, mailbox.since_ms - _SKEW_MS)) >= 0:
+                async for records in read_span(feed, partition, start, end):
+                    earlier += (each.raw_value or b"" for each in records if each.raw_key == key)
+        for value in reversed(earlier):
+            mailbox.put(value, first=True)
+        self.expected.pop(mailbox.name, None)
 
     async def _tail(self, exchange: str, feed: SideFeed | None, opened: AsyncExitStack) -> None:
         backoff = Backoff(RESTARTS)
@@ -107,22 +227,23 @@ class Mailboxes:
                 async with opened:
                     feed = feed or await self._open(exchange, opened)
                     while True:
-                        for each in await next_records(feed, _IDLE_WAIT, _BATCH):
-                            key = (each.raw_key or b"").decode(errors="replace")
-                            self._sort(exchange, key, each.raw_value or b"")
+                        self._sort(exchange, await next_records(feed, _IDLE_WAIT, _BATCH))
             except KafkaError as error:
-                _log.warning("messages of exchange %r may be missed: %s", exchange, error)
+                _log.warning("messages of exchange %r are delayed: %s", exchange, error)
             feed = None
             await backoff.pause()
 
-    def _sort(self, exchange: str, key: str, value: bytes) -> None:
-        if exchange:
-            for each in self.by_name.values():
-                if any(binding.exchange == exchange and binding.matches(key) for binding in each.bindings):
-                    each.put(value)
-        elif key in self.by_name:
-            self.by_name[key].put(value)
+    def _sort(self, exchange: str, records: list[ConsumerRecord[bytes, bytes]]) -> None:
+        for record in records:
+            key, value = (record.raw_key or b"").decode(errors="replace"), record.raw_value or b""
+            self._positions[exchange] = record.offset + 1
+            if exchange:
+                for each in self.by_name.values():
+                    if any(bound.exchange == exchange and bound.matches(key) for bound in each.bindings):
+                        each.put(value)
+            elif key in self.by_name:
+                self.by_name[key].put(value)
 
     async def _close(self) -> None:
         self.by_name.clear()
-        await self._drop_tails()
+        await self._let_go()

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+import sys
 from functools import lru_cache
-from typing import NamedTuple
-
-from kraft.celery.envelopes import Envelope
-from kraft.sdk.errors import UsageError
+from typing import Any, NamedTuple
 
 EXCHANGE_TYPES = frozenset({"direct", "topic", "fanout"})
+
+_UUID = re.compile("[0-9a-f]{8}-?[0-9a-f]{4}-?([0-9a-f])[0-9a-f]{3}-?[0-9a-f]{4}-?[0-9a-f]{12}")
 
 
 class Binding(NamedTuple):
@@ -50,25 +49,52 @@ class Declarations:
         self.queues: set[str] = set()
         self.bindings: set[Binding] = set()
 
-    def route_by_name(self, envelope: Envelope, queue: str, *, is_private: bool) -> Route:
-        """Route a message of the default exchange. A reply's queue is private to another process."""
-        is_reply = envelope.task is None and "correlation_id" in envelope.properties
-        if is_private or (is_reply and queue not in self.queues):
-            return Route([], reaches_private=True)
-        if not queue:
-            raise UsageError("The message has neither an exchange nor a routing key. Name its queue.")
-        return Route([queue], reaches_private=False)
 
-    def route(self, envelope: Envelope, exchange: str, key: str, stored: Iterable[Binding]) -> Route:
-        """Route a message of a named exchange. Raises UsageError for a task that would reach no queue."""
-        bindings = [each for each in (*self.bindings, *stored) if each.exchange == exchange]
-        queues = sorted({each.queue for each in bindings if each.matches(key)})
-        # Celery does not declare the exchange of a broadcast task.
-        kind = self.exchanges.get(exchange) or (bindings[0].kind if bindings else "fanout")
-        reaches_private = kind == "fanout" or envelope.task is None
-        if not queues and not reaches_private:
-            raise UsageError(
-                f"No queue is bound to exchange {exchange!r} with the key {key!r}, so the task was not sent. "
-                "Pass queue=, or start a worker of that queue once."
-            )
-        return Route(queues, reaches_private)
+def route_by_name(queue: str, *, is_reply: bool, has_topic: bool, is_announced: bool) -> Route:
+    """Route a message that is no task to a queue that the sender has not declared.
+
+    A queue that nobody knows keeps the message in a new topic, as Redis would. Where a private queue may be
+    meant as well, both get the message.
+    """
+    may_be_private = is_announced or is_generated(queue)
+    is_surely_private = is_announced or (is_reply and may_be_private)
+    # A process of version 0.5.0 does not announce the queue for its replies.
+    return Route([queue] if has_topic or not is_surely_private else [], may_be_private or is_reply)
+
+
+def is_generated(queue: str) -> bool:
+    """Whether a queue's name has a UUID. Such private queues are too many and too brief to be announced."""
+    return _UUID.search(queue) is not None
+
+
+def is_result_queue(queue: str) -> bool:
+    """Whether a name has the form of the queues of `rpc://`: a UUID that is made from a name."""
+    return (match := _UUID.fullmatch(queue)) is not None and match[1] in "35"
+
+
+def is_remote_control(exchange: str) -> bool:
+    """Whether an exchange carries the commands or the replies of kombu's remote control."""
+    return exchange.endswith(".pidbox")
+
+
+def _task_queues() -> list[Any]:
+    """The queues of this process's Celery applications."""
+    if (state := sys.modules.get("celery._state")) is None:
+        return []
+    apps = [app for app in list(state._get_active_apps()) if "amqp" in vars(app)]
+    return [queue for app in apps for queue in list(vars(app.amqp).get("queues", {}).values())]
+
+
+def _fanouts_of(queue: Any) -> set[str]:
+    exchanges = [queue.exchange, *(each.exchange for each in queue.bindings)]
+    return {each.name for each in exchanges if each is not None and each.type == "fanout"}
+
+
+def is_task_queue(name: str) -> bool:
+    """Whether workers share the queue's tasks. As on Redis, `auto_delete` and `exclusive` change nothing."""
+    return any(queue.name == name and not _fanouts_of(queue) for queue in _task_queues())
+
+
+def is_broadcast(exchange: str) -> bool:
+    """Whether a task queue is bound to this fanout exchange. Celery does not declare such an exchange."""
+    return any(exchange in _fanouts_of(queue) for queue in _task_queues())

@@ -13,14 +13,27 @@ from kombu.transport import base
 from kraft.celery.channel import Channel
 from kraft.celery.client import SharedClient
 from kraft.celery.doorbell import Doorbell
+from kraft.celery.envelopes import note_task
 from kraft.celery.options import DEFAULT_PORT, options_of
 from kraft.celery.routing import EXCHANGE_TYPES, Declarations
 from kraft.version import __version__
 
 
+class Management(base.Management):  # type: ignore[misc]
+    """Serves `celery list bindings`."""
+
+    def get_bindings(self) -> list[dict[str, str]]:
+        """The shared queues' bindings, in the form of RabbitMQ's management API."""
+        return [
+            {"destination": queue, "source": exchange, "routing_key": key}
+            for queue, exchange, key in self.transport.client.default_channel.list_bindings()
+        ]
+
+
 class Transport(base.Transport):  # type: ignore[misc]
     """The client's thread talks to the brokers, so locks are renewed while a task blocks the main thread."""
 
+    Management = Management
     driver_type = "kraft"
     driver_name = "kraft-node"
     default_port = DEFAULT_PORT
@@ -35,6 +48,8 @@ class Transport(base.Transport):  # type: ignore[misc]
         self._shared: SharedClient | None = None
         self._doorbell: Doorbell | None = None
         self._hub: Any = None
+        if (signals := sys.modules.get("celery.signals")) is not None:
+            signals.before_task_publish.connect(note_task)
         # A starting worker asks the others for revoked tasks, but only on the transports that Celery lists.
         if (mingle := sys.modules.get("celery.worker.consumer.mingle")) is not None:
             mingle.Mingle.compatible_transports |= {self.driver_type}

@@ -32,7 +32,7 @@ class LogRelay:
         self._is_scheduled = False
         # A logger's own filter would miss the loggers of asyncio, of serializers, and of later imports.
         # `Logger` inherits this method, so nothing is replaced, and no other patch of logging is saved.
-        logging.Logger.filter = _divert  # type: ignore[method-assign]
+        logging.Logger.filter = _divert  # type: ignore[method-assign, assignment]
 
     def serve_this_thread(self) -> None:
         """Carry the current thread's log records from now on, of all loggers."""

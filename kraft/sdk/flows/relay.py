@@ -77,6 +77,10 @@ _REFUSALS = (
 _FOREIGN = "%r is skipped: send(after=...) did not write the record"
 
 
+Revision = Callable[[bytes, int, EncodedRecord], tuple[int, EncodedRecord]]
+"""Gets a waiting record's key, its due time in ms and the record, and may change the last two."""
+
+
 class _Delayed(NamedTuple):
     name: bytes
     offset: int
@@ -86,7 +90,7 @@ class _Delayed(NamedTuple):
 class _Term:
     """One membership in the relays' group: waits for partition 0, then delivers until a revocation."""
 
-    def __init__(self, runtime: ClientRuntime, topic: str) -> None:
+    def __init__(self, runtime: ClientRuntime, topic: str, revise: Revision | None) -> None:
         name = delay_topic(topic)
         source = TypedTopic(runtime, name, BYTES, BYTES)
         options = ReadOptions(
@@ -99,6 +103,7 @@ class _Term:
         )
         self._runtime = runtime
         self._topic = topic
+        self._revise = revise
         self._partition = TopicPartition(name, 0)
         self._feed = RecordFeed(runtime, [name], lambda _: source, options, auxiliary=True)
         self.writer = TransactionWriter(runtime, name, BURST_TIMEOUT_MS, copies=True)
@@ -175,7 +180,7 @@ class _Term:
         elif (found := unwrapped(self._topic, stored)) is None:
             _log.warning(_FOREIGN, stored)
         else:
-            due_ms, record = found
+            due_ms, record = self._revise(name, *found) if self._revise else found
             size = _ENTRY_BYTES + encoded_size(record)
             self._timetable.add(name, stored.offset, due_ms, size, _Delayed(name, stored.offset, record))
 
@@ -201,11 +206,11 @@ class _Term:
             await self._deliver(due[len(due) // 2 :])
 
 
-async def relay(runtime: ClientRuntime, topic: str) -> None:
+async def relay(runtime: ClientRuntime, topic: str, revise: Revision | None = None) -> None:
     """Deliver a topic's delayed records, term after term. Raises permanent errors and UnknownTopicError."""
     extra_ms, backoff = 0, Backoff(RESTARTS)
     while True:
-        term = _Term(runtime, topic)
+        term = _Term(runtime, topic, revise)
         term.writer.extra_ms = extra_ms
         try:
             await term.run()
@@ -222,8 +227,9 @@ async def relay(runtime: ClientRuntime, topic: str) -> None:
 class DelayRelays:
     """Runs relays in the background, one for each topic."""
 
-    def __init__(self, runtime: ClientRuntime) -> None:
+    def __init__(self, runtime: ClientRuntime, revise: Revision | None = None) -> None:
         self._runtime = runtime
+        self._revise = revise
         self._relays: dict[str, asyncio.Task[None]] = {}
         self._lookups: list[asyncio.Task[None]] = []
         self._is_closed = False
@@ -269,7 +275,7 @@ class DelayRelays:
         backoff = Backoff(RESTARTS)
         while True:
             try:
-                await relay(self._runtime, topic)
+                await relay(self._runtime, topic, self._revise)
             except UnknownTopicError:
                 if not {topic, delay_topic(topic)} <= self._runtime.cluster.topics.keys():
                     return

@@ -5,12 +5,14 @@ from __future__ import annotations
 import ssl
 import uuid
 from collections.abc import Iterator
+from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
 from kombu import Connection, Exchange, Queue
 from kombu.exceptions import OperationalError
+from kombu.transport import redis
 
 import kraft
 import kraft.sync
@@ -18,7 +20,8 @@ from kafkawire.apis import ApiKey
 from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kraft.celery.envelopes import Envelope, schedule_of
 from kraft.celery.options import options_of
-from kraft.celery.routing import Binding, Declarations
+from kraft.celery.redis_options import REFUSED
+from kraft.celery.routing import Binding
 from kraft.client.cluster import describe_topics
 from kraft.launch.children import reserve_port
 from kraft.testing import Cluster
@@ -48,6 +51,12 @@ def test_the_url_gives_servers_login_and_namespace() -> None:
         ("a/b", {}, "path 'a/b' is wrong"),
         ("", {"transport_options": {"visibility_timeout": 5}}, "visibility_timeout is not a setting"),
         ("", {"transport_options": {"attempts": "many"}}, "attempts='many' is wrong"),
+        ("", {"transport_options": {"global_keyprefix": "a"}}, "namespace into the URL"),
+        ("", {"transport_options": {"priority_steps": [3, 0]}}, "Pass rising ints"),
+        ("", {"transport_options": {"queue_order_strategy": "random"}}, "Pass one of round_robin"),
+        ("", {"transport_options": {"max_message_bytes": "8MB"}}, "Pass an int from"),
+        ("", {"transport_options": {"max_message_bytes": 4096, "max_request_size": 2048}}, "exceeds"),
+        ("", {"transport_options": {"socket_timeout": -1}}, "positive number"),
         ("", {"ssl": {"cert_reqs": ssl.CERT_NONE}}, "cannot have cert_reqs"),
         ("", {"ssl": True, "transport_options": {"security_protocol": "PLAINTEXT"}}, "contradicts"),
     ],
@@ -55,6 +64,30 @@ def test_the_url_gives_servers_login_and_namespace() -> None:
 def test_wrong_options_are_refused(path: str, keywords: dict[str, Any], complaint: str) -> None:
     with pytest.raises(ValueError, match=complaint):
         options_of(Connection(f"kraft://localhost/{path}", **keywords))
+
+
+def test_each_option_of_redis_is_taken_or_refused_with_advice() -> None:
+    values = {
+        "priority_steps": [0, 5],
+        "queue_order_strategy": "sorted",
+        "client_name": "a",
+        "deadletter_queue": "a",
+    }
+    for key in redis.Channel.from_transport_options:
+        connection = Connection("kraft://", transport_options={key: values.get(key, 5)})
+        with pytest.raises(ValueError, match="of this transport") if key in REFUSED else nullcontext():
+            options_of(connection)
+
+
+@pytest.mark.parametrize("steps", [[0, 3, 6, 9], list(range(10)), [0], [2, 5]])
+def test_priorities_fall_into_the_steps_of_redis(steps: list[int]) -> None:
+    options = options_of(Connection("kraft://", transport_options={"priority_steps": steps}))
+    on_redis = redis.Channel.__new__(redis.Channel)
+    on_redis.priority_steps = steps
+    for given in (*range(-1, 12), None, "4", "high"):
+        number = on_redis._get_message_priority({"properties": {"priority": given}})
+        assert options.priority(given) == -on_redis.priority(number)
+    assert options.queue_topic("a.priority-minus-3") != f"{options.queue_topic('a')}.priority-minus-3"
 
 
 @pytest.mark.parametrize(
@@ -68,13 +101,6 @@ def test_wrong_options_are_refused(path: str, keywords: dict[str, Any], complain
 )
 def test_topic_keys_match_as_in_amqp(pattern: str, matching: list[str], others: list[str]) -> None:
     assert list(filter(Binding("e", "topic", pattern, "q").matches, matching + others)) == matching
-
-
-def test_a_task_without_a_queue_is_refused() -> None:
-    stored = [Binding("media", "direct", "video", "videos")]
-    assert Declarations().route(TASK, "media", "video", stored) == (["videos"], False)
-    with pytest.raises(kraft.UsageError, match="No queue is bound"):
-        Declarations().route(TASK, "media", "audio", stored)
 
 
 @pytest.mark.parametrize(

@@ -115,10 +115,9 @@ def only_greenlets_write_logs() -> None:
 
 def patched_but_threads() -> None:
     """The first client starts during a test's patch of logging, and its relay outlasts that patch."""
-    from unittest import mock
-
-    with mock.patch.object(logging.Logger, "handle"), kraft.sync.connect(BOOTSTRAP):
-        pass
+    handle, logging.Logger.handle = logging.Logger.handle, lambda *_: None
+    kraft.sync.connect(BOOTSTRAP).close()
+    logging.Logger.handle = handle
     patched_first()
 
 

@@ -1,0 +1,169 @@
+"""Finds the queues of a message, and stores the message for each of them."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from kraft.celery.audience import Audience
+from kraft.celery.bindings import Announcement, Entry, StoredBindings
+from kraft.celery.envelopes import Envelope, Schedule
+from kraft.celery.mailboxes import Mailboxes
+from kraft.celery.options import TransportOptions
+from kraft.celery.revocations import Revocations
+from kraft.celery.routing import (
+    Binding,
+    Declarations,
+    Route,
+    is_broadcast,
+    is_generated,
+    is_remote_control,
+    is_result_queue,
+    route_by_name,
+)
+from kraft.celery.topics import Topics
+from kraft.sdk.errors import UsageError
+from kraft.sdk.flows.side_topics import size_of
+from kraft.sdk.outgoing import EncodedRecord
+from kraft.sdk.runtime import ClientRuntime
+
+_log = logging.getLogger(__name__)
+
+_TRANSIENT = 1
+"""AMQP's delivery mode of a message that may be lost."""
+_MOST_WARNED = 1000
+
+
+class Publication(NamedTuple):
+    """One call of `basic_publish`. `value` is the encoded envelope, and `schedule` is None but for a task."""
+
+    envelope: Envelope
+    value: bytes
+    schedule: Schedule | None
+    exchange: str
+    key: str
+    declared: Declarations
+    is_mandatory: bool
+
+    @property
+    def is_event(self) -> bool:
+        """Whether the message has the form of Celery's events, which are meant for whoever listens."""
+        is_transient = self.envelope.properties.get("delivery_mode") == _TRANSIENT
+        return (
+            is_transient and self.schedule is None and self.declared.exchanges.get(self.exchange) == "topic"
+        )
+
+
+class Publisher:
+    """All methods run on the client's event loop."""
+
+    def __init__(
+        self,
+        runtime: ClientRuntime,
+        options: TransportOptions,
+        topics: Topics,
+        stored: StoredBindings,
+        mailboxes: Mailboxes,
+    ) -> None:
+        self._options, self._topics, self._stored, self._mailboxes = options, topics, stored, mailboxes
+        self._audience = Audience(runtime, options.namespace)
+        self._revocations = Revocations(runtime, options.namespace, topics)
+        self._warned: set[tuple[str, str]] = set()
+
+    async def publish(self, message: Publication) -> None:
+        """Store a message for each of its queues. Raises UsageError for a task that would reach no queue."""
+        topics, options, mailboxes = self._topics, self._options, self._mailboxes
+        properties = message.envelope.properties
+        if not mailboxes.are_followed:  # the message may ask for a reply
+            await mailboxes.follow()
+        if isinstance(reply_to := properties.get("reply_to"), str):
+            mailboxes.expect(reply_to)
+        route = await (self._route(message) if message.exchange else self._route_by_name(message))
+        task_id, due_ms = message.schedule or ("", 0)
+        for queue in route.queues:
+            record = EncodedRecord(await topics.of_queue(queue), message.value)
+            topics.sizes.check_task(len(message.value))
+            if priority := options.priority(properties.get("priority")):
+                topic = await self._audience.topic_for(record.topic, priority, size_of(record))
+                record = record._replace(topic=topic)
+            await topics.send(record, due_ms=due_ms, task_id=task_id, confirms=options.confirm_publish)
+        if route.reaches_private:
+            record = EncodedRecord(
+                await topics.of_exchange(message.exchange), message.value, message.key.encode()
+            )
+            await topics.sizes.admit_private(record.topic, len(message.value))
+            # A worker sends events from its main loop, which must not wait for the brokers.
+            await topics.send(record, confirms=options.confirm_publish and not message.is_event)
+        if is_remote_control(message.exchange) and not message.exchange.startswith("reply."):
+            await self._revocations.obey(message.envelope.payload)
+
+    async def _route_by_name(self, message: Publication) -> Route:
+        """Route a message of the default exchange."""
+        if not (queue := message.key):
+            raise UsageError("The message has neither an exchange nor a routing key. Name its queue.")
+        if (mailbox := self._mailboxes.by_name.get(queue)) is not None:
+            if message.schedule is not None and mailbox.ring is None:
+                raise UsageError(
+                    f"Queue {queue!r} has auto_delete or exclusive, and is private to this process, so the "
+                    "task was not sent. List the queue in task_queues, or remove that argument."
+                )
+            return Route([], reaches_private=True)
+        if message.schedule is not None or queue in message.declared.queues:
+            return Route([queue], reaches_private=False)
+        if (is_reply := message.envelope.is_reply) and is_result_queue(queue):
+            return Route([], reaches_private=True)
+        has_topic = await self._topics.exists(self._options.queue_topic(queue))
+        entries = [] if is_generated(queue) else await self._stored.entries(fresh=not has_topic)
+        is_announced = any(isinstance(each, Announcement) and each.queue == queue for each in entries)
+        return route_by_name(queue, is_reply=is_reply, has_topic=has_topic, is_announced=is_announced)
+
+    async def _route(self, message: Publication) -> Route:
+        """Route a message of a named exchange."""
+        is_optional = (message.is_event or is_remote_control(message.exchange)) and not message.is_mandatory
+        route, is_wanted = _match(message, await self._stored.entries())
+        if not is_wanted and not is_optional:
+            route, is_wanted = _match(message, await self._stored.entries(fresh=True))
+        return route if is_wanted or is_optional else await self._route_unwanted(message, route)
+
+    async def _route_unwanted(self, message: Publication, route: Route) -> Route:
+        """Route a message for which no queue is known. Processes of version 0.5.0 announce no queues."""
+        exchange, options = message.exchange, self._options
+        problem = f"No queue is bound to exchange {exchange!r} with the key {message.key!r}"
+        if options.deadletter_queue:
+            self._warn(message, f"{problem}, so its messages go to queue {options.deadletter_queue!r}.")
+            return Route([options.deadletter_queue], route.reaches_private)
+        may_be_heard = route.reaches_private or (
+            exchange not in message.declared.exchanges
+            and not any(each.exchange == exchange for each in await self._stored.entries())
+            and await self._topics.exists(options.exchange_topic(exchange))
+        )
+        if message.is_mandatory or not may_be_heard:
+            raise UsageError(
+                f"{problem}, so the message was not sent. Pass queue=, or declare that queue and its binding."
+            )
+        self._warn(message, f"{problem}, so its messages may be lost. Declare the queue first.")
+        return Route([], reaches_private=True)
+
+    def _warn(self, message: Publication, text: str) -> None:
+        if (message.exchange, message.key) not in self._warned:
+            if len(self._warned) >= _MOST_WARNED:
+                self._warned.clear()
+            self._warned.add((message.exchange, message.key))
+            _log.warning("%s", text)
+
+
+def _match(message: Publication, stored: Sequence[Entry]) -> tuple[Route, bool]:
+    """The route by these entries, and whether any known queue may want the message."""
+    exchange, declared = message.exchange, message.declared
+    entries = [each for each in (*declared.bindings, *stored) if each.exchange == exchange]
+    queues = sorted(
+        {each.queue for each in entries if isinstance(each, Binding) and each.matches(message.key)}
+    )
+    kinds = (
+        {declared.exchanges[exchange]} if exchange in declared.exchanges else {each.kind for each in entries}
+    )
+    # A task runs once, unless it is a broadcast. Each private queue would get a copy.
+    reaches_private = message.schedule is None or "fanout" in kinds or (not kinds and is_broadcast(exchange))
+    has_listeners = reaches_private and any(isinstance(each, Announcement) for each in entries)
+    return Route(queues, reaches_private), bool(queues) or has_listeners
