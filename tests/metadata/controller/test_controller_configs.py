@@ -6,13 +6,17 @@ import pytest
 
 from kafkawire.errors import ErrorCode
 from metadata.configs.sponsors import SPONSOR_KEY, Sponsor, sponsor_of
+from metadata.configs.topic_keys import KEEPS_UNFINISHED_TASKS
 from metadata.controller.commands.all_commands import (
     AlterConfigOp,
     AlterConfigsResource,
     AlterConfigsResult,
     ConfigAlteration,
+    ConfigEntry,
+    CreateTopics,
     IncrementalAlterConfigs,
     IncrementalAlterConfigsReply,
+    NewTopic,
 )
 from metadata.levels import CLUSTER_VERSION, Level
 from metadata.records import ConfigRecord, ConfigResourceType, FeatureLevelRecord
@@ -347,3 +351,13 @@ def test_the_client_that_sets_a_key_of_dead_letters_is_their_sponsor(scene, leve
     expected = [*["User:CN=a b"] * 3, "User:b", "User:c", "User:d", None, "User:e", None]
     assert found == (expected if level is Level.BEST_COPY else [None] * len(expected))
     assert not scene.image.configs.group("g")
+
+
+@pytest.mark.parametrize(
+    ("level", "code"), [(Level.BEST_COPY, ErrorCode.INVALID_CONFIG), (Level.KEPT_TASKS, ErrorCode.NONE)]
+)
+def test_a_topic_keeps_unfinished_tasks_only_once_each_broker_would(scene, level, code):
+    scene.inherit(FeatureLevelRecord(CLUSTER_VERSION, level))
+    (altered,) = alter(scene, on_topic(ConfigAlteration(KEEPS_UNFINISHED_TASKS, SET, "true")))
+    topic = NewTopic("new", 1, 1, configs=(ConfigEntry(KEEPS_UNFINISHED_TASKS, "true"),))
+    assert altered.error_code == scene.ask(CreateTopics((topic,))).topics[0].error_code == code

@@ -22,7 +22,8 @@ from kraft.client.cluster import CachedTopic
 from kraft.process.clock import SystemClock
 
 _POLICY, _TIME, _SIZE = "cleanup.policy", "retention.ms", "retention.bytes"
-CLEANUP_DEFAULTS: Final = {_POLICY: "delete", _TIME: "604800000", _SIZE: "-1"}
+KEEPS_TASKS: Final = "retention.keep.unfinished.tasks"
+CLEANUP_DEFAULTS: Final = {_POLICY: "delete", _TIME: "604800000", _SIZE: "-1", KEEPS_TASKS: "false"}
 """The keys of a topic that decide which records stay, with Kafka's defaults."""
 _OF_BROKERS: Final = ("log.cleanup.policy", "log.retention.ms", "log.retention.bytes")
 _TINY: Final = {_TIME: (60_000, format_duration, "d"), _SIZE: (1024, format_size, "GiB")}
@@ -76,6 +77,8 @@ async def _stricter_limits(
             before[entry.name] = entry.value or ""
             value = new.get(entry.name, before[entry.name])
             after[entry.name] = (inherited_value(entry) or after[entry.name]) if value is None else value
+        if before[KEEPS_TASKS] == "true" and after[KEEPS_TASKS].strip().lower() != "true":
+            before[_TIME] = "-1"  # the old records that are left are unfinished tasks
         try:
             limits = {
                 key: limit
