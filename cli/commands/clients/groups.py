@@ -218,6 +218,7 @@ async def delete(
     """
     plan = await removal.plan_group_deletion(session.target, groups)
     ids = [each.group_id for each in plan.groups]
+    session.warn(*plan.warnings)
     if session.proceeds(f"delete group {', '.join(ids)}", Impact.DESTROYS):
         await removal.apply_group_deletion(session.target, plan)
         session.done(f"deleted {', '.join(ids)}")
@@ -244,6 +245,7 @@ async def delete_offsets(
         read = (await listing.describe_group(session.target, group)).topics
         topics = session.previewed(matching("topic of the group", topics, read))
     plan = await removal.plan_offset_deletion(session.target, group, topics)
+    session.warn(*plan.warnings)
     offsets = f"the offsets of group {group} in {', '.join(topics)}"
     if session.proceeds(f"delete {offsets}", Impact.DESTROYS):
         await removal.apply_offset_deletion(session.target, plan)

@@ -22,6 +22,7 @@ from kraft.admin.operations.groups.listing import (
 )
 from kraft.admin.operations.groups.members import CLASSIC, CONSUMER, SHARE, GroupMember
 from kraft.admin.operations.groups.offsets import delete_offsets, delete_share_offsets
+from kraft.admin.operations.groups.reruns import deletion_warnings
 from kraft.admin.operations.name_patterns import matching
 from kraft.admin.operations.target import Target
 from kraft.client.coordinators import CoordinatorType
@@ -36,17 +37,19 @@ _DELETE: Final = CoordinatorQuery(
 
 
 class GroupDeletionPlan(msgspec.Struct, frozen=True):
-    """Groups without members, with the offsets that their deletion loses."""
+    """Groups without members, with the offsets that their deletion loses. `warnings` are sentences."""
 
     groups: tuple[GroupDetails, ...]
+    warnings: tuple[str, ...] = ()
 
 
 class OffsetDeletionPlan(msgspec.Struct, frozen=True):
-    """The offsets that a group has in some topics."""
+    """The offsets that a group has in some topics. `warnings` are sentences."""
 
     group_id: str
     type: str
     offsets: tuple[PartitionLag, ...]
+    warnings: tuple[str, ...] = ()
 
 
 class MemberRemovalPlan(msgspec.Struct, frozen=True):
@@ -64,7 +67,7 @@ async def plan_group_deletion(target: Target, group_ids: Sequence[str]) -> Group
     groups = [known.get(name) or await describe_group(target, name) for name in wanted]
     for group in groups:
         require_inactive(group)
-    return GroupDeletionPlan(tuple(groups))
+    return GroupDeletionPlan(tuple(groups), tuple(it for each in groups for it in deletion_warnings(each)))
 
 
 async def apply_group_deletion(target: Target, plan: GroupDeletionPlan) -> None:
@@ -98,7 +101,7 @@ async def plan_offset_deletion(target: Target, group_id: str, topics: Sequence[s
     offsets = tuple(each for each in group.offsets if each.topic in topics)
     if any(each.member_ids for each in offsets):
         require_inactive(group)
-    return OffsetDeletionPlan(group_id, group.type, offsets)
+    return OffsetDeletionPlan(group_id, group.type, offsets, deletion_warnings(group, topics))
 
 
 async def apply_offset_deletion(target: Target, plan: OffsetDeletionPlan) -> None:

@@ -11,6 +11,7 @@ from kraft.admin.operations.errors import FailureKind, OperationError, invalid
 from kraft.admin.operations.groups.listing import GroupDetails, describe_group, find_group, require_inactive
 from kraft.admin.operations.groups.members import SHARE
 from kraft.admin.operations.groups.offsets import alter_share_offsets, commit_offsets
+from kraft.admin.operations.groups.reruns import reset_warnings
 from kraft.admin.operations.groups.reset_goals import (
     OffsetChange,
     ResetGoal,
@@ -135,6 +136,7 @@ def _warnings(group: GroupDetails | None, changes: Sequence[OffsetChange], chose
             "A share group may have acknowledged records beyond its old offsets. "
             "All records from the new offsets on are delivered, as the new lag shows."
         )
+        warnings += reset_warnings(group, changes)
     if clamped := sum(each.clamped for each in changes):
         warnings.append(
             f"The goal is outside the log in {clamped} of {chosen} partitions. The nearest offset is used."

@@ -11,6 +11,7 @@ from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.groups.listing import describe_group, find_group, list_groups, require_inactive
 from kraft.admin.operations.groups.members import SHARE
 from kraft.admin.operations.groups.offsets import commit_offsets
+from kraft.admin.operations.groups.reruns import reruns_without_state
 from kraft.admin.operations.records.copying.journal import CopyCheckpoint, CopyJournal, translate_offset
 from kraft.admin.operations.records.copying.other_records import OtherRecords
 from kraft.admin.operations.target import Target
@@ -56,6 +57,11 @@ async def plan_groups(
         if group.type == SHARE or not offsets:
             cause = "is a share group" if offsets else "has no offsets in these topics"
             notes.append(f"group {group.group_id!r} {cause}, and is left out")
+            if tasks := reruns_without_state(group, topics):
+                notes.append(
+                    f"the workers of {group.group_id!r} would run {tasks} again on the copy: "
+                    "let the queue run empty, copy, and run `kraft queues create --from end` there"
+                )
             continue
         planned.append(GroupCopy(group.group_id, offsets))
         if group.is_active:

@@ -5,7 +5,7 @@ import { count, visibleName } from "../../core/format.js";
 import { link } from "../../core/route.js";
 import { openChange } from "../../parts/change.js";
 import { lagText } from "../../parts/lag.js";
-import { figures, notice } from "../../parts/page.js";
+import { figures, notice, prose } from "../../parts/page.js";
 
 /** @param {string} group */
 export function openGroupDeletion(group) {
@@ -24,6 +24,7 @@ export function openGroupDeletion(group) {
           ["Offsets", count(doomed.offsets.length)],
           ["Lag", lagText(doomed)],
         ),
+        plan.warnings.map((warning) => notice("warn", prose(warning))),
         notice("warn", "The offsets cannot be restored. A new consumer starts where auto.offset.reset says."),
       ];
       return { id, view, outcome: () => ({ message: `Deleted ${name}.`, href: link("groups") }) };
