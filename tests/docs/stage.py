@@ -22,7 +22,7 @@ from kraft.credentials.certificates import Validity, make_authority
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import HOST, ClusterPlan, NodePlan, plan_cluster
 from tests.admin.commands.clients.scenes import fill_topic, join_classic, open_transaction
-from tests.admin.queues.scenes import fail_one_task
+from tests.admin.queues.scenes import fail_one_task, schedule
 from tests.admin.records.registry import SubjectRegistry, avro_record, serving_registry
 from tests.admin.support import settled
 from tests.joining.nodes import Machine
@@ -87,6 +87,9 @@ class Stage:
 
     async def add_failed_task(self) -> None:
         await fail_one_task(self._target, "resize", "orders")
+
+    async def add_scheduled_task(self) -> None:
+        await schedule(self._target, "orders", {b"task-7": b"later"})
 
     async def add_member(self) -> None:
         await join_classic(self._target, "billing", "orders")
@@ -164,6 +167,7 @@ class Stage:
 PREPARATIONS: dict[str, Callable[[Stage], Awaitable[None]]] = {
     "a topic of dead letters": Stage.add_dead_letters,
     "a failed task": Stage.add_failed_task,
+    "a scheduled task": Stage.add_scheduled_task,
     "a member with this instance id": Stage.add_member,
     "a producer with this transactional.id": Stage.add_transaction,
     "an ongoing transaction": Stage.add_transaction,

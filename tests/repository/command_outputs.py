@@ -61,6 +61,9 @@ queues list:  # needs a failed task
 queues describe: resize
 queues dead-letters: resize
 queues replay: resize --execute
+queues scheduled:  # needs a scheduled task
+queues depth:
+queues cancel: --queue resize --all --execute
 queues purge: resize --execute
 queues delete: resize
 transactions list:  # needs an ongoing transaction

@@ -12,9 +12,14 @@ from kraft.admin.operations.configs.changes import ConfigPlan
 from kraft.admin.operations.configs.reading import ConfigScope
 from kraft.admin.operations.queues.changes import QueuePlan
 from kraft.admin.operations.queues.dead_letters import DeadLetterPage, LetterReplay
+from kraft.admin.operations.queues.depths import DepthList
 from kraft.admin.operations.queues.figures import QueueDetails
+from kraft.admin.operations.queues.scheduled import ScheduledTask, TaskCancellation
 from kraft.admin.operations.safe_text import counted
-from kraft.admin.operations.units import format_config_value, format_time
+from kraft.admin.operations.units import format_age, format_config_value, format_time
+from kraft.process.clock import SystemClock
+
+_PREVIEWED_TASKS = 20
 
 
 def sum_cell(queue: QueueDetails, number: int | None) -> Styled:
@@ -133,6 +138,54 @@ def queue_view(queue: QueueDetails) -> Iterator[Block]:
     if queue.members:
         yield Heading("Workers")
         yield without_blanks(members_table(queue.members), "instance")
+
+
+def depth_view(found: DepthList) -> Iterator[Block]:
+    """A row for each topic of each queue."""
+    rows = (
+        (
+            each.queue,
+            each.topic,
+            count(each.waiting),
+            count(each.running),
+            count(each.scheduled),
+            count(each.due),
+            count(each.backlog),
+            age(each.oldest_ms),
+        )
+        for each in found.topics
+    )
+    header = ("queue", "topic", "waiting", "running", "scheduled", "due", "backlog", "oldest")
+    yield Table(header, rows, Remark("no queues"), ("oldest", "due"))
+
+
+def scheduled_view(tasks: Sequence[ScheduledTask], total: int) -> Iterator[Block]:
+    """A row for each of the earliest tasks of `total` tasks."""
+    now_ms = SystemClock().wall_ms()
+    rows = (
+        (
+            each.id,
+            format_time(each.due_ms),
+            format_age(each.due_ms - now_ms) if each.due_ms > now_ms else Styled("due", "yellow"),
+            each.topic,
+            each.priority or None,
+            each.name,
+        )
+        for each in tasks
+    )
+    table = Table(
+        ("id", "time", "in", "topic", "priority", "task"), rows, Remark("no scheduled tasks"), ("time",)
+    )
+    yield without_blanks(table, "priority", "task")
+    if total > len(tasks):
+        yield Remark(f"and {counted(total - len(tasks), 'later task')}")
+
+
+def cancellation_view(plan: TaskCancellation, *, executed: bool) -> Iterator[Block]:
+    """The earliest tasks, and their number."""
+    yield from scheduled_view(plan.tasks[:_PREVIEWED_TASKS], len(plan.tasks))
+    if plan.tasks:
+        yield f"{'cancelled' if executed else 'would cancel'} {counted(len(plan.tasks), 'scheduled task')}"
 
 
 def plan_view(plan: QueuePlan, *, executed: bool) -> Iterator[Block]:

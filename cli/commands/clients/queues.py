@@ -10,7 +10,16 @@ import typer
 from msgspec.structs import replace
 
 from cli.commands.clients.observing import OBSERVATION, observed
-from cli.commands.clients.queue_views import dead_letters_view, list_view, plan_view, queue_view, replay_view
+from cli.commands.clients.queue_views import (
+    cancellation_view,
+    dead_letters_view,
+    depth_view,
+    list_view,
+    plan_view,
+    queue_view,
+    replay_view,
+    scheduled_view,
+)
 from cli.commands.records.rendering import SCREEN_TEXT
 from cli.commands.records.written import counted_when_interrupted
 from cli.frame.changes import Impact
@@ -21,14 +30,19 @@ from cli.frame.patterns import TOPICS, NameKind
 from cli.terminal.documents import OutputFormat
 from kraft.admin.operations.errors import invalid
 from kraft.admin.operations.groups.removal import GroupDeletionPlan, apply_group_deletion
+from kraft.admin.operations.groups.reruns import deletion_warnings
 from kraft.admin.operations.groups.reset import apply_reset
 from kraft.admin.operations.groups.reset_goals import parse_goal
-from kraft.admin.operations.queues import changes, dead_letters, settings
-from kraft.admin.operations.queues.figures import QueueList
+from kraft.admin.operations.queues import changes, dead_letters, scheduled, settings
+from kraft.admin.operations.queues.delay_topics import DelayTopics
+from kraft.admin.operations.queues.depths import depth_list, read_depths
+from kraft.admin.operations.queues.figures import QueueList, queue_of
 from kraft.admin.operations.queues.listing import QueueReader, share_group, share_groups
 from kraft.admin.operations.safe_text import counted
+from kraft.admin.operations.topics.lookup import fetch_topics
 from kraft.admin.operations.units import parse_duration_ms
-from kraft.admin.operations.visibility import hidden_groups
+from kraft.admin.operations.visibility import hidden_groups, hidden_topics
+from kraft.client.cluster import CachedTopic
 from kraft.process.clock import SystemClock
 
 noun = Noun()
@@ -88,6 +102,19 @@ _DeadLetterTopic = Annotated[
     ),
 ]
 
+_Topics = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--topic",
+        metavar="TOPIC",
+        help="Only the tasks of this topic or pattern, in all priorities; can be repeated",
+        autocompletion=complete_topics,
+    ),
+]
+_TaskName = Annotated[
+    str, typer.Option("--task", metavar="NAME", help="Only tasks of this name, or of a pattern like 'mail.*'")
+]
+
 
 @noun.command("list", task="list the queues", examples=["kraft queues list --sort oldest"])
 async def list_queues(
@@ -125,6 +152,108 @@ async def describe(session: Invocation, queue: _Queue, *, observe: _Observe = OB
     (found,) = await QueueReader(target).read(groups, (await share_groups(target, lag=False)).groups)
     session.show(found, lambda: queue_view(found), [queue])
     session.warn(*found.gaps)
+
+
+@noun.command(
+    "depth", task="count the tasks", examples=[_CREATION, "kraft queues depth resize --topic orders -o json"]
+)
+async def depth(
+    session: Invocation,
+    pattern: Annotated[str, typer.Argument(metavar="PATTERN", help="Only queues like 'mail-*'")] = "*",
+    *,
+    topics: _Topics = None,
+) -> None:
+    """Count the waiting, running and scheduled tasks in each topic of the queues.
+
+    Each queue of Celery or Django is such a topic. The backlog is the number for an autoscaler: the waiting
+    and running tasks, and the scheduled tasks that are due.
+    """
+    target = session.target
+    groups = await share_groups(target, where=lambda name: fnmatchcase(name, pattern))
+    queues = [queue_of(each) for each in groups.groups]
+    found = await read_depths(
+        target, DelayTopics(target), queues, await fetch_topics(target), only=topics or ()
+    )
+    hidden = await hidden_groups(target) + await hidden_topics(target)
+    found = depth_list(found.topics, (*hidden, *groups.gaps, *found.gaps))
+    session.show(found, lambda: depth_view(found), (each.topic for each in found.topics))
+    session.warn(*found.gaps)
+
+
+@noun.command(
+    "scheduled",
+    task="list the scheduled tasks",
+    examples=[_CREATION, "kraft queues scheduled resize", "kraft queues scheduled --task 'mail.*' --limit 5"],
+)
+async def show_scheduled(
+    session: Invocation,
+    queue: Annotated[
+        str | None,
+        typer.Argument(metavar="[QUEUE]", help="Only this queue's topics", autocompletion=complete_queues),
+    ] = None,
+    *,
+    topics: _Topics = None,
+    name: _TaskName = "",
+    limit: Annotated[int, typer.Option(metavar="N", help="The number of tasks")] = 50,
+) -> None:
+    """List the tasks that wait for their time, the earliest first.
+
+    These are the tasks with an ETA, a countdown or run_after, and the records of `send(after=...)`.
+    """
+    target = session.target
+    delayed = await _delay_topics(session, queue, topics)
+    found = await scheduled.list_scheduled(
+        DelayTopics(target), delayed, scheduled.TaskChoice(name=name), limit
+    )
+    session.show(found, lambda: scheduled_view(found.tasks, found.count), (each.id for each in found.tasks))
+    session.warn(*found.gaps)
+
+
+@noun.command(
+    "cancel",
+    task="cancel scheduled tasks",
+    changes=True,
+    previews=True,
+    examples=[
+        _CREATION,
+        "kraft queues cancel --queue resize --task 'mail.*'",
+        "kraft queues cancel --topic orders --all --execute",
+    ],
+)
+async def cancel(
+    session: Invocation,
+    ids: Annotated[list[str] | None, typer.Argument(metavar="[ID]...", help="The tasks' ids")] = None,
+    *,
+    queue: Annotated[
+        str | None,
+        typer.Option(metavar="QUEUE", help="Only this queue's topics", autocompletion=complete_queues),
+    ] = None,
+    topics: _Topics = None,
+    name: _TaskName = "",
+    everything: Annotated[bool, typer.Option("--all", help="All tasks of --queue or --topic")] = False,
+) -> None:
+    """Cancel scheduled tasks for good, by id or by name.
+
+    Shows a preview unless --execute is given. The workers may keep running.
+    """
+    if everything == bool(ids or name):
+        reason = "--all contradicts ids and --task" if everything else "no task is named"
+        raise invalid(reason, "Pass ids or --task, or else --all. See `kraft queues scheduled`.")
+    if everything and queue is None and not topics:
+        raise invalid("--all needs --queue or --topic", "Pass --topic '*' for all topics.")
+    target, reader = session.target, DelayTopics(session.target)
+    delayed = await _delay_topics(session, queue, topics)
+    plan = await scheduled.plan_cancellation(reader, delayed, scheduled.TaskChoice(ids or (), name))
+    plan = session.previewed(plan)
+    session.warn(*plan.notes)
+    if plan.tasks and session.proceeds(
+        f"cancel {counted(len(plan.tasks), 'scheduled task')}", Impact.DESTROYS
+    ):
+        plan = await scheduled.apply_cancellation(reader, target, plan)
+        session.done(f"cancelled {counted(len(plan.tasks), 'scheduled task')}")
+        session.warn(*plan.notes)
+    shown = (each.id for each in plan.tasks)
+    session.show(plan, lambda: cancellation_view(plan, executed=not session.is_preview), shown)
 
 
 @noun.command(
@@ -275,7 +404,7 @@ async def purge(session: Invocation, queue: _QueuePattern) -> None:
     """Discard the unfinished tasks of a queue without workers.
 
     Shows a preview unless --execute is given. The records stay in their topics, and `kraft groups reset`
-    returns to them.
+    returns to them. Scheduled tasks stay: `kraft queues cancel` cancels them.
     """
     plan = session.previewed(await changes.plan_purge(session.target, queue))
     tasks = f"{'the tasks' if plan.tasks is None else counted(plan.tasks, 'task')} of queue {queue}"
@@ -291,16 +420,25 @@ async def purge(session: Invocation, queue: _QueuePattern) -> None:
 async def delete(session: Invocation, queue: _QueuePattern) -> None:
     """Delete a queue without workers.
 
-    The topics, the dead letters and the settings stay.
+    The topics, the dead letters and the settings stay, so the next worker may run finished tasks again.
     """
     group = await share_group(session.target, queue)
     changes.require_no_workers(group)
-    plan = GroupDeletionPlan((group,))
+    plan = GroupDeletionPlan((group,), deletion_warnings(group))
+    session.warn(*plan.warnings)
     what = f"queue {queue}" + (f" with {counted(group.lag, 'unfinished task')}" if group.lag else "")
     if session.proceeds(f"delete {what}", Impact.DESTROYS):
         await apply_group_deletion(session.target, plan)
         session.done(f"deleted {what}")
     session.show(plan, lambda: session.finished.values() or [f"would delete {what}"], [queue])
+
+
+async def _delay_topics(
+    session: Invocation, queue: str | None, topics: list[str] | None
+) -> list[CachedTopic]:
+    group = None if queue is None else await share_group(session.target, queue)
+    session.warn(*await hidden_topics(session.target))
+    return await scheduled.find_delay_topics(session.target, group, topics or ())
 
 
 def _settings(

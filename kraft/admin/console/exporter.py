@@ -12,6 +12,7 @@ from prometheus_client import Metric, generate_latest
 from prometheus_client.registry import Collector
 
 from kraft.admin.operations.groups.listing import GroupDetails, GroupList, PartitionLag
+from kraft.admin.operations.queues.depths import DepthList
 from kraft.admin.operations.queues.figures import QueueDetails, QueueList
 from kraft.admin.operations.topics.listing import TopicList, TopicMeasures
 from kraft.admin.operations.watching.watcher import ClusterView
@@ -44,6 +45,11 @@ GAUGES: Final = {
     "kraft_queue_in_flight": "Tasks that workers have acquired.",
     "kraft_queue_backing_off": "Tasks that wait for the end of their back-off.",
     "kraft_queue_awaiting_dead_letter": "Failed tasks whose dead letters are not written yet.",
+    "kraft_queue_deleted_tasks": "Unfinished tasks that retention has deleted lately, at most.",
+    "kraft_queue_waiting": "Unfinished tasks of a topic that no worker holds, in all priorities.",
+    "kraft_queue_running": "Tasks of a topic that workers hold, in all priorities.",
+    "kraft_queue_scheduled": "Tasks of a topic that wait in its delay topics.",
+    "kraft_queue_backlog": "Waiting and running tasks of a topic, and its scheduled tasks that are due.",
     "kraft_queue_dead_letters": "Records in the queue's dead letter topic.",
     "kraft_topic_local_size_bytes": "Bytes of one replica of each partition, without remote segments.",
     "kraft_console_sample_age_seconds": "Time since the offsets were read.",
@@ -67,6 +73,7 @@ class ClusterSample(NamedTuple):
     topics: TopicList
     groups: GroupList
     queues: QueueList
+    depths: DepthList = DepthList((), 0, ())
 
 
 class _Families(Collector):
@@ -101,9 +108,15 @@ def _series(sample: ClusterSample, now_ms: int) -> Iterator[_Series]:
         yield from _of_group(group)
     for queue in sample.queues.queues:
         yield from _of_queue(queue)
+    for depth in sample.depths.topics:
+        labels = {"queue": depth.queue, "topic": depth.topic}
+        yield "kraft_queue_waiting", labels, depth.waiting
+        yield "kraft_queue_running", labels, depth.running
+        yield "kraft_queue_scheduled", labels, depth.scheduled
+        yield "kraft_queue_backlog", labels, depth.backlog
     if view.measured_ms is not None:
         yield "kraft_console_sample_age_seconds", {}, max(0, now_ms - view.measured_ms) / 1000
-    yield "kraft_console_sample_gaps", {}, len(view.gaps)
+    yield "kraft_console_sample_gaps", {}, len(view.gaps) + len(sample.depths.gaps)
 
 
 def _of_topic(topic: CachedTopic, measures: TopicMeasures) -> Iterator[_Series]:
@@ -135,6 +148,7 @@ def _of_queue(queue: QueueDetails) -> Iterator[_Series]:
         yield "kraft_queue_redeliveries_total", labels, each.redeliveries
         yield "kraft_queue_failed_total", labels, each.failed
         yield "kraft_queue_dead_lettered_total", labels, each.dead_lettered
+        yield "kraft_queue_deleted_tasks", labels, each.deleted
 
 
 def _of_group(group: GroupDetails) -> Iterator[_Series]:

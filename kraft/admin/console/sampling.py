@@ -5,11 +5,16 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
+from kraft.admin.operations.queues.delay_topics import DelayTopics
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.watching.watcher import ClusterView, ClusterWatcher
 
 EFFORT: Final = 0.4
 """An open page may cost 2 % of a core, of which its requests and the browser take about half."""
+MOST_SCHEDULED: Final = 200_000
+"""Limit of the scheduled tasks in memory."""
+DELAY_TOPIC_SECONDS: Final = 2.0
+"""Time that a request may spend on delay topics. The next request reads on."""
 
 
 class SharedSampling:
@@ -17,6 +22,7 @@ class SharedSampling:
 
     def __init__(self, target: Target, linger: float) -> None:
         self.watcher = ClusterWatcher(target, EFFORT)
+        self.delay_topics = DelayTopics(target, MOST_SCHEDULED)
         self._linger = linger
         self._watching: asyncio.Task[None] | None = None
         self._wanted_until = 0.0

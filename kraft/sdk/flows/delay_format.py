@@ -60,3 +60,12 @@ def unwrapped(topic: str, stored: ConsumerRecord[bytes, bytes]) -> tuple[int, En
 def tombstone(topic: str, name: bytes) -> EncodedRecord:
     """Make the record that marks the delayed record `name` of `topic` as delivered or cancelled."""
     return EncodedRecord(delay_topic(topic), None, name, partition=0)
+
+
+def due_ms_of(headers: Sequence[tuple[str, bytes | None]]) -> int | None:
+    """The due time in ms of a stored record with these headers. None if `wrapped` did not make the record."""
+    try:
+        (_, text), _, *_ = headers
+        return msgspec.json.decode(text or b"", type=_Schedule).due_ms
+    except (ValueError, msgspec.DecodeError):
+        return None

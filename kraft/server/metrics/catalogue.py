@@ -417,6 +417,18 @@ class QueueMetrics:
     DEAD_LETTERED = plain(
         "kraft_queue_dead_lettered_total", "Dead letters that were written.", *_SHARE_PARTITION
     )
+    WAITING = plain(
+        "kraft_queue_waiting",
+        "Unfinished tasks of a topic that no worker holds, in all partitions and priorities.",
+        "queue",
+        "topic",
+    )
+    RUNNING = plain(
+        "kraft_queue_running",
+        "Tasks of a topic that workers hold, in all partitions and priorities.",
+        "queue",
+        "topic",
+    )
     DELETED = plain(
         "kraft_queue_deleted_tasks",
         "Unfinished tasks that retention has deleted, at most. Returns to 0 a day after the last deletion.",

@@ -36,13 +36,14 @@ CHANGING = {name for name, flags in FLAGS.items() if "--dry-run" in flags}
 READING_VERBS = {"list", "describe", "get", "diff", "check", "show", "status", "explain", "hanging"}
 UNCHANGING = {
     *("cluster", "doctor", "autopilot", "log-dirs", "quorum", "export", "join-token create"),
-    *("run", "dev", "top", "console", "queues dead-letters"),
+    *("run", "dev", "top", "console", "queues dead-letters", "queues depth", "queues scheduled"),
 }
 """Commands that only read or print, and those that run a program."""
 DESTROYING = {
     *("topics delete", "topics truncate", "groups reset", "groups delete", "groups delete-offsets"),
     *("transactions abort", "quotas delete", "users delete", "quorum remove", "join-token rotate"),
     *("brokers unregister", "context delete", "schemas delete", "queues purge", "queues delete"),
+    "queues cancel",
 }
 WITHOUT_PATTERNS = {
     *("topics create name", "users set user", "produce topic", "replay destination"),

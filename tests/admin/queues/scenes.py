@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 
 from kraft.admin.operations.groups.reset_goals import ToTime
 from kraft.admin.operations.queues.changes import apply_queue_plan, plan_queue
@@ -18,6 +18,9 @@ from kraft.admin.operations.topics.changes import create_topic
 from kraft.admin.operations.topics.offsets import EARLIEST
 from kraft.client.sharing.deliveries import Delivery, Outcome
 from kraft.client.sharing.member import ShareMember, ShareOptions
+from kraft.sdk.flows.delay_format import wrapped
+from kraft.sdk.flows.delays import ensure_delay_topic
+from kraft.sdk.outgoing import EncodedRecord
 from tests.waiting import PATIENCE, until
 
 HOUR_MS = 3_600_000
@@ -43,6 +46,21 @@ async def create_queue(target: Target, name: str, topic: str, dead_letter_topic:
         {DEAD_LETTER_TOPIC: dead_letter_topic} if dead_letter_topic else {}
     )
     await apply_queue_plan(target, await plan_queue(target, name, [topic], ToTime(EARLIEST), settings))
+
+
+async def schedule(
+    target: Target,
+    topic: str,
+    values: Mapping[bytes, bytes],
+    hours: float = 24,
+    headers: Sequence[tuple[str, bytes]] = (),
+) -> None:
+    """Store delayed records under the given keys, as the SDK does. No relay runs."""
+    runtime, due_ms = target.client.runtime, time.time_ns() // 10**6 + round(hours * HOUR_MS)
+    await target.client.topic(topic).create(partitions=1, replicas=1, exist_ok=True)
+    await ensure_delay_topic(runtime, topic)
+    for key, value in values.items():
+        await runtime.sender.send(wrapped(EncodedRecord(topic, value, None, headers), key, due_ms))
 
 
 async def figures(target: Target, name: str, condition: Callable[[QueueDetails], object]) -> QueueDetails:

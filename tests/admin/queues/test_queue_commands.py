@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import pytest
@@ -13,10 +15,12 @@ from kraft.admin.operations.access.acl_selection import AclSelection
 from kraft.admin.operations.access.acls import create_acls
 from kraft.admin.operations.configs.changes import alter_configs
 from kraft.admin.operations.configs.reading import ConfigScope
+from kraft.admin.operations.configs.retention import KEEPS_TASKS
 from kraft.admin.operations.coordinators import Coordinators
 from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.groups.offsets import alter_share_offsets, commit_offsets, fetch_offsets
 from kraft.admin.operations.groups.removal import apply_group_deletion, plan_group_deletion
+from kraft.admin.operations.records.copying.group_offsets import plan_groups
 from kraft.admin.operations.records.producing import RecordDraft, produce_records
 from kraft.admin.operations.records.query import RecordQuery
 from kraft.admin.operations.records.search import find_records
@@ -288,3 +292,40 @@ async def test_depth_and_age_survive_a_failover_without_workers(tmp_path):
                 return False
 
             await until(is_known)
+
+
+@only_kraft
+async def test_each_command_that_would_run_finished_tasks_again_says_so(cli, target, queue):
+    async def warning(line: str) -> str:
+        result = await cli.run(line, "--dry-run")
+        return "".join(re.findall(r"up to (\d+) finished", result.stderr + result.stdout))
+
+    await fill_tasks(target, queue)
+    await create_queue(target, queue, queue)
+    await figures(target, queue, lambda each: each.depth == 6)
+    assert await warning(f"queues delete {queue}") == ""
+    async with worker(target, queue, queue) as working:
+        first, second, _, fourth = await working.take(4)
+        await working.settle(Outcome.ACCEPT, first, second, fourth)
+    await figures(target, queue, lambda each: (each.workers, each.depth) == (0, 3))
+    for line, tasks in {
+        f"queues delete {queue}": "3",
+        f"groups delete {queue}": "3",
+        f"groups delete-offsets {queue} {queue}": "3",
+        f"groups reset {queue} --to 1": "2",
+        f"groups reset {queue} --to 2": "1",
+        f"groups reset {queue} --to end": "",
+        f"queues purge {queue}": "",
+    }.items():
+        await until(partial(warning, line), lambda found, tasks=tasks: found == tasks)
+    await until(lambda: plan_groups(target, [queue], [queue]), lambda it: "up to 3 finished" in it[1][-1])
+
+
+@only_kraft
+async def test_a_topic_that_ceases_to_keep_its_tasks_gets_a_warning(cli, target, name):
+    await fill_tasks(target, name)
+    await cli.run(f"configs set --topic {name} retention.ms=30min {KEEPS_TASKS}=true")
+    for change in (f"set --topic {name} {KEEPS_TASKS}=false", f"unset --topic {name} {KEEPS_TASKS}"):
+        await until(
+            partial(cli.run, f"configs {change} --dry-run"), lambda it: "deletes about 6" in it.stderr
+        )

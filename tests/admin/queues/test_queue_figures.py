@@ -66,3 +66,17 @@ def test_each_trouble_has_one_finding() -> None:
     assert found(group(BUSY), DeadLetterTopic("dlq", 3, 1)) == [("dead-letters-grow", "note")]
     refused = replace(BUSY, tasks=TaskCounts(dead_letter_problem="the letter is too large"))
     assert found(group(refused), DeadLetterTopic("dlq", 0, 0)) == [("dead-letters-blocked", "warning")]
+
+
+def test_the_doctor_warns_before_and_after_retention_deletes_tasks() -> None:
+    def rules(partition: PartitionLag, **changes: str) -> list[str]:
+        configs = {"retention.ms": "500000", "cleanup.policy": "delete"}
+        configs |= {key.replace("_", "."): value for key, value in changes.items()}
+        found = evidence(queues=[queue_of(group(partition))], configs={"images": configs})
+        return [each.rule for each in apply_rules(found)]
+
+    assert rules(BUSY) == ["queue-tasks-expire"]
+    assert rules(BUSY, retention_ms="600000") == rules(BUSY, retention_ms="-1") == []
+    assert rules(BUSY, cleanup_policy="compact") == rules(BUSY, retention_keep_unfinished_tasks="true") == []
+    emptied = replace(BUSY, lag=0, lag_ms=0, tasks=TaskCounts(0, 0, deleted=5))
+    assert (rules(emptied), queue_of(group(emptied)).note) == (["queue-tasks-deleted"], "tasks deleted")

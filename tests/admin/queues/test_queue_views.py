@@ -27,8 +27,16 @@ BUSY = {
     "kraft_queue_failed_total": 1,
     "kraft_queue_dead_lettered_total": 1,
     "kraft_queue_dead_letters": 1,
+    "kraft_queue_deleted_tasks": 0,
+    "kraft_queue_waiting": 2,
+    "kraft_queue_running": 2,
 }
 """The series of `busy_queue`, with the age in whole hours."""
+OF_THE_CONSOLE = [
+    ("kraft_queue_backlog", {"queue", "topic"}, 4),
+    ("kraft_queue_scheduled", {"queue", "topic"}, 0),
+]
+"""A node reads no delay topic."""
 
 
 async def text_of(url: str) -> str:
@@ -50,10 +58,10 @@ async def test_nodes_and_console_serve_the_same_series_once(target, kraft_plan, 
     expected = sorted((each.name, set(each.labels), BUSY[each.name]) for each in names)
     nodes = [f"http://{HOST}:{node.node_port}/metrics?scope=groups" for node in kraft_plan.nodes]
     async with busy_queue(target, queue), console_of(target) as api:
-        for urls in (nodes, [f"{api.url}metrics"]):
+        for urls, more in ((nodes, []), ([f"{api.url}metrics"], OF_THE_CONSOLE)):
 
-            async def is_served(urls: list[str] = urls) -> bool:
-                return await series(*urls) == expected
+            async def is_served(urls: list[str] = urls, more: list = more) -> bool:
+                return await series(*urls) == sorted(expected + more)
 
             await until(is_served)
 

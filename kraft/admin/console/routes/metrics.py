@@ -8,7 +8,9 @@ from typing import Final
 
 from kraft.admin.console.api.call import ApiCall
 from kraft.admin.console.api.route import StreamedBody
+from kraft.admin.console.sampling import DELAY_TOPIC_SECONDS
 from kraft.admin.operations.errors import FailureKind, OperationError
+from kraft.admin.operations.queues.depths import read_depths
 from kraft.process.clock import SystemClock
 
 TEXT: Final = "text/plain"
@@ -28,6 +30,11 @@ async def get_metrics(call: ApiCall) -> StreamedBody:
     sample = ClusterSample(
         view, watcher.metadata, watcher.traffic.measures, watcher.topics, watcher.groups, watcher.queues
     )
+    reader = call.console.sampling.delay_topics
+    depths = await read_depths(
+        call.target, reader, sample.queues.queues, sample.metadata, DELAY_TOPIC_SECONDS
+    )
+    sample = sample._replace(depths=depths)
 
     async def chunks() -> AsyncGenerator[bytes]:
         yield await asyncio.to_thread(exposition, sample, SystemClock().wall_ms())

@@ -1,7 +1,8 @@
-"""Routes that show queues, and preview the replay of their dead letters."""
+"""Routes that show queues, and preview the replay of dead letters and the cancellation of scheduled tasks."""
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Annotated
 
 import msgspec
@@ -9,7 +10,7 @@ from msgspec.structs import replace
 
 from kafkawire.authorized_operations import AclOperation
 from kraft.admin.console.api.call import ApiCall, PlanPreview
-from kraft.admin.console.api.route import ClientName, RouteArguments
+from kraft.admin.console.api.route import ClientName, ResourceName, RouteArguments, ShortText
 from kraft.admin.console.permissions import ResourceAction
 from kraft.admin.console.routes.records import MAX_RECORDS, SCAN_SECONDS
 from kraft.admin.console.routes.sampled import (
@@ -20,15 +21,29 @@ from kraft.admin.console.routes.sampled import (
     trend,
     visible_gaps,
 )
+from kraft.admin.console.sampling import DELAY_TOPIC_SECONDS
+from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.queues.dead_letters import (
     LetterReplay,
     apply_dead_letter_replay,
     dead_letter_topic,
     plan_dead_letter_replay,
 )
-from kraft.admin.operations.queues.figures import QueueDetails, QueueSummary
+from kraft.admin.operations.queues.depths import DepthList, read_depths
+from kraft.admin.operations.queues.figures import QueueDetails, QueueSummary, queue_of
 from kraft.admin.operations.queues.listing import share_group
+from kraft.admin.operations.queues.scheduled import (
+    ScheduledTasks,
+    TaskCancellation,
+    TaskChoice,
+    apply_cancellation,
+    find_delay_topics,
+    list_scheduled,
+    plan_cancellation,
+)
+from kraft.admin.operations.topics.lookup import fetch_topics
 from kraft.admin.operations.watching.traffic import LagPoint
+from kraft.client.cluster import CachedTopic
 
 
 class QueueLine(QueueSummary, frozen=True, kw_only=True):
@@ -64,6 +79,21 @@ class _LetterReplay(_OneQueue, frozen=True):
     keep: Annotated[bool, msgspec.Meta(description="Leave the dead letters in their topic.")] = False
 
 
+class _SomeTopics(_OneQueue, frozen=True):
+    topic: Annotated[
+        ShortText, msgspec.Meta(description="Only this topic or pattern, in all priorities.")
+    ] = ""
+
+
+class _ScheduledSearch(_SomeTopics, frozen=True):
+    search: Annotated[ShortText, msgspec.Meta(description="A part of a task's id or name.")] = ""
+    limit: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 200
+
+
+class _TaskIds(_SomeTopics, frozen=True):
+    ids: Annotated[tuple[ResourceName, ...], msgspec.Meta(max_length=1000)] = ()
+
+
 async def get_queues(call: ApiCall, given: SampleChoice) -> QueuesPage:
     """List the queues with their depth, oldest task, tasks in flight, redeliveries and dead letters.
 
@@ -97,6 +127,46 @@ async def get_queue(call: ApiCall, given: _OneQueue) -> QueuePage:
     return QueuePage(_visible_part(call, queue), history, sample_times(view))
 
 
+async def get_depth(call: ApiCall, given: _SomeTopics) -> DepthList:
+    """Count the waiting, running and scheduled tasks in each topic of a queue, as for an autoscaler.
+
+    Also needs DESCRIBE on each of the queue's topics. Delay topics and priority topics count if the user has
+    DESCRIBE on them.
+    """
+    queue = queue_of(await share_group(call.target, given.queue))
+    call.require_on_topics(AclOperation.DESCRIBE, queue.topics, "queue")
+    topics = [each for each in await fetch_topics(call.target) if call.may_describe("TOPIC", each.name)]
+    reader, only = call.console.sampling.delay_topics, [given.topic] if given.topic else []
+    found = await read_depths(call.target, reader, [queue], topics, DELAY_TOPIC_SECONDS, only=only)
+    if only and not found.topics:
+        reason = f"queue {given.queue!r} has no topic {given.topic!r}"
+        raise OperationError(FailureKind.NOT_FOUND, reason, "Start a worker for the topic once.")
+    return replace(found, gaps=visible_gaps(call, (*queue.gaps, *found.gaps)))
+
+
+async def get_scheduled(call: ApiCall, given: _ScheduledSearch) -> ScheduledTasks:
+    """List a queue's scheduled tasks, the earliest first.
+
+    Also needs DESCRIBE on the queue's topics, and READ on their delay topics.
+    """
+    topics = await _readable_delay_topics(call, given)
+    reader, choice = call.console.sampling.delay_topics, TaskChoice(text=given.search)
+    return await list_scheduled(reader, topics, choice, given.limit, DELAY_TOPIC_SECONDS)
+
+
+async def preview_task_cancellation(call: ApiCall, given: _TaskIds) -> PlanPreview[TaskCancellation]:
+    """Preview the cancellation of scheduled tasks.
+
+    Needs the permissions of the list, and WRITE on the delay topics of these tasks.
+    """
+    topics = await _readable_delay_topics(call, given)
+    reader, plan = call.console.sampling.delay_topics, TaskCancellation((), ())
+    if given.ids:
+        plan = await plan_cancellation(reader, topics, TaskChoice(given.ids), SCAN_SECONDS)
+    call.require_on_topics(AclOperation.WRITE, {each.delay_topic for each in plan.tasks}, "queue")
+    return call.preview(plan, partial(apply_cancellation, reader))
+
+
 async def preview_letter_replay(call: ApiCall, given: _LetterReplay) -> PlanPreview[LetterReplay]:
     """Preview moving a queue's dead letters back into its topics.
 
@@ -119,6 +189,14 @@ async def preview_letter_replay(call: ApiCall, given: _LetterReplay) -> PlanPrev
         )
     call.require_on_topics(AclOperation.WRITE, plan.destinations, "queue")
     return call.preview(plan, apply_dead_letter_replay)
+
+
+async def _readable_delay_topics(call: ApiCall, given: _SomeTopics) -> list[CachedTopic]:
+    group = await share_group(call.target, given.queue)
+    call.require_on_topics(AclOperation.DESCRIBE, group.topics, "queue")
+    topics = await find_delay_topics(call.target, group, [given.topic] if given.topic else [])
+    call.require_on_topics(AclOperation.READ, (each.name for each in topics), "queue")
+    return topics
 
 
 def _visible_part(call: ApiCall, queue: QueueDetails) -> QueueDetails:

@@ -12,6 +12,7 @@ from kraft.admin.operations.access.quotas import ClientQuotas
 from kraft.admin.operations.groups.removal import GroupDeletionPlan
 from kraft.admin.operations.groups.reset import ResetPlan
 from kraft.admin.operations.queues.dead_letters import LetterReplay
+from kraft.admin.operations.queues.scheduled import TaskCancellation
 from kraft.admin.operations.reassignment.status import MoveList
 from kraft.admin.operations.records.producing import ProduceReport
 from kraft.admin.operations.target import REGISTRY_URL
@@ -22,6 +23,7 @@ from kraft.version import __version__
 
 PlanOutcome = (
     LetterReplay
+    | TaskCancellation
     | ProduceReport
     | ResetPlan
     | TopicChangePlan

@@ -28,6 +28,7 @@ from kraft.admin.operations.errors import FAILURES, FailureKind, explain_failure
 from kraft.admin.operations.groups.listing import GroupList, list_groups
 from kraft.admin.operations.groups.members import Roster, fetch_rosters
 from kraft.admin.operations.groups.observation import observe_groups
+from kraft.admin.operations.queues.depths import count_unopened
 from kraft.admin.operations.queues.listing import QueueReader
 from kraft.admin.operations.reassignment.status import ongoing_moves
 from kraft.admin.operations.requests import ask_knowing_brokers
@@ -68,12 +69,15 @@ RULES: Final = {
     "group lag": client_rules.group_lag,
     "rebalances": client_rules.rebalances,
     "queues": queue_rules.waiting_tasks,
+    "retention of tasks": queue_rules.retention,
+    "priorities": queue_rules.unopened_priorities,
     "dead letters": queue_rules.dead_letters,
 }
 FUTURE_MS: Final = 600_000
 """A timestamp counts as wrong this far in the future."""
 _LONGEST_PAUSE: Final = 2.0
 _FEWEST_PAUSES: Final = 5
+_TOPIC_KEYS: Final = (*topic_rules.EXAMINED_KEYS, *queue_rules.EXAMINED_KEYS)
 
 
 class DoctorReport(msgspec.Struct, frozen=True):
@@ -123,7 +127,7 @@ async def _with_details(target: Target, evidence: Evidence, now_ms: int, gaps: l
     rebalances, (configs, disks, features, hanging, future, groups) = await asyncio.gather(
         attempt(lambda: _count_rebalances(target, limits.observe_ms / 1000)),
         asyncio.gather(
-            attempt(lambda: topic_values(target, [each.name for each in topics], topic_rules.EXAMINED_KEYS)),
+            attempt(lambda: topic_values(target, [each.name for each in topics], _TOPIC_KEYS)),
             attempt(lambda: list_log_dirs(target, replicas=False)),
             attempt(lambda: list_features(target)),
             attempt(lambda: hanging_in(target, topics, limits.transaction_age_ms)),
@@ -136,11 +140,11 @@ async def _with_details(target: Target, evidence: Evidence, now_ms: int, gaps: l
         *(attempt(partial(read_certificate, target, each)) for each in reachable)
     )
     moves = None if evidence.lacks_quorum else await attempt(lambda: ongoing_moves(target))
-    queues = await attempt(lambda: QueueReader(target).listed(groups or GroupList(())))
+    evidence = await attempt(lambda: _with_queues(target, evidence, groups, gaps)) or evidence
     unsupported = (
         await attempt(lambda: ask_knowing_brokers(target, reachable, LIST_UNSUPPORTED_CLIENTS)) or {}
     )
-    parts = (configs, disks, features, hanging, future, groups, queues)
+    parts = (configs, disks, features, hanging, future, groups)
     gaps += (gap for each in parts if each for gap in each.gaps)
     return replace(
         evidence,
@@ -155,12 +159,20 @@ async def _with_details(target: Target, evidence: Evidence, now_ms: int, gaps: l
         hanging=hanging.transactions if hanging else (),
         groups=groups.groups if groups else (),
         rebalances=rebalances or {},
-        queues=queues.queues if queues else (),
         unsupported_clients=[each for clients in unsupported.values() for each in clients],
         future_topics=sorted({topic for (topic, _), at in future.offsets.items() if at >= 0})
         if future
         else (),
     )
+
+
+async def _with_queues(
+    target: Target, evidence: Evidence, groups: GroupList | None, gaps: list[str]
+) -> Evidence:
+    listed = await QueueReader(target).listed(groups or GroupList(()))
+    unopened, unknown = await count_unopened(target, listed.queues, evidence.topics)
+    gaps += (*listed.gaps, *unknown)
+    return replace(evidence, queues=listed.queues, unopened_priorities=unopened)
 
 
 async def _observed_groups(target: Target, evidence: Evidence) -> GroupList:

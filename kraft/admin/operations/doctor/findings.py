@@ -81,6 +81,8 @@ class Evidence(msgspec.Struct, frozen=True):
     authorizers: Mapping[int, bool] = {}
     """Whether each broker enforces ACLs."""
     queues: Sequence[QueueDetails] = ()
+    unopened_priorities: Mapping[str, Mapping[str, int | None]] = {}
+    """The records of the priority topics that no worker has opened, by queue and topic."""
     unsupported_clients: Sequence[UnsupportedClient] = ()
     has_autopilot: bool = False
 

@@ -4,11 +4,16 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator, Mapping
+from typing import Final
 
+from kraft.admin.operations.configs.retention import KEEPS_TASKS
 from kraft.admin.operations.doctor.findings import Evidence, Finding, Severity, partly_covered
 from kraft.admin.operations.queues.figures import RECENT_MS, QueueDetails, QueuePartition
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_age, format_duration
+
+EXAMINED_KEYS: Final = (KEEPS_TASKS, "retention.ms", "cleanup.policy")
+_KEEP: Final = f"On kraft-node, `kraft configs set --topic TOPIC {KEEPS_TASKS}=true` keeps unfinished tasks"
 
 
 def waiting_tasks(evidence: Evidence) -> Iterator[Finding]:
@@ -21,7 +26,7 @@ def waiting_tasks(evidence: Evidence) -> Iterator[Finding]:
             "warning" if is_old else "note",
             f"{counted(len(unattended), 'queue')} with tasks, and without workers.",
             {each.name: _backlog(each) for each in unattended},
-            "Start a worker before retention deletes the tasks, or delete the queue.",
+            "Start a worker, or purge the queue.",
         )
     if stuck := [each for each in evidence.queues if each.stuck]:
         watched = format_duration(evidence.limits.watch_ms)
@@ -35,6 +40,68 @@ def waiting_tasks(evidence: Evidence) -> Iterator[Finding]:
             },
             "Look for a worker that hangs, or a task that fails again and again. "
             "For long tasks, raise --stuck-after.",
+        )
+
+
+def retention(evidence: Evidence) -> Iterator[Finding]:
+    """Finds queues whose unfinished tasks retention has deleted, or is about to delete."""
+    deleted = {
+        queue.name: "; ".join(
+            f"up to {counted(each.deleted, 'task')} of {each.topic}-{each.partition}"
+            for each in queue.partitions
+            if each.deleted
+        )
+        for queue in evidence.queues
+    }
+    if deleted := {name: detail for name, detail in deleted.items() if detail}:
+        yield _about(
+            "queue-tasks-deleted",
+            "warning",
+            f"{counted(len(deleted), 'queue')} lost unfinished tasks to retention.",
+            deleted,
+            f"Send the tasks again. {_KEEP} up to retention.bytes.",
+        )
+    expiring = {
+        queue.name: "; ".join(
+            _task(each) for each in queue.partitions if _expires(each, evidence.configs.get(each.topic, {}))
+        )
+        for queue in evidence.queues
+    }
+    if expiring := {name: detail for name, detail in expiring.items() if detail}:
+        yield _about(
+            "queue-tasks-expire",
+            "warning",
+            f"{counted(len(expiring), 'queue')} with an unfinished task older than half of retention.ms.",
+            expiring,
+            f"Add workers, or raise retention.ms. {_KEEP}.",
+        )
+
+
+def _expires(partition: QueuePartition, configs: Mapping[str, str]) -> bool:
+    if configs.get(KEEPS_TASKS) == "true" or "delete" not in configs.get("cleanup.policy", ""):
+        return False
+    return 0 <= int(configs.get("retention.ms", -1)) < 2 * (partition.oldest_ms or 0)
+
+
+def unopened_priorities(evidence: Evidence) -> Iterator[Finding]:
+    """Finds tasks in priority topics that the queue's workers do not read."""
+    unread = {
+        queue.name: "; ".join(
+            f"{counted(count, 'task')} in {topic}"
+            for topic, count in evidence.unopened_priorities.get(queue.name, {}).items()
+            if count
+        )
+        for queue in evidence.queues
+    }
+    if unread := {name: detail for name, detail in unread.items() if detail}:
+        is_attended = any(each.workers for each in evidence.queues if each.name in unread)
+        yield _about(
+            "queue-priority-unread",
+            "warning" if is_attended else "note",
+            f"{counted(len(unread), 'queue')} with tasks of a priority that no worker has opened.",
+            unread,
+            "Start a worker of kraft-node 0.7.0 or later, whose ACLs cover the priority topics.",
+            "depth",
         )
 
 

@@ -22,6 +22,7 @@ from kraft.admin.operations.groups.listing import GroupDetails, find_group
 from kraft.admin.operations.groups.offsets import alter_share_offsets
 from kraft.admin.operations.groups.reset import ResetPlan, plan_reset
 from kraft.admin.operations.groups.reset_goals import OffsetChange, ResetGoal, ToTime
+from kraft.admin.operations.queues.depths import unopened_priorities
 from kraft.admin.operations.queues.listing import share_group
 from kraft.admin.operations.queues.settings import (
     COPIES_RECORDS,
@@ -103,7 +104,10 @@ async def plan_purge(target: Target, name: str) -> PurgePlan:
     """Preview a reset to the end of each partition. Apply `reset` with `apply_reset`."""
     group = await share_group(target, name)
     require_no_workers(group)
-    return PurgePlan(name, group.lag, await plan_reset(target, name, ToTime(LATEST)))
+    unopened = [each.name for each in unopened_priorities(group.topics, await fetch_topics(target))]
+    reset = await plan_reset(target, name, ToTime(LATEST), [*group.topics, *unopened] if unopened else ())
+    unread = sum(each.end - each.start for each in reset.changes if each.topic in unopened)
+    return PurgePlan(name, None if group.lag is None else group.lag + unread, reset)
 
 
 def require_no_workers(group: GroupDetails) -> None:

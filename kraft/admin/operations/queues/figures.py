@@ -107,6 +107,7 @@ def queue_of(
     notes = {
         "no workers": group.lag and workers == 0,
         "stuck": group.stuck,
+        "tasks deleted": any(each.deleted for each in partitions),
         "dead letters fail": reported or (dead_letter_topic and dead_letter_topic.problem),
     }
     return QueueDetails(

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
 
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.private.queues import PartitionTasks
+from kraft.client.sharing.priorities import PRIORITIES, priority_topic, split_priority
 from kraft.server.broker.broker import BrokerServer
 from kraft.server.metrics.catalogue import QueueMetrics
 from kraft.server.metrics.exposition import Exposition, label
 from kraft.server.metrics.naming import MetricSpec
 from metadata.configs.share_settings import share_settings
+from metadata.image import TopicImage
 
 
 async def collect_queues(broker: BrokerServer, workers: Mapping[str, int], out: Exposition) -> None:
@@ -25,7 +27,43 @@ async def collect_queues(broker: BrokerServer, workers: Mapping[str, int], out: 
             labels = f'{named},topic="{each.topic}",partition="{each.partition}"'
             known = {metric: value for metric, value in _values(each).items() if value is not None}
             await out.add_rows(list(known), [(labels, list(known.values()))])
+        if not group.error_code:
+            await _add_topics(broker, named, group.partitions, out)
     await _add_dead_letters(broker, workers, out)
+
+
+async def _add_topics(
+    broker: BrokerServer, named: str, partitions: Sequence[PartitionTasks], out: Exposition
+) -> None:
+    """Add the sums of each topic with its priority topics. A sum that lacks a partition has no series."""
+    by_topic: dict[str, list[PartitionTasks]] = defaultdict(list)
+    for each in partitions:
+        by_topic[split_priority(each.topic)[0]].append(each)
+    for topic, parts in by_topic.items():
+        opened = {each.topic for each in parts}
+        names = (name for each in PRIORITIES if (name := priority_topic(topic, each)) not in opened)
+        unopened = [found for name in names if (found := broker.metadata.image.topics.get(name))]
+        depths = [*(each.depth for each in parts), *(await _count_records(broker, unopened)).values()]
+        if None not in depths:
+            running = sum(each.counts.in_flight or 0 for each in parts)
+            values = [sum(filter(None, depths)) - running, running]
+            await out.add_rows(
+                [QueueMetrics.WAITING, QueueMetrics.RUNNING], [(f'{named},topic="{topic}"', values)]
+            )
+
+
+async def _count_records(broker: BrokerServer, topics: Collection[TopicImage]) -> dict[str, int | None]:
+    """The offsets in each topic's logs; None if a leader has not answered."""
+    by_leader: dict[int, set[TopicIdPartition]] = defaultdict(set)
+    for topic in topics:
+        for index, partition in enumerate(topic.partitions):
+            by_leader[partition.leader].add((topic.topic_id.bytes, index))
+    ranges = await broker.high_watermarks.ask_each(by_leader)
+    counts: dict[str, int | None] = {}
+    for topic in topics:
+        logs = [ranges.get((topic.topic_id.bytes, index)) for index in range(len(topic.partitions))]
+        counts[topic.name] = None if None in logs else sum(end - start for start, end in filter(None, logs))
+    return counts
 
 
 def _values(tasks: PartitionTasks) -> dict[MetricSpec, float | None]:
@@ -53,14 +91,8 @@ async def _add_dead_letters(broker: BrokerServer, groups: Mapping[str, int], out
             ).dead_letter_topic
             if (topic := image.topics.get(name)) is not None:
                 topics[group_id] = topic
-    by_leader: dict[int, set[TopicIdPartition]] = defaultdict(set)
-    for topic in topics.values():
-        for index, partition in enumerate(topic.partitions):
-            by_leader[partition.leader].add((topic.topic_id.bytes, index))
-    ranges = await broker.high_watermarks.ask_each(by_leader)
+    counts = await _count_records(broker, topics.values())
     for group_id, topic in topics.items():
-        logs = [ranges.get((topic.topic_id.bytes, index)) for index in range(len(topic.partitions))]
-        if None not in logs:
-            count = sum(end - start for start, end in filter(None, logs))
+        if (count := counts[topic.name]) is not None:
             labels = f'{label("queue", group_id)},topic="{topic.name}"'
             await out.add_rows([QueueMetrics.DEAD_LETTERS], [(labels, [count])])

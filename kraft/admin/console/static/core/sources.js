@@ -62,6 +62,13 @@ export const queueList = () => resource(apiUrl("queues"), OFTEN_MS);
 /** @type {(queue: string) => Resource<Api.QueuePage>} */
 export const queuePage = (queue) => resource(apiUrl("queues", { queue }), OFTEN_MS);
 
+/** @type {(queue: string) => Resource<Api.DepthList>} */
+export const queueDepth = (queue) => resource(apiUrl("queues", { queue }, "depth"), OFTEN_MS);
+
+/** @type {(queue: string, search: string) => Resource<Api.ScheduledTasks>} */
+export const scheduledTasks = (queue, search) =>
+  resource(apiUrl("queues", { queue }, "scheduled") + queryString({ search }).replace("?", "&"), OFTEN_MS);
+
 /** @type {(type: Api.ConfigScope) => Resource<Api.ConfigComparison>} */
 export const configComparison = (type) => resource(apiUrl("configs") + queryString({ type }), RARELY_MS);
 

@@ -1,11 +1,11 @@
-/** One queue: its depth over time, its partitions, its workers and its settings. */
+/** One queue: its depth over time, its topics, its scheduled tasks, its partitions, its workers and its settings. */
 
 /** @import { Column } from "../../parts/table.js" */
 import { h } from "../../core/dom.js";
 import { compact, count, plural, UNKNOWN, visibleName } from "../../core/format.js";
 import { groupHref, topicHref } from "../../core/links.js";
 import { link } from "../../core/route.js";
-import { queuePage } from "../../core/sources.js";
+import { queueDepth, queuePage } from "../../core/sources.js";
 import { chart, rangeChoice } from "../../parts/chart.js";
 import { button } from "../../parts/controls.js";
 import { configValue, topicLink } from "../../parts/kafka.js";
@@ -15,6 +15,7 @@ import { numbers, table } from "../../parts/table.js";
 import { lagPoints, MEMBER_COLUMNS, outlook } from "../groups/detail.js";
 import { ageText, deadLettersText, noteBadges, oldestText, sumText } from "./figures.js";
 import { openDeadLetterReplay } from "./replay.js";
+import { scheduledPanel } from "./scheduled.js";
 
 /** @type {Record<string, string>} */
 const SETTINGS = {
@@ -27,6 +28,16 @@ const SETTINGS = {
   "errors.deadletterqueue.topic.name": "Dead letter topic",
   "errors.deadletterqueue.copy.record.enable": "Dead letters copy the task",
 };
+
+/** @type {Column<Api.TopicDepth>[]} */
+const TOPIC_COLUMNS = [
+  { title: "Topic", class: "name", value: (row) => row.topic, cell: (row) => topicLink(row.topic) },
+  numbers("Waiting", (row) => row.waiting),
+  numbers("Running", (row) => row.running),
+  numbers("Scheduled", (row) => row.scheduled),
+  numbers("Due", (row) => row.due, { minor: true }),
+  numbers("Oldest", (row) => row.oldest_ms, { format: ageText, minor: true }),
+];
 
 /** @type {Column<Api.QueuePartition>[]} */
 const PARTITION_COLUMNS = [
@@ -82,6 +93,8 @@ export function queueDetail(name) {
           times,
         ),
       ),
+      topicsPanel(name),
+      scheduledPanel(name),
       partitionsPanel(queue.partitions),
       h("div.columns", {}, workersPanel(queue.members), settingsPanel(queue.settings)),
     ]),
@@ -89,12 +102,17 @@ export function queueDetail(name) {
 }
 
 /** @param {Api.QueueDetails} queue */
-function troubleNotices({ stuck, dead_letters }) {
+function troubleNotices({ stuck, dead_letters, partitions }) {
+  const deleted = partitions.reduce((sum, each) => sum + (each.deleted ?? 0), 0);
+  const deletedText =
+    `Retention has deleted up to ${plural(deleted, "unfinished task")}. ` +
+    "A topic with `retention.keep.unfinished.tasks=true` keeps such tasks, up to `retention.bytes`.";
   const stuckText =
     `The oldest task stays unfinished in ${plural(stuck, "partition")}, although a worker runs. ` +
     "Open the start offset to see that task.";
   return [
     stuck > 0 && notice("bad", stuckText),
+    deleted > 0 && notice("bad", prose(deletedText)),
     dead_letters?.problem &&
       notice(
         "bad",
@@ -116,6 +134,25 @@ function deadLettersLink(queue) {
 function oldestLink({ topic, partition, start_offset: start }) {
   if (start === null) return UNKNOWN;
   return h("a.short", { href: topicHref(topic, "messages", { partition, start }) }, count(start));
+}
+
+/** @param {string} queue */
+function topicsPanel(queue) {
+  return panel(
+    "Topics",
+    h("small", {}, "Each topic with all its priorities"),
+    loaded(queueDepth(queue), ({ topics }) =>
+      table(topics, {
+        label: "Topics",
+        columns: TOPIC_COLUMNS,
+        key: (row) => row.topic,
+        prefix: "topics_",
+        sort: "topic",
+        pageSize: 10,
+        empty: empty("No topics", "No worker has subscribed to an existing topic."),
+      }),
+    ),
+  );
 }
 
 /** @param {Api.QueuePartition[]} partitions */

@@ -1,0 +1,142 @@
+"""Counts the tasks of each topic of a queue, with its priorities and its scheduled tasks.
+
+A topic of a share group is what Celery and Django call a queue. None stands for an unknown number.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from math import inf
+
+import msgspec
+
+from kraft.admin.operations.name_patterns import matches
+from kraft.admin.operations.queues.delay_topics import DelayTopics, Waiting
+from kraft.admin.operations.queues.figures import QueueDetails
+from kraft.admin.operations.queues.scheduled import served_topic
+from kraft.admin.operations.target import Target
+from kraft.admin.operations.topics.lookup import select_partitions
+from kraft.admin.operations.topics.offsets import EARLIEST, LATEST, list_offsets
+from kraft.client.cluster import CachedTopic
+from kraft.client.consuming.watched_topics import DELAY_PREFIX
+from kraft.client.sharing.priorities import split_priority
+from kraft.process.clock import SystemClock
+
+
+class TopicDepth(msgspec.Struct, frozen=True):
+    """The tasks of one topic of a queue, in all priorities.
+
+    Workers hold the `running` tasks, and the other unfinished tasks are `waiting`. Apache Kafka reports no
+    running tasks, so there all count as waiting. `due` counts the `scheduled` tasks whose time has come: only
+    a running client delivers them. `backlog` is the sum of waiting, running and due.
+    """
+
+    queue: str
+    topic: str
+    waiting: int | None
+    running: int | None
+    scheduled: int | None
+    due: int | None
+    backlog: int | None
+    oldest_ms: int | None
+
+
+class DepthList(msgspec.Struct, frozen=True):
+    """Topics sorted by queue and name, the sum of their backlogs, and the reasons for unknown numbers."""
+
+    topics: tuple[TopicDepth, ...]
+    backlog: int | None
+    gaps: tuple[str, ...]
+
+
+def depth_list(topics: Iterable[TopicDepth], gaps: Iterable[str]) -> DepthList:
+    """Sum up some topics."""
+    rows = tuple(topics)
+    return DepthList(rows, _sum(each.backlog for each in rows), tuple(dict.fromkeys(gaps)))
+
+
+def unopened_priorities(opened: Sequence[str], topics: Iterable[CachedTopic]) -> list[CachedTopic]:
+    """The priority topics that belong to a group's `opened` topics, and that no worker has opened."""
+    known = set(opened)
+    return [it for it in topics if it.name not in known and split_priority(it.name)[0] in known]
+
+
+async def count_unopened(
+    target: Target, queues: Sequence[QueueDetails], topics: Sequence[CachedTopic]
+) -> tuple[dict[str, dict[str, int | None]], tuple[str, ...]]:
+    """The records of the `unopened_priorities`, by queue and topic; and the gaps."""
+    of_priorities = [each for each in topics if split_priority(each.name)[1]]
+    unopened = {each.name: unopened_priorities(each.topics, of_priorities) for each in queues}
+    wanted = list({topic.name: topic for each in unopened.values() for topic in each}.values())
+    if not wanted:
+        return {}, ()
+    starts, ends = await list_offsets(target, wanted, EARLIEST), await list_offsets(target, wanted, LATEST)
+
+    def records(topic: CachedTopic) -> int | None:
+        return _sum(
+            ends.offsets[key] - starts.offsets[key] if key in starts.offsets and key in ends.offsets else None
+            for key in select_partitions(topic)
+        )
+
+    counts = {queue: {topic.name: records(topic) for topic in each} for queue, each in unopened.items()}
+    return counts, (*starts.gaps, *ends.gaps)
+
+
+async def read_depths(
+    target: Target,
+    reader: DelayTopics,
+    queues: Sequence[QueueDetails],
+    topics: Sequence[CachedTopic],
+    max_seconds: float = inf,
+    *,
+    only: Sequence[str] = (),
+) -> DepthList:
+    """The depth of each topic of the queues. `topics` are the cluster's topics, and `only` has patterns."""
+    unopened, gaps = await count_unopened(target, queues, topics)
+    served = {split_priority(name)[0] for queue in queues for name in queue.topics}
+    served = {name for name in served if any(matches(name, each) for each in only or ["*"])}
+    delayed = [it for it in topics if it.name.startswith(DELAY_PREFIX) and served_topic(it.name) in served]
+    found, failures = await reader.read(delayed, max_seconds)
+    schedules: dict[str, list[Waiting | None]] = defaultdict(list)
+    for each in delayed:
+        schedules[served_topic(each.name)].append(found.get(each.name))
+    now_ms = SystemClock().wall_ms()
+    return depth_list(
+        (
+            _depth(queue, topic, unopened.get(queue.name, {}), schedules[topic], now_ms)
+            for queue in queues
+            for topic in sorted({split_priority(name)[0] for name in queue.topics} & served)
+        ),
+        (*gaps, *(f"the tasks in {name} are unknown: {error.reason}" for name, error in failures.items())),
+    )
+
+
+def _depth(
+    queue: QueueDetails,
+    topic: str,
+    unopened: Mapping[str, int | None],
+    schedules: Sequence[Waiting | None],
+    now_ms: int,
+) -> TopicDepth:
+    partitions = [each for each in queue.partitions if split_priority(each.topic)[0] == topic]
+    unread = [count for name, count in unopened.items() if split_priority(name)[0] == topic]
+    depth = _sum((*(each.depth for each in partitions), *unread))
+    running = _sum(each.in_flight for each in partitions)
+    due = _sum(None if it is None else sum(each.due_ms <= now_ms for each in it.values()) for it in schedules)
+    return TopicDepth(
+        queue.name,
+        topic,
+        waiting=None if depth is None else max(0, depth - (running or 0)),
+        running=running,
+        scheduled=_sum(None if each is None else len(each) for each in schedules),
+        due=due,
+        backlog=_sum((depth, due)),
+        oldest_ms=max((each.oldest_ms for each in partitions if each.oldest_ms is not None), default=None),
+    )
+
+
+def _sum(numbers: Iterable[int | None]) -> int | None:
+    """A sum that lacks a part is unknown: an autoscaler would take a low number for an idle queue."""
+    parts = list(numbers)
+    return None if None in parts else sum(filter(None, parts))

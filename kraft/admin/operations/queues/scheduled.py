@@ -1,0 +1,169 @@
+"""Lists and cancels scheduled tasks, which are the waiting records of delay topics."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from math import inf
+from typing import NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from kraft.admin.operations.errors import FailureKind, OperationError, invalid
+from kraft.admin.operations.groups.progress import GroupDetails
+from kraft.admin.operations.name_patterns import matches
+from kraft.admin.operations.queues.delay_topics import DelayedRecord, DelayTopics, Waiting
+from kraft.admin.operations.records.producing import RecordDraft, produce_records
+from kraft.admin.operations.safe_text import counted, shortened
+from kraft.admin.operations.target import Target
+from kraft.admin.operations.topics.lookup import fetch_topics
+from kraft.client.cluster import CachedTopic
+from kraft.client.consuming.watched_topics import DELAY_PREFIX
+from kraft.client.sharing.priorities import priority_topic, split_priority
+from kraft.process.clock import SystemClock
+from kraft.sdk.flows.delay_format import delay_topic
+
+
+class ScheduledTask(msgspec.Struct, frozen=True):
+    """A task that enters `topic` at `due_ms`. `key`, in hex, and `offset` are its place in the delay topic.
+
+    Only the tasks of Celery and Django have a `name`. A Celery task keeps its id when it is retried.
+    """
+
+    id: str
+    name: str | None
+    due_ms: int
+    topic: str
+    priority: int
+    key: str
+    offset: int
+
+    @property
+    def delay_topic(self) -> str:
+        """The topic in which the task waits."""
+        return delay_topic(priority_topic(self.topic, self.priority))
+
+
+class ScheduledTasks(msgspec.Struct, frozen=True):
+    """The earliest `tasks` of `count` chosen tasks. `gaps` has the reasons for unread delay topics."""
+
+    tasks: tuple[ScheduledTask, ...]
+    count: int
+    gaps: tuple[str, ...]
+
+
+class TaskCancellation(msgspec.Struct, frozen=True):
+    """The scheduled tasks to cancel, earliest first. `notes` name the tasks that may escape."""
+
+    tasks: tuple[ScheduledTask, ...]
+    notes: tuple[str, ...]
+
+
+class TaskChoice(NamedTuple):
+    """Selects tasks by `ids`, by a pattern of their `name`, and by a `text` within either. Empty is all."""
+
+    ids: Collection[str] = ()
+    name: str = ""
+    text: str = ""
+
+    def takes(self, record: DelayedRecord) -> bool:
+        """Whether the record meets each condition."""
+        return (
+            (not self.ids or record.id in self.ids)
+            and (not self.name or (record.name is not None and matches(record.name, self.name)))
+            and (not self.text or self.text.lower() in f"{record.id} {record.name or ''}".lower())
+        )
+
+
+def served_topic(delay_topic_name: str) -> str:
+    """The topic, without a priority, whose tasks wait in a delay topic."""
+    return split_priority(delay_topic_name.removeprefix(DELAY_PREFIX))[0]
+
+
+async def find_delay_topics(
+    target: Target, queue: GroupDetails | None, patterns: Sequence[str]
+) -> list[CachedTopic]:
+    """The delay topics of a queue's topics, or of all topics. `patterns` select among those topics."""
+    topics = await fetch_topics(target)
+    names = queue.topics if queue is not None else [it.name for it in topics]
+    served = {split_priority(each)[0] for each in names}
+    for pattern in patterns:
+        if not any(matches(each, pattern) for each in served):
+            owner = "the cluster" if queue is None else f"queue {queue.group_id!r}"
+            advice = "Name the topic of the tasks, without a priority. See `kraft queues depth`."
+            raise OperationError(FailureKind.NOT_FOUND, f"{owner} has no topic {pattern!r}", advice)
+    chosen = {name for name in served if any(matches(name, each) for each in patterns or ["*"])}
+    return [it for it in topics if it.name.startswith(DELAY_PREFIX) and served_topic(it.name) in chosen]
+
+
+async def list_scheduled(
+    reader: DelayTopics,
+    topics: Sequence[CachedTopic],
+    choice: TaskChoice,
+    limit: int,
+    max_seconds: float = inf,
+) -> ScheduledTasks:
+    """The earliest `limit` chosen tasks of some delay topics."""
+    if limit < 1:
+        raise invalid(f"the limit is {limit}", "Ask for one task or more.")
+    found, failures = await reader.read(topics, max_seconds)
+    chosen = list(_chosen(found, choice))
+    gaps = tuple(f"the tasks in {name} are unknown: {error.reason}" for name, error in failures.items())
+    return ScheduledTasks(tuple(_task(*each) for each in heapq.nsmallest(limit, chosen)), len(chosen), gaps)
+
+
+def _chosen(found: Mapping[str, Waiting], choice: TaskChoice) -> Iterator[tuple[DelayedRecord, str, bytes]]:
+    choice = choice._replace(ids=frozenset(choice.ids))
+    for name, waiting in found.items():
+        yield from ((record, name, key) for key, record in waiting.items() if choice.takes(record))
+
+
+def _task(record: DelayedRecord, stored_in: str, key: bytes) -> ScheduledTask:
+    topic, priority = split_priority(stored_in.removeprefix(DELAY_PREFIX))
+    return ScheduledTask(record.id, record.name, record.due_ms, topic, priority, key.hex(), record.offset)
+
+
+async def _read_all(
+    reader: DelayTopics, topics: Sequence[CachedTopic], max_seconds: float = inf
+) -> dict[str, Waiting]:
+    found, failures = await reader.read(topics, max_seconds)
+    for name, error in failures.items():
+        raise OperationError(error.kind, f"{name}: {error.reason}", error.next_step, error.code)
+    return found
+
+
+async def plan_cancellation(
+    reader: DelayTopics, topics: Sequence[CachedTopic], choice: TaskChoice, max_seconds: float = inf
+) -> TaskCancellation:
+    """Preview the cancellation of the chosen tasks.
+
+    Raises OperationError if a delay topic stays unread, or if none of the ids is scheduled.
+    """
+    chosen = sorted(_chosen(await _read_all(reader, topics, max_seconds), choice))
+    missing = sorted(set(choice.ids) - {record.id for record, _, _ in chosen})
+    notes = [f"no scheduled task has the id {shortened(each, 100)!r}" for each in missing]
+    if notes and not chosen:
+        advice = "The task may be delivered or cancelled already. See `kraft queues scheduled`."
+        raise OperationError(FailureKind.NOT_FOUND, notes[0], advice)
+    return TaskCancellation(tuple(_task(*each) for each in chosen), tuple(notes))
+
+
+async def apply_cancellation(reader: DelayTopics, target: Target, plan: TaskCancellation) -> TaskCancellation:
+    """Write a tombstone for each task that still waits as in the preview. Returns the cancelled tasks."""
+    found = await _read_all(reader, await fetch_topics(target, {each.delay_topic for each in plan.tasks}))
+    tasks = []
+    for task in plan.tasks:
+        record = found.get(task.delay_topic, {}).get(bytes.fromhex(task.key))
+        if record is not None and (record.offset, record.id) == (task.offset, task.id):
+            tasks.append(task)
+    for name in sorted({each.delay_topic for each in tasks}):
+        keys = (bytes.fromhex(each.key) for each in tasks if each.delay_topic == name)
+        await produce_records(target, name, (RecordDraft(None, key, partition=0) for key in keys))
+    # A relay reads the cancellations when a task is due, and so may have missed these tombstones.
+    now_ms, notes = SystemClock().wall_ms(), []
+    if gone := len(plan.tasks) - len(tasks):
+        notes.append(f"{counted(gone, 'task')} left the schedule or changed after the preview")
+    if due := sum(each.due_ms <= now_ms for each in tasks):
+        notes.append(f"{counted(due, 'task')} had become due, and a worker may have got there first")
+    return replace(plan, tasks=tuple(tasks), notes=tuple(notes))
