@@ -2,7 +2,10 @@
 
 Both brokers run at once, each with a worker and a client of the same app, and get the load in turns. A round
 pauses the worker by SIGSTOP, sends a backlog, and lets the worker complete the backlog. Then the client sends
-while the worker runs. Each figure is the median of the rounds.
+while the worker runs, and then waits for each result. Each figure is the median of the rounds.
+
+Results take `rpc://` on kraft-node, and Redis's own backend on Redis. At the end, urgent tasks join a deep
+queue.
 """
 
 from __future__ import annotations
@@ -25,13 +28,15 @@ from kraft.launch.children import reserve_port
 
 ROOT = Path(__file__).resolve().parents[2]
 TASKS = 800
+DEEP_BACKLOG = 100_000
 PATIENCE = 60.0
 _WORKER = ("-m", "celery", "-A", "benchmarks.celery_app", "--quiet", "worker", "--pool=prefork")
 _OPTIONS = ("--concurrency=2", "--without-gossip", "--without-mingle", "--loglevel=error")
+_PREFETCHING, _NOT_PREFETCHING = "with the default prefetch", "with `worker_disable_prefetch`"
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
-    """Measure a backlog, and a client beside a running worker."""
+    """Measure a backlog, a client beside a running worker, round trips, and urgent tasks."""
     if shutil.which("redis-server") is None:
         bench.say("skipped: redis-server is not installed")
         return []
@@ -42,7 +47,12 @@ async def measure(bench: Bench) -> Sequence[Figure]:
     def figure(name: str, key: str, unit: str, bound: float | None = None) -> Figure:
         return compared(name, unit, own[key], "Redis", redis[key], bound, at_least=True)
 
+    def urgent(key: str, bound: float | None) -> Figure:
+        name = f"tasks that start before an urgent task behind {_depth(bench):,} tasks, {key}, p50"
+        return Figure(name, own[key][0], "tasks", bound, f"{redis[key][0]:.0f} on Redis")
+
     return [
+        compared("round trip from `delay()` to `get()`, p50", "ms", own["trip"], "Redis", redis["trip"], 1.5),
         figure("completed tasks, from a backlog", "backlog", "tasks/s", 1),
         figure("completed tasks, while a client sends", "stream", "tasks/s", 1),
         figure("calls of `delay()` by one thread", "sending", "calls/s"),
@@ -50,7 +60,13 @@ async def measure(bench: Bench) -> Sequence[Figure]:
             figure(f"CPU of the {part} for each task, while a client sends", part, "µs")
             for part in ("broker", "worker's main process", "client")
         ),
+        urgent(_PREFETCHING, None),
+        urgent(_NOT_PREFETCHING, 0),
     ]
+
+
+def _depth(bench: Bench) -> int:
+    return bench.rounds(DEEP_BACKLOG, DEEP_BACKLOG // 50)
 
 
 def _rounds(bench: Bench, url: str, pids: Mapping[str, int]) -> list[dict[str, list[float]]]:
@@ -70,6 +86,8 @@ def _rounds(bench: Bench, url: str, pids: Mapping[str, int]) -> list[dict[str, l
         for _ in range(bench.rounds(5, 2)):
             for side in sides:
                 side.run_round(bench)
+        for side in sides:
+            side.urge(_depth(bench))
         return [side.results for side in sides]
 
 
@@ -103,7 +121,9 @@ class _Side:
         self.results: dict[str, list[float]] = defaultdict(list)
         count.touch()
         self._count, self._sent, self._name = count, 0, url.partition(":")[0]
-        variables = {"BENCHMARK_BROKER": url, "BENCHMARK_COUNT": str(count)}
+        results = url if self._name == "redis" else "rpc://"
+        variables = {"BENCHMARK_BROKER": url, "BENCHMARK_RESULTS": results, "BENCHMARK_COUNT": str(count)}
+        self._variables = variables
         self._worker = stack.enter_context(_running([sys.executable, *_WORKER, *_OPTIONS], **variables))
         client = [sys.executable, "-m", "benchmarks.celery_app"]
         self._client = stack.enter_context(_running(client, **variables))
@@ -113,12 +133,15 @@ class _Side:
             "client": self._client.pid,
         }
 
+    def _ask(self, action: str, tasks: int) -> float:
+        assert self._client.stdin is not None and self._client.stdout is not None  # noqa: PT018
+        print(action, tasks, file=self._client.stdin, flush=True)
+        return float(self._client.stdout.readline())
+
     def send(self, tasks: int) -> float:
         """Send tasks one by one, and return the seconds that the calls took."""
-        assert self._client.stdin is not None and self._client.stdout is not None  # noqa: PT018
-        print(tasks, file=self._client.stdin, flush=True)
         self._sent += tasks
-        return float(self._client.stdout.readline())
+        return self._ask("send", tasks)
 
     def await_completion(self) -> None:
         """Wait until all tasks that were sent are completed."""
@@ -142,3 +165,16 @@ class _Side:
         self.results["stream"].append(TASKS / measured.seconds)
         for part, cpu in measured.cpu.items():
             self.results[part].append(cpu.total / TASKS * 1e6)
+        self.results["trip"].append(self._ask("round_trips", 100) * 1000)
+
+    def urge(self, depth: int) -> None:
+        """Fill the deep queue, and send urgent tasks to a worker with prefetch and to a worker without."""
+        self._ask("fill", depth)
+        for key, variables in ((_PREFETCHING, {}), (_NOT_PREFETCHING, {"BENCHMARK_NO_PREFETCH": "1"})):
+            self._sent = self._count.stat().st_size + 10
+            command = [sys.executable, *_WORKER, *_OPTIONS, "--queues=deep", "--hostname=deep@%h"]
+            with _running(command, **self._variables, **variables) as worker:
+                self.await_completion()
+                self.results[key].append(self._ask("urge", 15))
+                worker.terminate()
+                worker.wait(PATIENCE)

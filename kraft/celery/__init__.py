@@ -6,9 +6,14 @@ program. This package is listed there, so it must stay light: the transport load
 
 from kombu.transport import TRANSPORT_ALIASES
 
-__all__: list[str] = []
+__all__ = ["DeadLetterError"]
 
 NO_SERIALIZER = (None, None, "application/x-kraft-transport")
 """The entry point's value: a serializer without an encoder and a decoder, which kombu never uses."""
+
+
+class DeadLetterError(Exception):
+    """The result of a task that has become a dead letter without an error of its own."""
+
 
 TRANSPORT_ALIASES.setdefault("kraft", "kraft.celery.transport:Transport")

@@ -3,25 +3,35 @@
 from __future__ import annotations
 
 import logging
+import math
+import time
 from collections.abc import Callable
+from contextlib import suppress
+from enum import Enum, auto
 from itertools import count
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from amqp.exceptions import NotFound, RecoverableConnectionError
 from kombu.transport.base import StdChannel
 
+from kraft.celery.attempts import attempt_of, was_moved
 from kraft.celery.client import SharedClient, for_kombu
 from kraft.celery.doorbell import Doorbell
 from kraft.celery.envelopes import decode
 from kraft.celery.mailboxes import Mailbox
 from kraft.celery.routing import Declarations
 from kraft.client.sharing.deliveries import Delivery, Outcome
-from kraft.sdk.errors import UsageError
 
 if TYPE_CHECKING:
     from kraft.celery.intake import Intake
+    from kraft.celery.letters import LetterFeed
+    from kraft.celery.polling import Poller
 
 _log = logging.getLogger(__name__)
+
+_LONGEST_HOLD = 2.0
+"""Seconds before its ETA from which a task waits in the worker, and not in the delay topic."""
+_NO_ATTEMPT_LEFT = "it has used all its attempts"
 
 
 class ChannelOwner(Protocol):
@@ -36,6 +46,28 @@ class ChannelOwner(Protocol):
     def doorbell(self) -> Doorbell: ...
     @property
     def is_own_process(self) -> bool: ...
+
+
+class Worker(Protocol):
+    """A Celery worker, as the channel of its tasks sees it. `worker.step` has the methods' descriptions."""
+
+    def most_locks(self) -> int | None: ...
+    def resume(self) -> None: ...
+    def eta_of(self, message: Any) -> tuple[str, float] | None: ...
+    def mark_as_failed(self, message: Any, reason: str, *, may_be_marked: bool = False) -> bool: ...
+
+
+class Lock(Enum):
+    """The state of a task's lock. A lock is in doubt while its partition has no leader that confirms it."""
+
+    HELD = auto()
+    IN_DOUBT = auto()
+    LOST = auto()
+
+
+class _Task(NamedTuple):
+    source: Intake | Poller
+    delivery: Delivery
 
 
 class _Consumer(NamedTuple):
@@ -53,12 +85,17 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
         self.channel_id = channel_id
         self._declared = connection.declared
         self._consumers: dict[str, _Consumer] = {}
-        self._by_topic: dict[str, _Consumer] = {}
+        self._by_queue: dict[str, _Consumer] = {}
         self._mailboxes: list[tuple[Mailbox, _Consumer]] = []
         self._intake: Intake | None = None
+        self._pollers: dict[str, Poller] = {}
+        self._worker: Worker | None = None
+        self._letters: LetterFeed | None = None
         self._prefetch = 0
         self._tags = count(1)
-        self._unacknowledged: dict[int, Delivery | tuple[Mailbox, bytes]] = {}
+        self._unacknowledged: dict[int, _Task | tuple[Mailbox, bytes]] = {}
+        self._waiting: set[int] = set()
+        """The tags of the tasks that the worker has received, and not begun."""
 
     @property
     def _owner(self) -> ChannelOwner:
@@ -93,22 +130,31 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
         else:
             client.call(self._subscribe, client, queue, doorbell)
         self._consumers[consumer_tag] = consumer
-        self._index_consumers(client)
+        self._index_consumers()
         doorbell.ring()
         return consumer_tag
 
     async def _subscribe(self, client: SharedClient, queue: str, doorbell: Doorbell) -> None:
         from kraft.celery.intake import Intake
 
-        topic = await client.topics.of_queue(queue)
+        await client.topics.of_queue(queue)
         if self._intake is None:
-            self._intake = Intake(client.runtime, client.options, client.topics, doorbell.ring)
+            self._intake = Intake(
+                client.runtime, client.options, client.topics, doorbell.ring, self._most_locks
+            )
             self._intake.prefetch(self._prefetch)
-        await self._intake.subscribe(topic)
+        await self._intake.subscribe(queue)
+        if self._worker and self._letters is None and (topic := self._intake.subscriptions.group.dead_letter):
+            from kraft.celery.letters import LetterFeed
 
-    def _index_consumers(self, client: SharedClient) -> None:
-        consumers, topic_of = self._consumers.values(), client.options.queue_topic
-        self._by_topic = {topic_of(each.queue): each for each in consumers if each.mailbox is None}
+            self._letters = LetterFeed(client.runtime, client.options, topic)
+
+    def _most_locks(self) -> int | None:
+        return None if (worker := self._worker) is None else worker.most_locks()
+
+    def _index_consumers(self) -> None:
+        consumers = self._consumers.values()
+        self._by_queue = {each.queue: each for each in consumers if each.mailbox is None}
         self._mailboxes = [(each.mailbox, each) for each in consumers if each.mailbox is not None]
 
     def basic_cancel(self, consumer_tag: str, **_: object) -> None:
@@ -118,22 +164,35 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
         client = self._client
         if (consumer := self._consumers.pop(consumer_tag, None)) is None:
             return
-        self._index_consumers(client)
+        self._index_consumers()
         if consumer.mailbox is not None:
             consumer.mailbox.ring = None
             if consumer.mailbox.bindings:  # a reply queue outlasts its consumers
                 client.loop.clean_up(client.mailboxes.delete, consumer.queue)
-        elif self._intake and (topic := client.options.queue_topic(consumer.queue)) not in self._by_topic:
-            client.loop.clean_up(self._intake.unsubscribe, topic)
+        elif self._intake and consumer.queue not in self._by_queue:
+            client.loop.clean_up(self._intake.unsubscribe, consumer.queue)
 
     def basic_get(self, queue: str, no_ack: bool = False, **_: object) -> Any:
-        """Take a private queue's next message, or None."""
+        """Take a queue's next message, or None."""
         client = self._client
         if (mailbox := self._mailbox(queue)) is None:
-            raise UsageError(f"Queue {queue!r} cannot be polled with basic_get. Use a consumer.")
+            while (task := client.call(self._poll, client, queue)) is not None:
+                if (message := self._hand_out(task, no_ack)) is not None:
+                    return message
+            return None
         if not client.mailboxes.are_followed:
             client.call(client.mailboxes.follow)
         return self._take_private(mailbox, no_ack)
+
+    async def _poll(self, client: SharedClient, queue: str) -> _Task | None:
+        from kraft.celery.polling import Poller
+
+        if (poller := self._pollers.get(queue)) is None:
+            if not await client.topics.exists(client.options.queue_topic(queue)):
+                return None
+            poller = self._pollers.setdefault(queue, Poller(client.runtime, client.options, queue))
+        delivery = await poller.take()
+        return None if delivery is None else _Task(poller, delivery)
 
     def _take_private(self, mailbox: Mailbox, no_ack: bool) -> Any:
         while True:
@@ -152,7 +211,7 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
     @property
     def has_messages(self) -> bool:
         """Whether `deliver` has work."""
-        if (intake := self._intake) is not None and (intake.ready or intake.error):
+        if (intake := self._intake) is not None and (intake.ready or intake.error or intake.has_regained):
             return True
         return any(mailbox.messages for mailbox, _ in self._mailboxes)
 
@@ -166,28 +225,60 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
             return False
         if intake.error is not None:
             raise for_kombu(intake.error)
-        while intake.ready:
-            if self._deliver_task(intake, intake.ready.popleft()):
+        if intake.has_regained:
+            intake.has_regained = False
+            if self._worker is not None:
+                self._worker.resume()
+        while (delivery := intake.ready.take()) is not None:
+            if self._deliver_task(intake, delivery):
                 return True
         return False
 
     def _deliver_task(self, intake: Intake, delivery: Delivery) -> bool:
-        if (consumer := self._by_topic.get(delivery.partition.topic)) is None or delivery.is_lost:
+        queue, lock = (
+            intake.subscriptions.queue_of(delivery.partition.topic),
+            _lock_of(intake.latest(delivery)),
+        )
+        if queue is None or lock is Lock.LOST or (consumer := self._by_queue.get(queue)) is None:
             intake.settle(delivery, None)
-            return False
-        tag, redelivered = next(self._tags), delivery.count > 1 or bool(delivery.headers)
+        elif lock is Lock.IN_DOUBT:
+            intake.defer(delivery)
+        elif (message := self._hand_out(_Task(intake, delivery), consumer.no_ack)) is not None:
+            consumer.callback(message)
+            return True
+        return False
+
+    def _hand_out(self, task: _Task, no_ack: bool) -> Any:
+        """Make a task's message. None if the task cannot run, or must not run yet."""
+        (source, delivery), worker, tag = task, self._worker, next(self._tags)
+        attempt = attempt_of(delivery)
         try:
-            message = decode(delivery.value, self, tag, redelivered=redelivered)
+            message = decode(delivery.value, self, tag, redelivered=attempt > 1)
         except ValueError as error:
             _log.error("offset %d of %s-%d is rejected: %s", delivery.offset, *delivery.partition, error)
-            intake.settle(delivery, Outcome.REJECT)
-            return False
-        if consumer.no_ack:
-            intake.settle(delivery, Outcome.ACCEPT)
+            source.settle(delivery, Outcome.REJECT)
+            return None
+        if attempt > delivery.count and attempt > source.attempts:  # the brokers count only a copy's attempts
+            if worker is not None:
+                worker.mark_as_failed(message, _NO_ATTEMPT_LEFT)
+            source.settle(delivery, Outcome.REJECT)
+            return None
+        if source is self._intake and self._moves(message, delivery):
+            return None
+        if no_ack:
+            source.settle(delivery, Outcome.ACCEPT)
         else:
-            self._unacknowledged[tag] = delivery
-        consumer.callback(message)
-        return True
+            self._unacknowledged[tag] = task
+        return message
+
+    def _moves(self, message: Any, delivery: Delivery) -> bool:
+        """Move a task that the worker would hold until its ETA to the delay topic."""
+        if self._worker is None or self._intake is None or (found := self._worker.eta_of(message)) is None:
+            return False
+        task_id, eta = found
+        if is_early := eta > time.time() + _LONGEST_HOLD and not was_moved(delivery):
+            self._intake.move(delivery, math.ceil(eta * 1000), task_id)
+        return is_early
 
     def basic_ack(self, delivery_tag: int, multiple: bool = False) -> None:
         """Accept a message, or all messages up to this message. The brokers are not awaited."""
@@ -197,6 +288,12 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
 
     def basic_reject(self, delivery_tag: int, requeue: bool = False) -> None:
         """Send a task to the dead letter topic, or with `requeue` to its next attempt."""
+        task, worker = self._unacknowledged.get(delivery_tag), self._worker
+        if requeue and worker is not None and isinstance(task, _Task):
+            (source, delivery), has_letters = task, self._letters is not None
+            if not has_letters and attempt_of(source.latest(delivery)) >= source.attempts:
+                worker.mark_as_failed(decode(delivery.value, self, 0, redelivered=True), _NO_ATTEMPT_LEFT)
+                requeue = False
         self._settle(delivery_tag, Outcome.RELEASE if requeue else Outcome.REJECT)
 
     def basic_recover(self, requeue: bool = False) -> None:  # noqa: ARG002
@@ -204,30 +301,99 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
         for tag in list(self._unacknowledged):
             self._settle(tag, Outcome.RELEASE)
 
-    def _settle(self, tag: int, outcome: Outcome) -> None:
+    def _settle(self, tag: int, outcome: Outcome | None) -> None:
+        self._waiting.discard(tag)
         held = self._unacknowledged.pop(tag, None)
-        if isinstance(held, tuple):
-            if outcome is Outcome.RELEASE:
-                held[0].put(held[1], first=True)
-        elif held is not None and self._intake is not None:
-            self._intake.settle(held, outcome)
+        if isinstance(held, _Task):
+            held.source.settle(held.delivery, outcome)
+        elif held is not None and outcome is Outcome.RELEASE:
+            held[0].put(held[1], first=True)
+
+    # -- for a Celery worker ----------------------------------------------------------------------
+
+    def serve(self, worker: Worker) -> None:
+        """Name the worker that gets this channel's tasks, before the first consumer starts."""
+        self._worker = worker
+
+    def is_unacknowledged(self, tag: int) -> bool:
+        """Whether a message awaits its outcome."""
+        return tag in self._unacknowledged
+
+    def rank_of(self, tag: int) -> int:
+        """The rank of a task's topic. The lowest rank comes first, and no task precedes a broadcast."""
+        if isinstance(task := self._unacknowledged.get(tag), _Task):
+            return task.source.subscriptions.rank_of(task.delivery.partition.topic)
+        return 0
+
+    def lock_of(self, tag: int) -> Lock:
+        """The state of a message's lock. A message that needs no lock counts as held."""
+        if isinstance(task := self._unacknowledged.get(tag), _Task):
+            return _lock_of(task.source.latest(task.delivery))
+        return Lock.LOST if self.connection is None else Lock.HELD
+
+    def note_waiting(self, tag: int) -> None:
+        """Record that a task waits in the worker, which will call `note_begun` or `give_back`."""
+        if tag in self._unacknowledged:
+            self._waiting.add(tag)
+
+    def note_begun(self, tag: int) -> None:
+        """Record that a task has begun, so that its return costs an attempt."""
+        self._waiting.discard(tag)
+
+    def give_back(self, tag: int) -> None:
+        """Return a task that the worker does not run, without using an attempt."""
+        self._settle(tag, None)
+
+    def give_back_waiting(self) -> None:
+        """Return all tasks that wait in the worker."""
+        for tag in sorted(self._waiting.copy()):
+            self.give_back(tag)
+
+    def review_limit(self) -> None:
+        """Ask the worker's `most_locks` again."""
+        if self._intake is not None:
+            self._intake.wake()
+
+    def mark_dead_letters(self) -> None:
+        """Let the worker mark the dead letters that have arrived."""
+        from kraft.celery.letters import has_used_all_attempts
+
+        letters, worker = self._letters, self._worker
+        while letters is not None and worker is not None and letters.ready:
+            letter, is_marked = letters.ready.popleft(), True
+            is_rejected = not has_used_all_attempts(letter)
+            reason = "a worker has rejected it" if is_rejected else _NO_ATTEMPT_LEFT
+            with suppress(ValueError):  # a record of another format
+                message = decode(letter.value, self, 0, redelivered=True)
+                is_marked = not letter.is_lost and worker.mark_as_failed(
+                    message, reason, may_be_marked=is_rejected
+                )
+            letters.settle(letter, Outcome.ACCEPT if is_marked else Outcome.RELEASE)
+
+    # -- the end ----------------------------------------------------------------------------------
 
     def forget_consumers(self) -> None:
         """Drop all consumers without a word to the brokers. In a forked child, they are the parent's."""
-        self._consumers, self._by_topic, self._mailboxes, self._unacknowledged = {}, {}, [], {}
-        self._intake = None
+        self._consumers, self._by_queue, self._mailboxes, self._unacknowledged = {}, {}, [], {}
+        self._intake, self._letters, self._worker, self._pollers, self._waiting = None, None, None, {}, set()
 
     def close(self) -> None:
         """End the consumers, and give back the unacknowledged tasks."""
         if (owner := self.connection) is None:
             return
         try:
-            if (self._consumers or self._intake) and owner.is_own_process:
+            if (self._consumers or self._intake or self._pollers) and owner.is_own_process:
                 for tag in list(self._consumers):
                     self.basic_cancel(tag)
-                if self._intake is not None:
-                    self._client.loop.clean_up(self._intake.close)
+                for member in filter(None, (self._intake, self._letters, *self._pollers.values())):
+                    self._client.loop.clean_up(member.close)
         finally:
             self.connection = None
             self.forget_consumers()
             owner.channels.remove(self)
+
+
+def _lock_of(delivery: Delivery) -> Lock:
+    if delivery.is_held:
+        return Lock.HELD
+    return Lock.LOST if delivery.is_lost else Lock.IN_DOUBT

@@ -8,6 +8,9 @@ A worker's death costs each of its tasks an attempt, also the prefetched tasks. 
 3. A worker that stops puts its suspect back too.
 
 For example, A kills its worker, and B is prefetched. In the fourth delivery B is put back, and only A dies.
+
+Any other task that has not begun is given back. Only kraft-node does that without counting an attempt. On
+other brokers such a task is put back before the attempts would make the task a suspect.
 """
 
 from __future__ import annotations
@@ -15,70 +18,86 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 
-from msgspec.structs import replace
-
 from kafkawire.errors import KafkaError
+from kraft.celery.attempts import attempt_of, headers_of_copy
 from kraft.celery.options import TransportOptions
+from kraft.celery.subscriptions import Subscriptions
 from kraft.celery.topics import Topics
-from kraft.client.producing.outbox import HeaderList
 from kraft.client.sharing.deliveries import Delivery, Outcome, PartitionId
 from kraft.client.sharing.member import ShareMember, ShareOptions
 from kraft.sdk.closing import cleanup_timeout
-from kraft.sdk.errors import explained
-from kraft.sdk.flows.delays import ensure_delay_topic
-from kraft.sdk.flows.relay import DelayRelays
 from kraft.sdk.outgoing import EncodedRecord
-from kraft.sdk.queues.group_settings import configure_group
-from kraft.sdk.queues.prepared_topics import PreparedTopics
+from kraft.sdk.queues.dead_letter_room import make_room
 from kraft.sdk.runtime import ClientRuntime
 
 _log = logging.getLogger(__name__)
 
-_USED_ATTEMPTS = "kraft.celery.attempts"
-_USUAL_ATTEMPTS = 5
 _SUSPECT_TIMEOUT = 30.0
 """Seconds for which a suspect waits for the running tasks, and for which new tasks then wait for it."""
 _LINGER = 0.01
 """Seconds after an arrival in which outcomes wait for the next fetch, if the worker has room to spare."""
 _GATHER = 0.003
 """Seconds between the fetches of a steady stream of tasks. See `ShareOptions`."""
-_JOIN_TIMEOUT = 60.0
 _UNLIMITED = 1000
 """The prefetch count that stands for 0, no limit."""
 _MOST_LOST = 10_000
 
 
-def attempt_of(delivery: Delivery) -> int:
-    """The number of a task's attempt, from 1. The attempts before the task was put back count."""
-    for name, value in delivery.headers:
-        if name == _USED_ATTEMPTS and value and len(value) < 10 and value.isdigit():
-            # A replayed dead letter still has the header, and keeps the attempts that were left then.
-            return int(value) + delivery.count
-    return delivery.count
+class ReadyTasks:
+    """Deliveries from the event loop to other threads, in the order of their ranks and arrivals."""
+
+    def __init__(self, rank_of: Callable[[str], int]) -> None:
+        self._rank_of = rank_of
+        self._lines: dict[int, deque[Delivery]] = {}
+
+    def __bool__(self) -> bool:
+        return any(self._lines.values())
+
+    def extend(self, deliveries: Iterable[Delivery]) -> None:
+        """Add deliveries, on the event loop."""
+        for each in deliveries:
+            if (rank := self._rank_of(each.partition.topic)) not in self._lines:
+                self._lines = dict(sorted({**self._lines, rank: deque[Delivery]()}.items()))
+            self._lines[rank].append(each)
+
+    def take(self) -> Delivery | None:
+        """Remove the next delivery."""
+        for line in self._lines.values():
+            if line:
+                with suppress(IndexError):  # another thread has taken the task
+                    return line.popleft()
+        return None
 
 
 class Intake:
-    """Lives on the client's event loop. Other threads use only `ready`, `error`, `settle` and `prefetch`.
+    """Lives on the client's event loop. Other threads use the attributes, and the methods without `async`.
 
-    `ring` is called when `ready` has got deliveries, or `error` is set.
+    `ring` is called when `ready` has got deliveries, or `error` or `has_regained` is set. `most_locks` may
+    lower the prefetch count.
     """
 
     def __init__(
-        self, runtime: ClientRuntime, options: TransportOptions, topics: Topics, ring: Callable[[], None]
+        self,
+        runtime: ClientRuntime,
+        options: TransportOptions,
+        topics: Topics,
+        ring: Callable[[], None],
+        most_locks: Callable[[], int | None],
     ) -> None:
-        self.ready: deque[Delivery] = deque()
         self.error: KafkaError | None = None
-        self._runtime, self._options, self._topics, self._ring = runtime, options, topics, ring
+        self.has_regained = False
+        """Whether locks that were in doubt are held again. The reader resets this flag."""
+        self._runtime, self._options, self._topics = runtime, options, topics
+        self._ring, self._most_locks = ring, most_locks
         sharing = ShareOptions(options.namespace, ignores_assignment=True, gather=_GATHER)
         self._member = ShareMember(runtime.cluster, sharing, self._arrive, self._note_loss, self._fail)
-        self._prepared = PreparedTopics(self._member, self._set_up, self._fail)
-        self._has_joined = False
-        self._relays: dict[str, DelayRelays] = {}
-        """The relay of each subscribed topic."""
-        self._attempts = _USUAL_ATTEMPTS
+        self._member.on_held.append(self._regain)
+        self.subscriptions = Subscriptions(runtime, options, self._member, self._fail)
+        self.ready = ReadyTasks(self._member.rank_of)
+        self._in_doubt: list[Delivery] = []
         self._prefetch = _UNLIMITED
         self._outcomes: deque[tuple[Delivery, Outcome | None]] = deque()
         self._is_woken = self._is_closed = False
@@ -94,52 +113,59 @@ class Intake:
         self._settled = asyncio.Event()
         runtime.on_close(self.close, early=True)
 
-    async def subscribe(self, topic: str) -> None:
-        """Set up the group, and take the topic's tasks and deliver its delayed tasks from now on."""
-        member = self._member
-        with explained():
-            async with asyncio.timeout(_JOIN_TIMEOUT):
-                await self._prepared.prepare(topic)
-                if topic not in self._relays:
-                    relays = self._relays[topic] = DelayRelays(self._runtime)
-                    relays.start(topic)
-                    relays.follow(lambda: [topic])  # a relay ends when one of its topics is deleted
-                member.subscribe(self._relays)
-                if not self._has_joined:
-                    await member.start()
-                    self._has_joined = True
+    @property
+    def attempts(self) -> int:
+        """The attempts that each task has."""
+        return self.subscriptions.attempts
+
+    async def subscribe(self, queue: str) -> None:
+        """Take a queue's tasks from now on."""
+        await self.subscriptions.add(queue)
         self._set_limit()
 
-    async def _set_up(self, topic: str) -> None:
-        runtime, member, options = self._runtime, self._member, self._options
-        level = await member.share_version()
-        group = await configure_group(runtime, topic, options.namespace, options.group, level)
-        await ensure_delay_topic(runtime, topic)
-        self._attempts = group.attempts or _USUAL_ATTEMPTS
-        member.options = replace(member.options, renews=group.renews)
-
-    async def unsubscribe(self, topic: str) -> None:
-        """Give back the topic's tasks that are not handed out. The other tasks keep their locks."""
-        relays = self._relays.pop(topic, None)
-        self._member.subscribe(self._relays)
-        for each in [each for each in self.ready.copy() if each.partition.topic == topic]:
-            with suppress(ValueError):  # another thread has taken the task
-                self.ready.remove(each)
+    async def unsubscribe(self, queue: str) -> None:
+        """Give back the queue's tasks that are not handed out. The other tasks keep their locks."""
+        closing = self.subscriptions.remove(queue)
+        waiting, self._in_doubt = [*iter(self.ready.take, None), *self._in_doubt], []
+        for each in waiting:
+            if self.subscriptions.queue_of(each.partition.topic) is None:
                 self._give_back(each)
-        if relays is not None:
-            await relays.close()
+            else:
+                self.ready.extend([each])
+                self._ring()
+        await closing
+
+    def latest(self, delivery: Delivery) -> Delivery:
+        """The delivery that has the task's lock, or has lost the lock last."""
+        while (successor := self._successors.get(delivery)) is not None:
+            delivery = successor
+        return delivery
+
+    def defer(self, delivery: Delivery) -> None:
+        """Take back a delivery whose lock is in doubt. The delivery is ready again when the doubt ends."""
+
+        def note() -> None:
+            self._in_doubt.append(delivery)
+            self._end_doubts()
+
+        self._runtime.call_soon(note)
+
+    def move(self, delivery: Delivery, due_ms: int, task_id: str) -> None:
+        """Move a task that is not due to the delay topic, without waiting."""
+        self._runtime.call_soon(lambda: self._start_copy(delivery, due_ms, task_id))
 
     def prefetch(self, count: int) -> None:
         """Set the number of tasks that the worker may hold."""
         self._prefetch = count or _UNLIMITED
-        self._wake()
+        self.wake()
 
     def settle(self, delivery: Delivery, outcome: Outcome | None) -> None:
         """End a delivery without waiting. None gives back a task that has not begun."""
         self._outcomes.append((delivery, outcome))
-        self._wake()
+        self.wake()
 
-    def _wake(self) -> None:
+    def wake(self) -> None:
+        """Let the event loop take the outcomes, and ask `most_locks` again."""
         if not self._is_woken:
             self._is_woken = True
             self._runtime.call_soon(self._take_outcomes)
@@ -164,7 +190,9 @@ class Intake:
         self._settled.set()
 
     def _set_limit(self) -> None:
-        self._member.limit = self._prefetch + len(self._successors) if self._held_back is None else 0
+        most = self._most_locks()
+        limit = self._prefetch if most is None else max(0, min(most, self._prefetch))
+        self._member.limit = limit + len(self._successors) if self._held_back is None else 0
 
     def _fail(self, error: KafkaError) -> None:
         self.error = error
@@ -173,16 +201,15 @@ class Intake:
     # -- arrivals ---------------------------------------------------------------------------------
 
     def _arrive(self, deliveries: list[Delivery]) -> None:
+        make_room(self._runtime, self.subscriptions.group.dead_letter, deliveries)
         ordinary = []
         for each in deliveries:
             if self._lost and self._succeeds(each):
                 continue
-            if each.partition.topic not in self._relays:
+            if self.subscriptions.queue_of(each.partition.topic) is None:
                 self._give_back(each)
-            elif not self._is_suspect(each):
-                ordinary.append(each)
-            elif attempt_of(each) > self._attempts:
-                self._settle(each, Outcome.REJECT)
+            elif not self._is_suspect(attempt := attempt_of(each)) or attempt > self.attempts:
+                ordinary.append(each)  # the channel rejects a task that has no attempt left
             elif self._has_suspect:
                 self._put_back(each)
             else:
@@ -204,28 +231,41 @@ class Intake:
         self._linger = asyncio.get_running_loop().call_later(seconds, self._take_outcomes)
 
     def _note_loss(self, deliveries: list[Delivery], reason: str) -> None:
-        if lost := [each for each in deliveries if each.outcome is not Outcome.RELEASE]:
+        self._end_doubts()
+        if lost := [each for each in deliveries if not _is_released(each)]:
             text = "%d tasks of %s have lost their locks, and another worker may run them again: %s"
             _log.warning(text, len(lost), lost[0].partition.topic, reason)
             self._lost |= {(each.partition_id, each.offset, each.timestamp): each for each in lost}
             while len(self._lost) > _MOST_LOST:
                 del self._lost[next(iter(self._lost))]
 
+    def _regain(self) -> None:
+        self.has_regained = True
+        self._end_doubts()
+        self._ring()
+
+    def _end_doubts(self) -> None:
+        if decided := dict.fromkeys(each for each in self._in_doubt if each.is_held or each.is_lost):
+            self._in_doubt = [each for each in self._in_doubt if each not in decided]
+            self.ready.extend(decided)
+            self._ring()
+
     def _succeeds(self, delivery: Delivery) -> bool:
         """Let a task that returns after a lost lock share the first delivery's outcome, and not run again."""
         earlier = self._lost.pop((delivery.partition_id, delivery.offset, delivery.timestamp), None)
-        if earlier is None or earlier.outcome is Outcome.RELEASE:
+        if earlier is None or _is_released(earlier):
             return False
         if earlier.outcome is None:
             self._successors[earlier] = delivery
+            self._regain()
         else:
             self._settle(delivery, earlier.outcome)
         return True
 
     # -- suspects ---------------------------------------------------------------------------------
 
-    def _is_suspect(self, delivery: Delivery) -> bool:
-        return attempt_of(delivery) >= max(2, self._attempts - 1)
+    def _is_suspect(self, attempt: int) -> bool:
+        return attempt >= max(2, self.attempts - 1)
 
     @property
     def _has_suspect(self) -> bool:
@@ -235,12 +275,12 @@ class Intake:
         member, held_back = self._member, self._held_back
         assert held_back is not None
         text = "the task at offset %d of %s-%d runs alone, in attempt %d of %d"
-        _log.warning(text, suspect.offset, *suspect.partition, attempt_of(suspect), self._attempts)
+        _log.warning(text, suspect.offset, *suspect.partition, attempt_of(suspect), self.attempts)
         with suppress(TimeoutError):
             async with asyncio.timeout(_SUSPECT_TIMEOUT):
                 await self._until(lambda: member.unsettled <= 1 + len(held_back) + len(self._successors))
                 await member.flush()
-        self.ready.append(suspect)
+        self.ready.extend([suspect])
         self._ring()
         with suppress(TimeoutError):
             async with asyncio.timeout(_SUSPECT_TIMEOUT):
@@ -256,23 +296,28 @@ class Intake:
             await self._settled.wait()
 
     def _give_back(self, delivery: Delivery) -> None:
-        if self._is_suspect(delivery) and not delivery.is_lost:
-            self._put_back(delivery, is_prompt=True)
+        latest = self.latest(delivery)
+        if latest.is_free_to_give_back or latest.is_lost or not self._is_suspect(attempt_of(latest) + 1):
+            self._settle(delivery, Outcome.GIVE_BACK)
         else:
-            self._settle(delivery, Outcome.RELEASE)
+            self._put_back(delivery, is_prompt=True)
 
     def _put_back(self, delivery: Delivery, *, is_prompt: bool = False) -> None:
         # A worker that fetches beside its long suspect would get a prompt copy again at once.
         is_prompt |= self._held_back is not None
         due_ms = 0 if is_prompt else self._runtime.clock_ms() + int(_SUSPECT_TIMEOUT * 1000)
-        self._copies.add(copy := asyncio.create_task(self._copy(delivery, due_ms)))
-        copy.add_done_callback(self._copies.discard)
+        self._start_copy(delivery, due_ms)
 
-    async def _copy(self, delivery: Delivery, due_ms: int) -> None:
-        headers: HeaderList = [(_USED_ATTEMPTS, b"%d" % (attempt_of(delivery) - 1))]
+    def _start_copy(self, delivery: Delivery, due_ms: int, task_id: str | None = None) -> None:
+        if not self._is_closed or task_id is None:
+            self._copies.add(copy := asyncio.create_task(self._copy(delivery, due_ms, task_id)))
+            copy.add_done_callback(self._copies.discard)
+
+    async def _copy(self, delivery: Delivery, due_ms: int, task_id: str | None) -> None:
+        headers = headers_of_copy(self.latest(delivery), is_moved=task_id is not None)
         record = EncodedRecord(delivery.partition.topic, delivery.value or b"", delivery.key, headers)
         try:
-            await self._topics.send(record, due_ms=due_ms)
+            await self._topics.send(record, due_ms=due_ms, task_id=task_id or "")
         except KafkaError as error:
             _log.warning("%r loses an attempt, because it cannot be put back: %s", delivery, error)
             self._settle(delivery, Outcome.RELEASE)
@@ -285,14 +330,16 @@ class Intake:
         if self._is_closed:
             return
         self._take_outcomes()
+        for each in self._held_back or ():
+            self._settle(each, Outcome.GIVE_BACK)
         self._is_closed, self._held_back, timeout = True, [], cleanup_timeout(self._options.settings)
         self._set_limit()
         if self._trial is not None:
             self._trial.cancel()
             await asyncio.wait([self._trial])
-        await self._prepared.close()
         try:
-            await asyncio.gather(*map(self.unsubscribe, list(self._relays)))
+            await asyncio.gather(*map(self.unsubscribe, self.subscriptions.queues))
+            await self.subscriptions.close()
             if self._copies:
                 await asyncio.wait(self._copies, timeout=timeout)
             if not self._copies and self._suspect is not None and self._suspect.outcome is None:
@@ -300,6 +347,10 @@ class Intake:
             if self._copies:
                 await asyncio.wait(self._copies, timeout=timeout)
         finally:
-            for each in self._copies:
-                each.cancel()
+            for copy in self._copies:
+                copy.cancel()
             await self._member.close(timeout)
+
+
+def _is_released(delivery: Delivery) -> bool:
+    return delivery.outcome is not None and delivery.outcome.is_release

@@ -16,7 +16,10 @@ from kraft.celery.doorbell import Doorbell
 from kraft.celery.envelopes import note_task
 from kraft.celery.options import DEFAULT_PORT, options_of
 from kraft.celery.routing import EXCHANGE_TYPES, Declarations
+from kraft.celery.worker import install_bootstep
 from kraft.version import __version__
+
+install_bootstep()
 
 
 class Management(base.Management):  # type: ignore[misc]

@@ -50,7 +50,7 @@ class Site:
         for each in self.workers:
             self.kill(each)
         print(*(path.read_text() for path in sorted(self.folder.glob("*.log"))))
-        if self.app.backend.result_consumer._connection is not None:
+        if self.settings["result_backend"] == "rpc://" and self.app.backend.result_consumer._connection:
             self.app.backend.result_consumer.stop()
         self.app.producer_pool.force_close_all()
         self.app.pool.force_close_all()
@@ -107,6 +107,18 @@ class Site:
         with open(self.folder / "gate") as gate:
             fcntl.flock(gate, fcntl.LOCK_EX)
             yield
+
+    def take(self, queue: str, *names: str) -> list[Any]:
+        """Acknowledge a queue's tasks in a worker's place, until tasks of these names have come."""
+        taken: list[Any] = []
+        with (
+            self.app.connection() as connection,
+            connection.SimpleQueue(self.app.amqp.queues[queue]) as tasks,
+        ):
+            while not Counter(names) <= Counter(each.headers["task"] for each in taken):
+                taken.append(tasks.get(timeout=PATIENCE))
+                taken[-1].ack()
+        return taken
 
     def depth(self, queue: str = "celery") -> int:
         with self.app.pool.acquire_channel(block=True) as (_, channel):

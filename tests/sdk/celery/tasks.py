@@ -6,10 +6,12 @@ import fcntl
 import json
 import os
 import signal
+import threading
 import time
 from pathlib import Path
 
 from celery import Celery
+from celery.exceptions import Reject
 from celery.worker.request import Request
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
@@ -36,6 +38,22 @@ def write(label: str) -> None:
 def note(label: str) -> float:
     write(label)
     return time.time()
+
+
+def work(label: str, seconds: float = 0) -> None:
+    write(label)
+    threading.Event().wait(seconds)
+
+
+app.task(name="early", acks_late=False)(work)
+app.task(name="late", acks_late=True)(work)
+app.task(name="limited", rate_limit="5/s")(work)
+
+
+@app.task(name="refuse")
+def refuse() -> None:
+    write("refuse")
+    raise Reject("not now", requeue=True)
 
 
 @app.task(name="hold")

@@ -1,0 +1,58 @@
+"""Nobody waits for ever for a task that has become a dead letter."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from celery import chord
+from celery.exceptions import ChordError
+
+from kraft.celery import DeadLetterError
+from tests.sdk.celery.sites import Site
+from tests.waiting import PATIENCE, eventually
+
+pytestmark = pytest.mark.cluster
+
+
+@pytest.mark.parametrize("options", [{}, pytest.param({"dead_letter": None}, marks=pytest.mark.long)])
+def test_a_dead_letter_fails_its_result_and_its_chain(
+    kraft_bootstrap: str, tmp_path: Path, options: dict[str, None]
+) -> None:
+    with Site(kraft_bootstrap, tmp_path, attempts=2, **options) as site, site.app.connection() as connection:
+        events: list[dict[str, str]] = []
+        receiver = site.app.events.Receiver(connection, {"task-failed": events.append})
+        with receiver.consumer_context(wakeup=False) as (listening, *_):
+            errback = site.app.signature("note", ["errback"], immutable=True)
+            result = site.send("refuse", link_error=errback)
+            site.worker("-Pthreads", "-E")
+            with pytest.raises(DeadLetterError, match="has used all its attempts"):
+                result.get(PATIENCE)
+            while not events:
+                listening.drain_events(timeout=PATIENCE)
+        assert [each["uuid"] for each in events] == [result.id]
+        site.await_journal("errback")
+        with pytest.raises(DeadLetterError, match="refused the message"):
+            site.send("note", "forbidden", serializer="pickle").get(PATIENCE)
+        assert site.journal == {"refuse": 2, "errback": 1}
+
+
+@pytest.mark.long
+def test_the_next_worker_fails_the_chord_of_a_task_that_kills_workers(
+    kraft_bootstrap: str, tmp_path: Path
+) -> None:
+    with Site(kraft_bootstrap, tmp_path, attempts=2) as site:
+        site.app.conf.result_backend = site.settings["result_backend"] = f"file://{tmp_path}"
+        header = [site.app.signature("crash", [True]), site.app.signature("note", ["sibling"])]
+        result = chord(header, site.app.signature("note", ["callback"], immutable=True), app=site.app).delay()
+
+        def is_over() -> bool:
+            if not site.workers or site.workers[-1].poll() is not None:
+                site.worker("-Psolo")
+            return result.ready()
+
+        eventually(is_over)
+        with pytest.raises(ChordError, match="DeadLetterError"):
+            result.get(PATIENCE)
+        assert site.journal["crash"] == 2
+        assert "callback" not in site.journal
