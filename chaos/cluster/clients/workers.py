@@ -53,6 +53,7 @@ def queue_of(context: ClientContext) -> Queue:
 
 def queue_clients(context: ClientContext, first: int, *, falls_behind: bool) -> list[SimulatedClient]:
     """The clients that run during the faults, numbered from `first`."""
+    kinds: tuple[type[SimulatedClient], ...]
     kinds = (TaskWriter, NappingWorker) if falls_behind else (TaskWriter, Worker, UnrulyWorker, UnrulyWorker)
     if context.has_careful_workers:
         kinds = (TaskWriter, CarefulWorker, CarefulWorker, CarefulWorker)

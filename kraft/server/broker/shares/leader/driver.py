@@ -121,6 +121,8 @@ class SharePartitionDriver:
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = inf
         self._lease_end = self._reports_at = -inf
+        self._found_no_state = False
+        """A state that is new or was lost tells nothing about locks, so no claims are awaited."""
         self._stays_until = -inf
         """A driver that a claim has loaded waits for the claim's repetition, also without share sessions."""
         replica.watchers[self] = None
@@ -434,7 +436,8 @@ class SharePartitionDriver:
             self.core = SharePartition(key, self.role.epoch, settings, stored, start, self._now())
             if has_predecessor:
                 self.core.revalidate()  # the offsets may have been reset during the wait
-                if stored.leader_epoch != self.role.epoch and isinstance(self.role, LeaderRole):
+                is_inherited = stored.leader_epoch != self.role.epoch and not self._found_no_state
+                if is_inherited and isinstance(self.role, LeaderRole):
                     self.core.await_claims(self.role.start_offset, self._now())
             self._state = next_state(self._state, Event.SUCCEEDED)
             self._backoff.reset()
@@ -453,6 +456,7 @@ class SharePartitionDriver:
             stored = await persister.read(key, self.role.epoch)
         except KafkaError as error:
             is_missing = error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+            self._found_no_state |= is_missing
             if not is_missing or not await self._context.report_missing(key):
                 raise
             stored = await persister.read(key, self.role.epoch)
