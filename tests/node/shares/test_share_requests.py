@@ -505,3 +505,23 @@ def test_a_description_says_how_to_turn_share_groups_on(node: tuple[Any, Path], 
         assert "kraft features upgrade share.version" in asyncio.run(gaps())[0]
     finally:
         set_share_version(queue.admin, 2)
+
+
+def test_a_claim_names_its_record_by_the_epoch_of_its_batch(connect: Connect) -> None:
+    """After a log has lost records, a late acceptance must not finish other records at their offsets."""
+    queue = Queue(connect()).start_at(0)
+    queue.send(b"task")
+    member = Member(connect(), queue)
+    assert member.acquire() == [(0, 0, 1)]
+    assert member.call(FETCH, max_records=0, max_wait_ms=0).claim_grace_ms == 0, "not kraft's own client"
+
+    def acknowledge(kind: int, **tags: int) -> ErrorCode:
+        batches = [{"acknowledge_types": [kind], **tags}]
+        partitions = [{"acknowledgement_batches": batches}]
+        return member.acknowledge(topics=[{"topic_id": queue.topic_id, "partitions": partitions}])
+
+    assert acknowledge(RELEASE, is_given_back=True) is ErrorCode.NONE
+    assert acknowledge(ACCEPT) is ErrorCode.INVALID_RECORD_STATE
+    assert acknowledge(ACCEPT, delivery_count=1, batch_epoch=1) is ErrorCode.INVALID_RECORD_STATE
+    assert acknowledge(ACCEPT, delivery_count=1, batch_epoch=0) is ErrorCode.NONE
+    assert queue.stored() == (1, 0)

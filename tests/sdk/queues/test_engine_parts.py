@@ -11,8 +11,9 @@ from hypothesis import strategies as st
 import kraft
 from kafkawire.records import build_batch
 from kraft.client.sharing.capacity import SHORT_WAIT, Ask, Source, allot
-from kraft.client.sharing.deliveries import Acquired, Outcome, PartitionId, read_acquired
+from kraft.client.sharing.deliveries import Acquired, Delivery, Outcome, PartitionId, read_acquired
 from kraft.client.sharing.locks import GAP, RENEW, Locks, merged
+from kraft.client.sharing.requests import SessionRequests
 
 PLACE = PartitionId(UUID(int=1), 0)
 
@@ -70,6 +71,37 @@ def test_an_outcome_replaces_a_waiting_renewal_and_a_redelivery_ends_the_older_d
     assert locks.acquire(PLACE, acquired(batch(0, 2), range(1, 2)), 11) == found.deliveries[1:]
     locks.settle(found.deliveries[1], Outcome.ACCEPT)
     assert locks.unsent == []
+
+
+def holding(grace: float) -> tuple[Locks, list[Delivery]]:
+    locks, found = Locks(lambda: 0.0), acquired(batch(0, 2), range(2))
+    locks.set_duration(30)
+    locks.set_grace(grace)
+    locks.acquire(PLACE, found, 0)
+    return locks, found.deliveries
+
+
+@pytest.mark.parametrize(("grace", "tags"), [(5, (1, True)), (0, (0, False))])
+def test_only_a_broker_with_a_grace_gets_tags(grace: float, tags: tuple[int, bool]) -> None:
+    locks, (task, _) = holding(grace)
+    locks.settle(task, Outcome.GIVE_BACK)
+    request = SessionRequests("q", "a", 1).acknowledge(locks.take())
+    (sent,) = request.topics[0].partitions[0].acknowledgement_batches
+    assert (sent.acknowledge_types, sent.delivery_count, sent.is_given_back) == ([Outcome.RELEASE], *tags)
+    assert task.is_free_to_give_back == bool(grace)
+
+
+@pytest.mark.parametrize(("old", "new"), [(5, 5), (5, 0), (0, 5)])
+def test_locks_outlive_a_change_of_the_leader_only_if_both_leaders_have_a_grace(
+    old: float, new: float
+) -> None:
+    (locks, tasks), successor = holding(old), Locks(lambda: 0.0)
+    _, lost = locks.move(PLACE, successor, 0)
+    assert not any(each.is_held for each in tasks)
+    assert lost + successor.set_grace(new) == ([] if old and new else tasks)
+    if old and new:
+        assert successor.confirm(successor.take()[PLACE])
+        assert all(each.is_held for each in tasks)
 
 
 @given(st.lists(st.tuples(*[st.booleans()] * 4, st.floats(0, 1)), max_size=5), st.integers(0, 20))
