@@ -7,7 +7,8 @@ A fetch may acquire as many records as it asks for, so a waiting fetch ties up c
 3. Each of several brokers gets a waiting fetch for one record, while the capacity is ample.
 4. Otherwise a kraft-node broker gets a watch: a fetch that acquires nothing, and ends when a record is
    available. Apache Kafka has no watch, so its brokers take turns.
-5. A session that is held back for an earlier rank gets at most a watch.
+5. With several ranks, kraft-node gets watches in place of waiting fetches, so that the capacity stays in one
+   piece for the first rank that has records. A session that is held back gets at most a watch.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ class Source(NamedTuple):
     is_interruptible: bool
     holds_locks: bool
     asked_at: float
+    is_ranked: bool = False
     is_held_back: bool = False
 
 
@@ -61,7 +63,7 @@ def allot(sources: Sequence[Source], free: int, now: float, max_wait: float) -> 
             promising -= 1
         elif each.is_interruptible:
             ask = Ask(free if is_alone else 1, max(max_wait, _INTERRUPTIBLE_WAIT))
-            if not is_alone and (is_scarce or is_busy):
+            if not is_alone and (is_scarce or is_busy or each.is_ranked):
                 ask = ask._replace(records=0)
                 asks[each.session] = ask
         elif is_busy:

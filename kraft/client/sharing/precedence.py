@@ -111,4 +111,4 @@ class Precedence:
         first, until = min((each for each in claims if each[1] > now), default=(self._last_rank, now))
         if first < self._last_rank:
             self.next_event = until
-        return [each._replace(is_held_back=lane.rank > first) for lane, each in found.items()]
+        return [each._replace(is_ranked=True, is_held_back=lane.rank > first) for lane, each in found.items()]

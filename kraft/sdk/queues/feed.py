@@ -243,7 +243,7 @@ class TaskFeed(Generic[K, V]):
 
     def _note_loss(self, deliveries: list[Delivery], reason: str) -> None:
         self.lost_outcomes += sum(each.outcome in (Outcome.ACCEPT, Outcome.REJECT) for each in deliveries)
-        if lost := [each for each in deliveries if each.outcome is not Outcome.RELEASE]:
+        if lost := [each for each in deliveries if each.outcome is None or not each.outcome.is_release]:
             more = f" and {len(lost) - 1} more" if len(lost) > 1 else ""
             text = "queue %s has lost the task of %s-%d at offset %d%s, which may run again: %s"
             _log.warning(text, self.name, *lost[0].partition, lost[0].offset, more, reason)
@@ -286,10 +286,10 @@ class TaskFeed(Generic[K, V]):
                 return
 
     def _task_of(self, delivery: Delivery) -> QueueTask[K, V] | None:
-        """Make the task. A lost delivery is given up, and a record that does not fit its type is rejected."""
+        """Make the task. A lock that is not held is given back, and a record of another type is rejected."""
         assert self._member is not None
-        if delivery.is_lost:
-            self._member.settle(delivery, Outcome.RELEASE)
+        if not delivery.is_held:
+            self._member.settle(delivery, Outcome.GIVE_BACK)
             return None
         task = QueueTask(self._topics.types[delivery.partition.topic], *msgspec.structs.astuple(delivery)[:6])
         task.delivery_count, task._delivery, task._on_outcome = delivery.count, delivery, self._take_outcome
@@ -334,6 +334,12 @@ class TaskFeed(Generic[K, V]):
             self._settle(delivery, outcome)
         self.changed.set()
 
+    def give_back(self, task: QueueTask[K, V]) -> None:
+        """End a task that has not begun, at no cost to its attempts."""
+        assert task._delivery is not None
+        task.outcome = "released"
+        self._settle(task._delivery, Outcome.GIVE_BACK)
+
     def _settle(self, delivery: Delivery, outcome: Outcome) -> None:
         assert self._member is not None
         if (timer := self._backing_off.pop(delivery, None)) is not None:
@@ -350,7 +356,7 @@ class TaskFeed(Generic[K, V]):
         self.stop()
 
     def stop(self) -> None:
-        """Hand out no more tasks, and release those that have not begun."""
+        """Hand out no more tasks, and give back those that have not begun."""
         self.is_stopping = True
         self.stopped.set()
         self.changed.set()
@@ -358,8 +364,10 @@ class TaskFeed(Generic[K, V]):
         self.want(0)
 
     def _release_waiting(self) -> None:
-        waiting, self._arrived = [*self._arrived, *self._backing_off], deque()
-        for each in waiting:
+        unbegun, self._arrived = self._arrived, deque()
+        for each in unbegun:
+            self._settle(each, Outcome.GIVE_BACK)
+        for each in list(self._backing_off):
             self._settle(each, Outcome.RELEASE)
 
     async def close(self, *, failing: bool) -> None:

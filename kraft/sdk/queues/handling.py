@@ -35,6 +35,7 @@ class _Attempt(msgspec.Struct, Generic[K, V]):
     span: ProcessSpan | None = None
     timer: asyncio.TimerHandle | None = None
     timeout: HandlerTimeoutError | None = None
+    has_begun: bool = False
     is_stuck: bool = False
 
 
@@ -118,9 +119,9 @@ class TaskHandling(Generic[K, V]):
         if attempt.span is not None:
             attempt.span.enter()
         if self._threads is None:
-            result = self._handler(attempt.task)
+            result = self._begin(attempt)
         else:
-            result = await self._call_in_thread(self._threads, attempt.task)
+            result = await self._call_in_thread(self._threads, attempt)
         if inspect.isawaitable(result):
             result = await result
         if inspect.isgenerator(result) or inspect.isasyncgen(result):
@@ -128,11 +129,17 @@ class TaskHandling(Generic[K, V]):
             self._feed.fail(error)
             raise error
 
-    async def _call_in_thread(self, threads: WorkerThreads, task: QueueTask[K, V]) -> object:
+    def _begin(self, attempt: _Attempt[K, V]) -> object:
+        """Call the handler, unless the lock is lost or in doubt, as after a blocked event loop."""
+        delivery = attempt.task._delivery
+        attempt.has_begun = delivery is not None and delivery.is_held
+        return self._handler(attempt.task) if attempt.has_begun else None
+
+    async def _call_in_thread(self, threads: WorkerThreads, attempt: _Attempt[K, V]) -> object:
         """A lambda may return a coroutine, which then runs on the event loop."""
         results: list[object] = []
         try:
-            await threads.run(lambda argument: results.append(self._handler(argument)), task)
+            await threads.run(lambda argument: results.append(self._begin(argument)), attempt)
         except asyncio.CancelledError:
             if results and inspect.iscoroutine(results[0]):
                 results[0].close()
@@ -165,11 +172,14 @@ class TaskHandling(Generic[K, V]):
             error = asyncio.CancelledError()
         if attempt.span is not None:
             attempt.span.end(error)
-        if error is None:
+        if not attempt.has_begun and attempt.timeout is None:
+            feed.give_back(task)
+        elif error is None:
             task.accept()
+            if task.outcome != "accepted":
+                self._report(attempt, None)
         else:
             task.release()
-        if task.outcome != "accepted" or error is not None:
             self._report(attempt, error)
         feed.want(1)
         feed.changed.set()

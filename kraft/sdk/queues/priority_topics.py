@@ -8,18 +8,22 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Iterable
-from contextlib import suppress
-from functools import lru_cache
+from functools import lru_cache, partial
+from typing import TypeVar
 
+from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.bell import Bell
 from kraft.client.connections import CONNECTION_FAILURES
+from kraft.client.retries import Backoff
 from kraft.client.sharing.priorities import PRIORITIES, priority_topic, split_priority
 from kraft.sdk.errors import UsageError, explained
 from kraft.sdk.flows.side_topics import SideTopics
 from kraft.sdk.runtime import ClientRuntime
 
 _log = logging.getLogger(__name__)
+
+T = TypeVar("T")
 
 _LONGEST_NAME = 249
 _LOOKUP_INTERVAL = 2.0
@@ -74,9 +78,23 @@ async def find_priority_topics(runtime: ClientRuntime, topics: Iterable[str]) ->
 async def _look_up(runtime: ClientRuntime, names: list[str]) -> dict[str, int]:
     if not names:
         return {}
-    with explained():
-        response = await runtime.cluster.metadata(names)
+    response = await _retried(runtime, partial(runtime.cluster.metadata, names))
     return {each.name: each.error_code for each in response.topics if each.name}
+
+
+async def _retried(runtime: ClientRuntime, ask: Callable[[], Awaitable[T]]) -> T:
+    """Ask for metadata until a broker responds; raises UnreachableError after the request timeout."""
+    cluster, clock = runtime.cluster, asyncio.get_running_loop().time
+    backoff, deadline = Backoff(cluster.options.retry), clock() + cluster.options.request_timeout
+    with explained():
+        while True:
+            try:
+                return await ask()
+            except CONNECTION_FAILURES as failure:
+                if clock() >= deadline:
+                    raise
+                cluster.events.retry(ApiKey.METADATA, "priority topics", failure, backoff)
+            await backoff.pause(until=deadline)
 
 
 class PriorityWatch:
@@ -110,8 +128,7 @@ class PriorityWatch:
             codes = await _look_up(self._runtime, self._missing())
             self._note_denials(codes)
             if found := [name for name, code in codes.items() if code == ErrorCode.NONE]:
-                with explained():
-                    await self._runtime.cluster.refresh(found)
+                await _retried(self._runtime, partial(self._runtime.cluster.refresh, found))
             for name in found:
                 if split_priority(name)[0] in self._topics() and not self._is_closed:
                     await self._on_found(name)
@@ -146,9 +163,9 @@ class PriorityWatch:
             names = sum(len(_names_of(each)) for each in self._topics())
             await self._bell.wait(clock() + max(_LOOKUP_INTERVAL, names / _NAMES_PER_SECOND))
             try:
-                with suppress(*CONNECTION_FAILURES):  # the member reports the cluster's failures
+                with explained():
                     await self.look()
-            except KafkaError as error:
+            except KafkaError as error:  # the member reports a cluster that does not respond
                 if not error.code.retriable:
                     self._on_failure(error)
                     return

@@ -205,6 +205,34 @@ async def test_a_lost_lock_is_reported_and_the_task_returns(sim: Simulation) -> 
 
 
 @healthy
+async def test_a_stop_gives_back_the_tasks_that_have_not_begun_for_free(sim: Simulation) -> None:
+    async with connect() as k:
+        jobs = await filled(k, 0)
+        async with jobs.queue("q", backoff=30) as queue:
+            assert await queue.poll(1) == []
+            queue._feed.want(1)  # as when a task arrives just after the end of a `poll`
+            await jobs.send(0)
+            await sim.until(lambda: queue._feed.member.unsettled)
+        async with jobs.queue("q") as queue:
+            assert [task.delivery_count for task in await queue.poll(5)] == [1]
+
+
+@healthy
+async def test_a_task_does_not_begin_without_its_lock(sim: Simulation) -> None:
+    begun = []
+
+    async def work(task: kraft.Task) -> None:
+        begun.append((task.value, task.delivery_count, task._delivery.is_held))
+        if len(begun) == 1:  # the second task has been taken, and its handler is about to be called
+            (session,) = queue._feed.member._sessions.values()
+            session.drop("the test has closed the connection")
+
+    async with connect() as k, (await filled(k, 2)).queue("q", lock=3, backoff=0) as queue:
+        await queue.handle(work, concurrency=2, until_end=True)
+    assert {(value, is_held) for value, _, is_held in begun} == {(0, True), (1, True)}
+
+
+@healthy
 async def test_tasks_keep_their_attempts_while_the_schemas_are_missing(sim: Simulation) -> None:
     class Registered(kraft.Serializer):
         async def prepare_decoding(self, payloads) -> None:

@@ -86,8 +86,8 @@ async def test_empty_priorities_cost_a_backlog_no_requests(sim: Simulation) -> N
         durations = []
         for name, priorities in (("plain", []), ("ranked", [1, 2, 3])):
             moments: list[float] = []
-            async with (await filled(k, 100, name=name)).queue(name, priorities=priorities) as queue:
-                await queue.handle(lambda _: moments.append(sim.now), until_end=True)  # noqa: B023
+            async with (await filled(k, 500, name=name)).queue(name, priorities=priorities) as queue:
+                await queue.handle(lambda _: moments.append(sim.now), concurrency=10, until_end=True)  # noqa: B023
             durations.append(moments[-1] - moments[0])
         assert durations[1] < 1.2 * durations[0]
 
@@ -169,6 +169,7 @@ async def test_the_engine_fetches_once_and_closes_the_sessions_of_former_ranks(s
 
 
 @pytest.mark.long
+@pytest.mark.cluster
 @simulated(histories=HISTORIES)
 async def test_the_tasks_of_every_priority_are_done_under_faults(sim: Simulation) -> None:
     done = set()

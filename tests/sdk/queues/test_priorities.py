@@ -97,3 +97,25 @@ async def test_wrong_priorities_and_orders_are_refused(k: kraft.Client, jobs: kr
 
 def test_a_task_for_a_unit_test_has_a_priority() -> None:
     assert kraft.testing.task(kraft.testing.record("cat.png"), priority=-3).priority == -3
+
+
+@pytest.mark.apache
+async def test_apache_kafka_is_asked_for_urgent_tasks_before_each_fetch(
+    apache_bootstrap: str, name: str
+) -> None:
+    async with kraft.connect(apache_bootstrap) as k:
+        jobs, seen = k.topic(name, value=int), []
+        await jobs.create(partitions=1)
+        async with jobs.queue(name, priorities=[1, 2]) as queue:
+            for priority in (2, 1, 0):  # each leader has then loaded its partition
+                await jobs.send_many(range(1 if priority else 1000), priority=priority)
+                (await anext(queue)).accept()
+            for _ in range(5):
+                with await anext(queue) as task:
+                    seen.append(task.priority)
+                    await jobs.send(1, priority=1)
+                    await jobs.send(2, priority=2)
+                for _ in range(2):
+                    with await anext(queue) as task:
+                        seen.append(task.priority)
+    assert seen == [0, 2, 1] * 5

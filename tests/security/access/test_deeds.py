@@ -240,6 +240,33 @@ def test_a_worker_names_each_right_that_it_lacks_on_a_dead_letter_topic(node: Gu
             assert worker.dead_letter == dead_letter_topic
 
 
+def test_a_worker_takes_the_priorities_that_it_may_read(node: GuardedNode, caplog) -> None:
+    caplog.set_level("INFO", "kraft.sdk.queues")
+    queue = Queue(node.admin)
+    user = worker_of(node, queue, f"dlq.{queue.topic}")
+    with operator(node) as sender, operator(node, user) as k:
+        sender.topic(queue.topic).send(b"urgent", priority=1)
+        jobs = k.topic(queue.topic)
+        jobs.queue(queue.group).open().close()
+        assert f"READ on the prefix '{queue.topic}.priority-'" in caplog.text
+        with pytest.raises(kraft.SecurityError, match=f"{queue.topic}.priority-plus-1"):
+            jobs.queue(queue.group, priorities=[1]).open()
+        create_acls(node.admin, rule(user, "READ", "TOPIC", f"{queue.topic}.priority-plus-1"))
+        with jobs.queue(queue.group) as worker:
+            assert next(task for task in worker if task.priority or task.accept()).value == b"urgent"
+
+
+def test_a_dead_letter_returns_to_a_priority_of_its_queues_only_topic(node: GuardedNode) -> None:
+    with operator(node) as k:
+        (jobs := k.topic("ranked")).create(partitions=1)
+        jobs.send(b"urgent", priority=1)
+        with jobs.queue("ranked", until_end=True) as queue:
+            for task in queue:
+                task.reject()
+        assert k.topic("dlq.ranked").replay() == 1
+        assert k.topic("ranked.priority-plus-1").values() == [b"urgent"] * 2
+
+
 def origin(topic: str, prefix: str = "kraft.failure.") -> list[tuple[str, bytes]]:
     return [(f"{prefix}topic", topic.encode()), (f"{prefix}partition", b"0")]
 
