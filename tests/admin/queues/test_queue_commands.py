@@ -28,6 +28,7 @@ from kraft.admin.operations.target import Target
 from kraft.client import connections
 from kraft.client.coordinators import CoordinatorType
 from kraft.client.sharing.deliveries import Outcome
+from kraft.client.sharing.priorities import priority_topic
 from kraft.launch.local_cluster import plan_cluster
 from tests.admin.queues.scenes import HOUR_MS, busy_queue, create_queue, figures, fill_tasks, worker
 from tests.admin.support import CommandRunner, only_kraft, settled
@@ -329,3 +330,14 @@ async def test_a_topic_that_ceases_to_keep_its_tasks_gets_a_warning(cli, target,
         await until(
             partial(cli.run, f"configs {change} --dry-run"), lambda it: "deletes about 6" in it.stderr
         )
+
+
+@only_kraft
+async def test_a_replay_of_a_topic_covers_its_priorities(cli, target, queue):
+    urgent = priority_topic(queue, 1)
+    for topic in (queue, urgent):
+        await fill_tasks(target, topic, 1)
+    await cli.run(f"queues create {queue} --topic {queue} --topic {urgent} --dead-letters dlq.{queue}")
+    await produce_records(target, f"dlq.{queue}", [dead_letter(queue, urgent, 0, b"task")])
+    await figures(target, queue, lambda each: each.dead_letters and each.dead_letters.count == 1)
+    assert (await cli.run_json("queues replay --topic", queue, queue))["destinations"] == {urgent: 1}

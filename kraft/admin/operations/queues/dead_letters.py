@@ -40,6 +40,7 @@ from kraft.admin.operations.topics.removal import PartitionCut, TruncationPlan, 
 from kraft.admin.operations.visibility import has_acls, lacks_on_topic
 from kraft.client.cluster import CachedTopic
 from kraft.client.producing.outbox import ignore
+from kraft.client.sharing.priorities import split_priority
 
 HEADER_PREFIX: Final = "__dlq.errors."
 GROUP_HEADER: Final = f"{HEADER_PREFIX}group"
@@ -209,7 +210,7 @@ async def require_one_topic(target: Target, queue: str) -> None:
 
     A worker can add any topic that it sees to its queue, and may be able to write dead letters itself.
     """
-    topics = (await share_group(target, queue)).topics
+    topics = {split_priority(each)[0] for each in (await share_group(target, queue)).topics}
     if len(topics) > 1 and await has_acls(target):
         advice = "See the preview, and name each topic that may get tasks with --topic."
         raise invalid(f"queue {queue!r} has {len(topics)} topics, and the cluster has ACLs", advice)
@@ -229,9 +230,9 @@ async def plan_dead_letter_replay(
         raise invalid(f"the limit is {limit}", "Ask for one dead letter or more.")
     names = (await share_group(target, queue)).topics
     for pattern in only:
-        if not any(fnmatchcase(each, pattern) for each in names):
+        if not any(_is_named(each, pattern) for each in names):
             raise invalid(f"queue {queue!r} has no topic {pattern!r}", "See `kraft queues describe`.")
-    chosen = [name for name in names if any(fnmatchcase(name, each) for each in only or ["*"])]
+    chosen = [name for name in names if any(_is_named(name, each) for each in only or ["*"])]
     topics = await fetch_topics(target, chosen)
     topic = await require_topic(target, await dead_letter_topic(target, queue))
     if not keeps_letters and await lacks_on_topic(target, topic.name, AclOperation.DELETE):
@@ -265,6 +266,11 @@ async def plan_dead_letter_replay(
         keeps_letters,
         tuple(notes),
     )
+
+
+def _is_named(topic: str, pattern: str) -> bool:
+    """A topic's name also stands for the topic's priorities."""
+    return fnmatchcase(topic, pattern) or fnmatchcase(split_priority(topic)[0], pattern)
 
 
 async def _other_readers(target: Target, queue: str, topics: Mapping[str, int]) -> list[str]:
