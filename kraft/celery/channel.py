@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import logging
 import uuid
-from collections.abc import Callable
-from functools import lru_cache, partial
+from collections.abc import Callable, Sequence
+from functools import cached_property, lru_cache, partial
 from typing import Any
 
 from amqp.exceptions import NotFound
@@ -31,6 +31,25 @@ _NEEDLESS_ARGUMENTS = frozenset({"x-max-priority", "x-queue-type", "x-queue-mode
 @lru_cache(1024)
 def _warn_once(queue: str, argument: str) -> None:
     _log.warning("the argument %s of queue %r has no effect on this transport", argument, queue)
+
+
+class _Declared(Sequence[object]):
+    """AMQP's reply to a shared queue's declaration. Counts only on demand, because senders never look."""
+
+    consumer_count = 0
+
+    def __init__(self, queue: str, count: Callable[[], int | None]) -> None:
+        self.queue, self._count = queue, count
+
+    @cached_property
+    def message_count(self) -> int:
+        return self._count() or 0
+
+    def __len__(self) -> int:
+        return 3
+
+    def __getitem__(self, index: Any) -> Any:
+        return self.queue if index == 0 else (self.queue, self.message_count, self.consumer_count)[index]
 
 
 class Channel(ConsumingChannel):
@@ -73,7 +92,7 @@ class Channel(ConsumingChannel):
         return to_rabbitmq_queue_arguments(arguments, **keywords)
 
     def queue_declare(self, queue: str = "", passive: bool = False, **options: Any) -> Any:
-        """Note a queue. Only a passive declaration counts a shared queue's tasks."""
+        """Note a queue, and tell the number of its messages."""
         client, queue, size = self._client, queue or f"amq.gen-{uuid.uuid4()}", 0
         if (mailbox := self._mailbox(queue)) is not None:
             size = len(mailbox.messages)
@@ -90,6 +109,8 @@ class Channel(ConsumingChannel):
             if is_generated(queue):  # only its topic tells senders that this queue is not private
                 client.call(client.topics.of_queue, queue)
             self._declared.queues.add(queue)
+            reply = _Declared(queue, partial(client.call, self._survey, queue, purges=False))
+            return reply if "nowait" in options else queue_declare_ok_t(*reply)  # a `Queue` passes nowait
         return queue_declare_ok_t(queue, size, 0)
 
     def queue_bind(self, queue: str, exchange: str = "", routing_key: str = "", **_: object) -> None:

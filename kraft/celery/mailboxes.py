@@ -193,9 +193,9 @@ class Mailboxes:
                 first = await self._offset(feed, partition, EARLIEST)
                 if start < first:
                     _log.warning("%d messages of %s have expired unread", first - start, partition.topic)
-                async for records in read_span(
-                    feed, partition, start if first <= start < end else first, end
-                ):
+                elif start > end:  # the topic was created anew, or has lost records
+                    start = end if exchange else first
+                async for records in read_span(feed, partition, max(start, first), end):
                     self._sort(exchange, records)
             feed.handout.seek({partition: end})
             self._positions[exchange] = end

@@ -9,11 +9,13 @@ import uuid
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import Any
 
 import pytest
 from celery import Celery, _state
 from celery.app.task import Context
+from celery.exceptions import TaskRevokedError
 from kombu import Connection, Exchange, Queue
 from kombu.exceptions import OperationalError
 
@@ -23,6 +25,7 @@ from kraft.celery import audience, direct_queues, mailboxes
 from kraft.celery.envelopes import decode
 from kraft.sdk.flows.delay_format import wrapped
 from kraft.sdk.outgoing import EncodedRecord
+from tests.sdk.celery.sites import Site
 from tests.waiting import PATIENCE, eventually
 
 pytestmark = pytest.mark.cluster
@@ -132,6 +135,20 @@ def test_a_delayed_task_with_a_random_key_is_revoked(space: Namespace) -> None:
     space.k.topic(topic, key=bytes).send(value, key=key, headers=headers)
     app.control.revoke("old")
     assert space.delayed() == ["kept"]
+
+
+@pytest.mark.long
+def test_a_worker_reports_a_revoked_task_before_its_eta(kraft_bootstrap: str, tmp_path: Path) -> None:
+    with Site(kraft_bootstrap, tmp_path) as site:
+        earlier = site.send("note", "revoked without a worker", countdown=WEEK)
+        earlier.revoke()
+        site.worker("-Psolo")
+        with pytest.raises(TaskRevokedError, match="revoked"):
+            earlier.get(PATIENCE)
+        site.ask("revoke", task_id="later")
+        with pytest.raises(TaskRevokedError, match="revoked"):
+            site.send("note", "sent after its revocation", countdown=WEEK, task_id="later").get(PATIENCE)
+        assert not site.journal
 
 
 # -- routing --------------------------------------------------------------------------------------
@@ -283,6 +300,9 @@ def test_counts_and_purges_cover_all_priorities(space: Namespace) -> None:
         len(space.stored(f"celery{each}")) for each in ("", ".priority-minus-3", ".priority-minus-9")
     ] == [2, 2, 1]
     assert channel.queue_declare("celery", passive=True).message_count == 5
+    assert (
+        channel.queue_declare("celery") == tuple(Queue("celery")(channel).queue_declare()) == ("celery", 5, 0)
+    )
     assert (channel.queue_purge("celery"), channel.queue_purge("celery")) == (6, 0)
 
 
