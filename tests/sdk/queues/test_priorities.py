@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 
 import pytest
 
@@ -54,7 +55,7 @@ async def test_the_synchronous_client_has_priorities_and_several_topics(servers:
 
 
 async def test_side_topics_follow_a_raised_size_limit(k: kraft.Client, name: str) -> None:
-    jobs, cluster, large = k.topic(name), k.runtime.cluster, bytes(200_000)
+    jobs, cluster, large = k.topic(name), k.runtime.cluster, os.urandom(200_000)
     await jobs.create(partitions=1, config={"max.message.bytes": 10_000})
     await jobs.send(b"", priority=1, after=3600)
     async with jobs.queue(name) as queue:
@@ -70,7 +71,7 @@ async def test_side_topics_follow_a_raised_size_limit(k: kraft.Client, name: str
 
 
 async def test_a_readers_dead_letter_topic_follows_its_topics_size_limit(k: kraft.Client, name: str) -> None:
-    source, failed, large = k.topic(name), k.topic(f"{name}.failed"), bytes(200_000)
+    source, failed, large = k.topic(name), k.topic(f"{name}.failed"), os.urandom(200_000)
     await source.create()
     await failed.create(config={"max.message.bytes": 10_000})
     await source.send(large)
