@@ -125,26 +125,28 @@ class LossCheck:
                 _log.warning("task %s has left its queue without an outcome, and is marked as failed", row)
                 _announce(row)
 
-    async def _offsets(self, topic: str, which: int) -> dict[int, int]:
-        """The ends lie behind the records of open transactions, such as a relay's."""
+    async def _offsets(self, topic: str, which: int, *, committed_only: bool = False) -> dict[int, int]:
         cluster, count = self._runtime.cluster, await self._runtime.partition_count(topic)
-        lookup = OffsetLookup(cluster, cluster.options.request_timeout, committed_only=False)
+        lookup = OffsetLookup(cluster, cluster.options.request_timeout, committed_only=committed_only)
         async with asyncio.timeout(cluster.options.request_timeout):
             found = await lookup.by_time([TopicPartition(topic, index) for index in range(count)], which)
         return {each.partition: place.offset for each, place in found.items()}
 
     async def _await_group(self, topic: str) -> None:
-        """Wait until the group has finished each record that the topic has now, or the record is deleted."""
+        """Wait until the group has finished the topic's present records, also the uncommitted records."""
         ends = await self._offsets(topic, LATEST)
         while True:
-            firsts, starts = await self._offsets(topic, EARLIEST), await self._group_starts(topic, ends)
-            if all(max(firsts.get(index, 0), starts.get(index, 0)) >= end for index, end in ends.items()):
+            finished = await self._finished(topic)
+            if all(finished.get(index, 0) >= end for index, end in ends.items()):
                 return
             await asyncio.sleep(self._interval)
             newer = await self._offsets(topic, LATEST)  # lower in a topic that was created anew
             ends = {index: min(end, newer.get(index, 0)) for index, end in ends.items()}
 
-    async def _group_starts(self, topic: str, partitions: Collection[int]) -> dict[int, int]:
+    async def _finished(self, topic: str) -> dict[int, int]:
+        """The offset of each partition before which all records are finished or deleted."""
+        partitions = await self._offsets(topic, EARLIEST)
+        readable = await self._offsets(topic, LATEST, committed_only=True)
         cluster, name = self._runtime.cluster, self._options.namespace
         group = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup
         asked = group(name, [group.DescribeShareGroupOffsetsRequestTopic(topic, list(partitions))])
@@ -155,8 +157,14 @@ class LossCheck:
                 lambda response: ErrorCode.of(response.groups[0].error_code),
                 cluster.options.request_timeout,
             )
-        described = (each for found in response.groups[0].topics for each in found.partitions)
-        return {each.partition_index: each.start_offset for each in described if not each.error_code}
+        for each in (each for found in response.groups[0].topics for each in found.partitions):
+            if not each.error_code and each.start_offset >= 0:
+                # Apache Kafka's start offset stays behind the latest acknowledgement, but its lag does not.
+                index = each.partition_index
+                partitions[index] = max(
+                    partitions[index], each.start_offset, 0 if each.lag else readable[index]
+                )
+        return partitions
 
     async def _waiting(self, topic: str, keys: Collection[bytes]) -> set[bytes]:
         """The keys whose records wait in the delay topic."""
