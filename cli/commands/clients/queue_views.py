@@ -183,9 +183,11 @@ def scheduled_view(tasks: Sequence[ScheduledTask], total: int) -> Iterator[Block
 
 def cancellation_view(plan: TaskCancellation, *, executed: bool) -> Iterator[Block]:
     """The earliest tasks, and their number."""
-    yield from scheduled_view(plan.tasks[:_PREVIEWED_TASKS], len(plan.tasks))
-    if plan.tasks:
-        yield f"{'cancelled' if executed else 'would cancel'} {counted(len(plan.tasks), 'scheduled task')}"
+    shown, verb = plan.tasks[:_PREVIEWED_TASKS], "cancelled" if executed else "would cancel"
+    yield from scheduled_view(shown, len(shown))
+    if shown:
+        part = f", of which these are the earliest {len(shown)}" * (len(shown) < len(plan.tasks))
+        yield f"{verb} {counted(len(plan.tasks), 'scheduled task')}{part}"
 
 
 def plan_view(plan: QueuePlan, *, executed: bool) -> Iterator[Block]:

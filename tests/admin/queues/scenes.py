@@ -15,11 +15,11 @@ from kraft.admin.operations.queues.settings import DEAD_LETTER_TOPIC, LOCK_DURAT
 from kraft.admin.operations.records.producing import RecordDraft, produce_records
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import create_topic
+from kraft.admin.operations.topics.lookup import fetch_topics
 from kraft.admin.operations.topics.offsets import EARLIEST
 from kraft.client.sharing.deliveries import Delivery, Outcome
 from kraft.client.sharing.member import ShareMember, ShareOptions
-from kraft.sdk.flows.delay_format import wrapped
-from kraft.sdk.flows.delays import ensure_delay_topic
+from kraft.sdk.flows.delay_format import delay_topic, wrapped
 from kraft.sdk.outgoing import EncodedRecord
 from tests.waiting import PATIENCE, until
 
@@ -57,8 +57,9 @@ async def schedule(
 ) -> None:
     """Store delayed records under the given keys, as the SDK does. No relay runs."""
     runtime, due_ms = target.client.runtime, time.time_ns() // 10**6 + round(hours * HOUR_MS)
-    await target.client.topic(topic).create(partitions=1, replicas=1, exist_ok=True)
-    await ensure_delay_topic(runtime, topic)
+    for name, policy in ((topic, "delete"), (delay_topic(topic), "compact")):
+        if not await fetch_topics(target, [name]):
+            await create_topic(target, name, partitions=1, configs={"cleanup.policy": policy})
     for key, value in values.items():
         await runtime.sender.send(wrapped(EncodedRecord(topic, value, None, headers), key, due_ms))
 

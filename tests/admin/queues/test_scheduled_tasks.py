@@ -51,15 +51,6 @@ async def busy(target, queue) -> str:
     await produce_records(
         target, delay_topic(queue), [RecordDraft(None, b"done"), RecordDraft(b"?", b"foreign")]
     )
-
-    async def is_known() -> bool:
-        topics = await find_delay_topics(target, None, ["*"])
-        found = await list_scheduled(
-            DelayTopics(target), [it for it in topics if queue in it.name], TaskChoice(), 9
-        )
-        return [each.id for each in found.tasks] == IDS
-
-    await until(is_known)
     return queue
 
 
@@ -98,11 +89,7 @@ async def test_scheduled_tasks_are_listed_and_cancelled(cli, busy):
 @only_kraft
 async def test_a_relay_delivers_no_cancelled_task(cli, target, queue):
     await schedule(target, queue, {b"first": b"cancelled", b"second": b"kept"}, -1)
-
-    async def is_cancelled() -> bool:
-        return (await cli.run("queues cancel first --execute --topic", queue, status=None)).status == 0
-
-    await until(is_cancelled)
+    await cli.run("queues cancel first --execute --topic", queue)
     async with target.client.topic(queue).read(auto_offset_reset="earliest") as reader:
         assert (await anext(aiter(reader))).value == b"kept"
 
