@@ -52,7 +52,7 @@ def test_the_next_worker_fails_the_chord_of_a_task_that_kills_workers(
             return result.ready()
 
         eventually(is_over)
-        with pytest.raises(ChordError, match="DeadLetterError"):
-            result.get(PATIENCE)
+        assert isinstance(result.result, ChordError)
+        assert "DeadLetterError" in str(result.result)
         assert site.journal["crash"] == 2
         assert "callback" not in site.journal

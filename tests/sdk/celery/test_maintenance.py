@@ -36,7 +36,7 @@ def test_a_task_that_has_lost_its_lock_does_not_begin(
                 site.send("hold", pool, queue=pool)
                 site.send("note", "prefetched", queue=pool)
                 site.send("limited", "prefetched", queue=pool)
-                site.worker(f"-P{pool}", "-c1", f"-Q{pool}")
+                site.worker(f"--pool={pool}", "-c1", f"-Q{pool}")
             site.await_journal(*(f"{pool} began" for pool in pools))
             for worker in site.workers:
                 os.kill(worker.pid, signal.SIGSTOP)
