@@ -249,10 +249,15 @@ def test_only_empty_direct_queues_of_former_workers_are_deleted(
     monkeypatch.setattr(direct_queues, "_IDLE_MS", -60_000)
     with connection.SimpleQueue(Queue("new.dq2", Exchange("C.dq2"), "new")) as own:
         own.consumer.consume()
-        eventually(lambda: len(connection.default_channel.list_bindings()) <= 3)
-    gone = {f"{space.name}.empty.dq2", f"kraft-delayed.{space.name}.empty.dq2"}
-    eventually(lambda: before - set(topics_of(connection)) == gone)
-    assert f"{space.name}.new.dq2" in topics_of(connection)
+        gone = {f"{space.name}.empty.dq2", f"kraft-delayed.{space.name}.empty.dq2"}
+        eventually(lambda: not gone & set(topics_of(connection)))
+        client.call(direct_queues.sweep, client.runtime, client.options, client.stored)
+        assert set(topics_of(connection)) >= before - gone | {f"{space.name}.new.dq2"}
+        assert [queue for queue, *_ in connection.default_channel.list_bindings()] == [
+            "delayed.dq2",
+            "new.dq2",
+            "waiting.dq2",
+        ]
 
 
 # -- sizes ----------------------------------------------------------------------------------------
@@ -346,7 +351,7 @@ def test_results_outlast_their_connections(space: Namespace) -> None:
     app, finish = space.app(result_backend="rpc://", broker_pool_limit=None), finishing(space)
     polled, awaited, interrupted = (app.send_task("t") for _ in range(3))
     finish(polled)
-    assert polled.ready()
+    eventually(polled.ready)
     finish(awaited)
     assert awaited.get(PATIENCE) == "done"
     app.backend.result_consumer.stop()
