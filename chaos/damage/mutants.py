@@ -50,7 +50,7 @@ def _first_in_rank(_: object, logs: Mapping[int, LogEnd]) -> int:
 def _read_and_judge_later(
     self: StoredBatches, offset: int, found: LogSlice, aborted: Collection[int]
 ) -> stored_batches._Window:
-    parsed = self._whole_batches(memoryview(found.bytes()), aborted)
+    parsed = self._whole_batches(memoryview(found.present()), aborted)
     return stored_batches._Window(offset, found.next_offset, found.size, parsed)
 
 

@@ -17,7 +17,7 @@ class LogSlice(NamedTuple):
     """Whole batches in one file: `size` bytes at `position`. Empty if `size` is 0.
 
     The file stays readable for `file_delete_delay_ms` after its segment was deleted. A truncation may
-    shorten the file at once; a read then returns fewer than `size` bytes.
+    shorten the file at once.
     """
 
     file: File
@@ -27,8 +27,19 @@ class LogSlice(NamedTuple):
     """The offset of the next read; -1 if the slice is empty."""
 
     def bytes(self) -> bytes:
-        """Read the slice; raises StorageError."""
-        return self.file.read_at(self.position, self.size)
+        """Read the slice. Reports a short file, and raises KafkaError(CORRUPT_MESSAGE); StorageError."""
+        data = self.file.read_at(self.position, self.size)
+        if len(data) < self.size:
+            self._report_damage()
+            raise self._damaged()
+        return data
+
+    def present(self) -> builtins.bytes:
+        """Like `bytes`, for a reader that can use the first bytes of a short slice. Raises StorageError."""
+        data = self.file.read_at(self.position, self.size)
+        if len(data) < self.size:
+            self._report_damage()
+        return data
 
     def verified(self) -> builtins.bytes:
         """Read the slice, for a reader that decodes the records.
@@ -40,13 +51,19 @@ class LogSlice(NamedTuple):
         with contextlib.suppress(KafkaError):
             if sum(header.size for at, header in headers(data) if check_crc(data, at, header)) == self.size:
                 return data
+        self._report_damage()
+        raise self._damaged()
+
+    def _report_damage(self) -> None:
         if isinstance(self.file, SegmentFile):
             self.file.report_damage()
-        raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"a batch before offset {self.next_offset} is damaged")
+
+    def _damaged(self) -> KafkaError:
+        return KafkaError(ErrorCode.CORRUPT_MESSAGE, f"a batch before offset {self.next_offset} is damaged")
 
     def verify(self) -> bool:
         """Read the whole slice; True if every batch's checksum matches. Raises StorageError, KafkaError."""
-        data = self.bytes()
+        data = self.present()
         return len(data) == self.size and all(check_crc(data, at, header) for at, header in headers(data))
 
 

@@ -107,6 +107,22 @@ def test_a_leader_that_may_have_forgotten_a_batch_takes_no_records_while_it_can_
         bench.produce(2)
 
 
+def test_the_fetches_of_a_follower_that_refuses_a_fresh_batch_show_the_leader_its_damage(
+    make_bench: MakeBench,
+) -> None:
+    bench = filled(make_bench)
+    bench.produce(1)
+    rot(bench, 1, len(WHOLE), is_noticed=False)
+    integrity = bench.partition(1).log.integrity
+    found = []
+    for _ in range(3):
+        bench.fetch(2, 1)
+        found.append(bool(integrity.damaged))
+        bench.now += 1.0
+        integrity.age()
+    assert (found, bench.partition(2).log.end_offset) == ([False, False, True], len(WHOLE))
+
+
 def test_the_successor_is_intact(make_bench: MakeBench) -> None:
     bench = filled(make_bench)
     rot(bench, 2, 2)

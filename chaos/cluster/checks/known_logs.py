@@ -150,7 +150,8 @@ def peek(log: Log, offset: int, end: int, contents: dict[KnownBatch, bytes]) -> 
     unverified = {file: copy(span) for file, span in integrity.unverified.items()}
     damaged = dict(integrity.damaged)
     try:
-        content = log.read(offset, 1 << 20, up_to=end).bytes()
+        part = log.read(offset, 1 << 20, up_to=end)
+        content = part.file.read_at(part.position, part.size)
     except KafkaError:
         return None
     finally:

@@ -151,7 +151,8 @@ class Watch:
                     self._checks.append(partial(self._invariants.out_of_range, partition, offset))
                 raise
             if partition.topic == self._served and read.records.size:
-                self._checks.append(partial(self._invariants.read, partition, offset, read.records.bytes()))
+                records = read.records.file.read_at(read.records.position, read.records.size)
+                self._checks.append(partial(self._invariants.read, partition, offset, records))
             return read
 
         return reading

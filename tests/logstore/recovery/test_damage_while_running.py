@@ -99,6 +99,16 @@ def test_every_reader_reports_damage(do_all: DoAll, reader: Callable[[Log], None
     assert list(harmed.log.integrity.damaged) == [0]
 
 
+def test_a_short_slice_is_refused_and_reported() -> None:
+    harmed, _ = running()
+    found = harmed.log.read(0, 300, up_to=2)
+    harm(harmed, "cut", 0)
+    assert not harmed.log.integrity.has_reports
+    with pytest.raises(KafkaError, match="damaged"):
+        found.bytes()
+    assert harmed.log.integrity.has_reports
+
+
 def test_a_read_that_fails_once_leaves_no_damage_unverified(do_all: DoAll) -> None:
     harmed, _ = running()
     found = harmed.log.read(0, 1, up_to=1)

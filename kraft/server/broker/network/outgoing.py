@@ -289,7 +289,7 @@ def _read_if_small(parts: Sequence[ResponsePart]) -> bytes | None:
     if size > SENDFILE_FROM:
         return None
     try:
-        data = b"".join([each if isinstance(each, bytes) else each.bytes() for each in parts])
+        data = b"".join([each if isinstance(each, bytes) else each.present() for each in parts])
     except StorageError:
         return None
     return data if len(data) == size else None

@@ -206,7 +206,7 @@ class StoredBatches:
             batches = [self._batch(header, found, aborted)] if is_whole else []
             # The size 0 ends the window with this acquisition, because the file may go.
             return _Window(offset, found.next_offset, 0, iter(()), batches)
-        parsed = self._whole_batches(memoryview(found.bytes()), aborted)
+        parsed = self._whole_batches(memoryview(found.present()), aborted)
         return _Window(offset, found.next_offset, found.size, iter(list(parsed)) if aborted else parsed)
 
     def _whole_batches(self, data: memoryview, aborted: Collection[int]) -> Iterator[StoredBatch]:
