@@ -30,6 +30,7 @@ from logstore.recovery.epoch_evidence import (
     observe_in_steps,
 )
 from logstore.recovery.removed_files import restore_file
+from logstore.recovery.salvage import find_valid_batch
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.scan import extend_run, scan_headers, scan_valid
 from logstore.segments.segment import Segment
@@ -492,6 +493,28 @@ class Integrity:
         return segment.next_offset
 
     # Repairing other replicas.
+
+    def salvage(self, offset: int) -> LogSlice:
+        """The intact batch that begins at `offset`, although a corrupt header nearby fails each read.
+
+        Raises KafkaError(CORRUPT_MESSAGE) if there is no such batch; StorageError.
+        """
+        segments = self.content.segments
+        segment = segments.all[segments.holding(offset)]
+        file, start = segment.file, segment.indexes.offsets.floor(offset).position
+        end = min(segment.size, start + MAX_VERIFIED_BYTES)
+
+        def first_from(position: int, after: int) -> tuple[int, BatchHeader] | None:
+            at = find_valid_batch(file, position - 1, end, after=after, limit=segment.next_offset)
+            return None if at is None else next(scan_valid(file, at, end), None)
+
+        if (found := first_from(start, offset)) is not None:
+            position, header = found
+            successor = first_from(position + header.size, segment.base_offset)
+            is_in_order = successor is None or successor[1].base_offset >= header.next_offset
+            if header.base_offset == offset and is_in_order and self.has_known_epoch(header):
+                return LogSlice(file, position, header.size, header.next_offset)
+        raise _damaged(offset)
 
     def aborted(self, start: int, end: int) -> list[AbortedTransaction]:
         """The aborted transactions whose markers lie in [start, end), for a replica that copies this range.

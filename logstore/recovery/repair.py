@@ -1,11 +1,11 @@
-"""Repairs a corrupt segment from another replica.
+"""Repairs a corrupt segment from other replicas.
 
-The batches before the damage are copied locally, and the rest comes from the other replica. The new segment
-is swapped in like a compacted segment.
+The batches before the damage are copied locally. Each further batch comes from any replica that has the batch
+intact. The new segment is swapped in like a compacted segment.
 
-In a compacted log, the segments before the damage are replaced too. The source may have dropped tombstones,
-and our older segments would bring the deleted keys back. Later compacted segments are also replaced, since
-the source may have records whose tombstones or markers we have dropped.
+A compacted log takes all batches from one source. The segments before the damage are replaced too. The source
+may have dropped tombstones, and our older segments would bring the deleted keys back. Later compacted
+segments are also replaced, since the source may have records whose tombstones or markers we have dropped.
 """
 
 from __future__ import annotations
@@ -77,6 +77,11 @@ class Repair:
         self._first_needed = old[0]
         """The first segment that retention must not delete."""
 
+    @property
+    def may_change_source(self) -> bool:
+        """Whether the batches may come from several replicas. Each replica compacts its log by itself."""
+        return not self._compacted
+
     def check(self) -> None:
         """Raise RepairAborted if the log has changed since the repair started."""
         content = self._content
@@ -137,27 +142,40 @@ class Repair:
     ) -> LogSteps[None]:
         """Append another replica's batches up to the given `next_offset`, with their aborted transactions.
 
-        Raises KafkaError(CORRUPT_MESSAGE) if they are corrupt too, RepairAborted, StorageError.
+        Raises KafkaError(CORRUPT_MESSAGE) if they are corrupt too, and then changes nothing. Raises
+        RepairAborted, StorageError.
         """
-        for position, header in headers(records):
+        batches, aborted = self._verified(records, next_offset), list(aborted)
+        self._check_aborted(aborted)
+        for position, header in batches:
+            if self._content.epochs.epoch_at(header.last_offset) == NO_EPOCH < header.partition_leader_epoch:
+                self._forgotten.assign(header.partition_leader_epoch, self._end)
+            self._end = header.next_offset
+            try:
+                yield from self._write(header, bytes(records[position : position + header.size]))
+            except KafkaError as error:
+                raise RepairAborted(f"the marker at offset {header.base_offset} is unreadable") from error
+        self._aborted += aborted
+        self.next_offset = max(self.next_offset, next_offset)
+
+    def _verified(self, records: Buffer, next_offset: int) -> list[tuple[int, BatchHeader]]:
+        batches, end, reached = list(headers(records)), self._end, self.next_offset
+        for position, header in batches:
             if (
-                header.base_offset < self._end
-                or not self.next_offset < header.next_offset <= min(next_offset, self.up_to)
+                header.base_offset < end
+                or not reached < header.next_offset <= min(next_offset, self.up_to)
                 or header.last_offset_delta < 0
                 or not self._integrity.has_known_epoch(header)
                 or not check_crc(records, position, header)
             ):
-                raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"no valid batch at {self.next_offset}")
-            if self._content.epochs.epoch_at(header.last_offset) == NO_EPOCH < header.partition_leader_epoch:
-                self._forgotten.assign(header.partition_leader_epoch, self._end)
-            self._end = self.next_offset = header.next_offset
-            yield from self._write(header, bytes(records[position : position + header.size]))
-        if next_offset <= self.next_offset and not records:
-            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"nothing at {self.next_offset}")
-        self._note_aborted(aborted)
-        self.next_offset = max(self.next_offset, next_offset)
+                raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"no valid batch at {reached}")
+            end = reached = header.next_offset
+        is_short = sum(header.size for _, header in batches) < len(records)
+        if is_short or next_offset <= self.next_offset:
+            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"nothing at {reached}")
+        return batches
 
-    def _note_aborted(self, transactions: Iterable[AbortedTransaction]) -> None:
+    def _check_aborted(self, transactions: Iterable[AbortedTransaction]) -> None:
         before = self._aborted[-1].last_offset if self._aborted else self._old[0].base_offset - 1
         for transaction in transactions:
             if (
@@ -165,7 +183,6 @@ class Repair:
                 or transaction.first_offset >= transaction.last_offset
             ):
                 raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"{transaction} follows {before}")
-            self._aborted.append(transaction)
             before = transaction.last_offset
 
     def finish(self) -> LogSteps[None]:

@@ -98,6 +98,12 @@ def test_a_corrupt_batch_is_not_copied(serving: Fixture) -> None:
     assert refused.value.code == ErrorCode.CORRUPT_MESSAGE
 
 
+def test_a_batch_with_a_higher_offset_is_not_copied_in_place_of_its_successor(serving: Fixture) -> None:
+    serving.storage.flip_bit(f"data/t-0/{0:020d}.log", 8 * 7)
+    with pytest.raises(KafkaError):
+        serving.log.integrity.salvage(1)
+
+
 def test_a_batch_that_claims_to_go_on_past_the_end_is_not_passed_over(serving: Fixture) -> None:
     """The requester would treat the batch as compacted and drop it permanently."""
     serving.storage.flip_bit(f"data/t-0/{0:020d}.log", 8 * 25)  # a bit of the batch's last offset

@@ -1,7 +1,7 @@
 """Detects bit rot in this broker's logs, and repairs it from other replicas.
 
 Segments of an earlier process are verified after the start, and all segments periodically. Reads verify too
-(see `logstore.recovery.integrity`). A corrupt segment is rewritten from another replica while the log stays
+(see `logstore.recovery.integrity`). A corrupt segment is rewritten from other replicas while the log stays
 in use. The partition's leader learns of the damage, and of failed repairs (`replication.damaged_replicas`).
 """
 
@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterable, Iterator
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from itertools import islice
 from typing import Any
@@ -23,7 +24,7 @@ from kraft.process.events import Events
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.part import Part, Stage
-from kraft.server.broker.replication.replica_copies import COPY, CopyReply, CopyRequest
+from kraft.server.broker.replication.replica_copies import COPY, CopyReply, CopyRequest, read_copy
 from kraft.server.stepping.budgets import LOGS_PER_INTERVAL, LOGS_PER_STEP
 from kraft.server.stepping.spread import spread
 from kraft.server.transport.client.client import Peer
@@ -231,33 +232,32 @@ class LogScrubber(Part):
         """Try every other replica. Raises StorageError."""
         self._report_damage(partition)
         self._retry_at[partition.key] = self._clock.monotonic() + RETRY_AFTER
-        refused = False
-        for source, peer in self._sources(partition):
-            try:
-                await self._repair_from(partition, peer)
-            except RepairTooLarge as reason:
-                self._events.warning("log.unrepairable", **_name(partition), reason=str(reason))
-                self._refusals[partition.key] = ATTEMPTS_BEFORE_NEW_COPY
-                self._retry_at[partition.key] = self._clock.monotonic() + RETRY_TOO_LARGE_AFTER
-                return
-            except (KafkaError, PeerError) as reason:
-                self._events.info("log.copy_refused", **_name(partition), source=source, reason=str(reason))
-                refused = True
-                continue
-            except (RepairAborted, FileNotFoundError):
-                return
-            except StorageFullError:
-                if partition.log.failed is not None:
-                    raise
-                return
-            self._retry_at.pop(partition.key, None)
-            self._refusals.pop(partition.key, None)
-            self._events.warning("log.repaired", **_name(partition), source=source)
-            self._on_repaired(partition)
+        sources = dict(self._sources(partition))
+        try:
+            source = await self._repair_from(partition, sources)
+        except RepairTooLarge as reason:
+            self._events.warning("log.unrepairable", **_name(partition), reason=str(reason))
+            self._refusals[partition.key] = ATTEMPTS_BEFORE_NEW_COPY
+            self._retry_at[partition.key] = self._clock.monotonic() + RETRY_TOO_LARGE_AFTER
             return
-        partition.log.integrity.retry_failed_reads()
-        if refused:
-            self._back_off(partition)
+        except KafkaError as reason:  # the log has an unreadable marker
+            self._events.warning("log.unrepairable", **_name(partition), reason=str(reason))
+            source = None
+        except (RepairAborted, FileNotFoundError):
+            return
+        except StorageFullError:
+            if partition.log.failed is not None:
+                raise
+            return
+        if source is None:
+            partition.log.integrity.retry_failed_reads()
+            if sources:
+                self._back_off(partition)
+            return
+        self._retry_at.pop(partition.key, None)
+        self._refusals.pop(partition.key, None)
+        self._events.warning("log.repaired", **_name(partition), source=source)
+        self._on_repaired(partition)
 
     def _back_off(self, partition: LocalReplica) -> None:
         count = self._refusals[partition.key] = min(self._refusals.get(partition.key, 0) + 1, 16)
@@ -288,26 +288,64 @@ class LogScrubber(Part):
             if peer is not None and peer.connected:
                 yield broker_id, peer
 
-    async def _repair_from(self, partition: LocalReplica, peer: Peer) -> None:
-        """Repair from one source.
+    async def _repair_from(self, partition: LocalReplica, sources: Mapping[int, Peer]) -> int | None:
+        """Repair one segment. Returns the first source that has helped; None if a batch has no source.
 
-        Raises KafkaError or PeerError for a bad source, RepairAborted, StorageError.
+        Raises RepairAborted, StorageError.
         """
-        log = partition.log
-        with repairing(log.integrity, partition.high_watermark, _CHUNK) as work:
-            await self._take_steps(partition, work, work.copy())
-            while work.next_offset < work.up_to:
-                request = CopyRequest(*partition.key, work.next_offset, work.up_to)
-                result = await peer.call(COPY, list(request), timeout=_COPY_TIMEOUT)
-                reply = CopyReply.from_wire(result.value)
-                await self._take_steps(partition, work, work.add(result.payload, *reply))
-            await self._take_steps(partition, work, work.finish())
+        for first in sources:
+            with repairing(partition.log.integrity, partition.high_watermark, _CHUNK) as work:
+                await self._take_steps(partition, work, work.copy())
+                asked: dict[int, Peer | None] = {first: sources[first]}
+                if work.may_change_source:
+                    asked = {**sources, partition.local_id: None}
+                if (source := await self._copy_rest(partition, work, asked)) is not None:
+                    await self._take_steps(partition, work, work.finish())
+                    return source
+                if work.may_change_source:
+                    break
+        return None
+
+    async def _copy_rest(
+        self, partition: LocalReplica, work: Repair, sources: Mapping[int, Peer | None]
+    ) -> int | None:
+        """Ask the sources in turn, each until it refuses, and end when all have refused the same batch.
+
+        The local replica has no peer. Returns and raises as `_repair_from` does.
+        """
+        turns, refusals, first = deque(sources), 0, None
+        while work.next_offset < work.up_to:
+            source = turns[0]
+            try:
+                await self._copy_next(partition, work, sources[source])
+            except (KafkaError, PeerError) as reason:
+                if sources[source] is not None:
+                    name = _name(partition)
+                    self._events.info("log.copy_refused", **name, source=source, reason=str(reason))
+                if (refusals := refusals + 1) == len(turns):
+                    return None
+                turns.rotate(-1)
+            else:
+                refusals, first = 0, source if first is None else first
+        return turns[0] if first is None else first
+
+    async def _copy_next(self, partition: LocalReplica, work: Repair, peer: Peer | None) -> None:
+        request = CopyRequest(*partition.key, work.next_offset, work.up_to)
+        if peer is None:
+            self._check(partition, work)
+            found, reply = read_copy(partition, request)
+            steps = work.add(found.bytes(), *reply)
+        else:
+            result = await peer.call(COPY, list(request), timeout=_COPY_TIMEOUT)
+            steps = work.add(result.payload, *CopyReply.from_wire(result.value))
+        await self._take_steps(partition, work, steps)
+
+    def _check(self, partition: LocalReplica, work: Repair) -> None:
+        work.check()
+        self._check_exists(partition)
 
     async def _take_steps(self, partition: LocalReplica, work: Repair, steps: Iterable[LogStep]) -> None:
-        def check() -> None:
-            work.check()
-            self._check_exists(partition)
-
+        check = partial(self._check, partition, work)
         check()
         # No throttle, because consumers may be waiting.
         await spread(steps, self._clock, check=check)

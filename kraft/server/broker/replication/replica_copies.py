@@ -1,4 +1,4 @@
-"""Copies batches from any healthy replica to a replica with a corrupt segment."""
+"""Copies batches that are intact on any replica to a replica with a corrupt segment."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
 from logstore.disk.storage import StorageError
 from logstore.segments.aborted import AbortedTransaction
+from logstore.segments.slices import LogSlice
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
@@ -80,18 +81,29 @@ class CopyServer(Part):
         partition = self._replicas.by_key((asked.topic_id, asked.partition))
         if partition is None:
             raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-        if asked.up_to > partition.high_watermark:
-            raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE)
         try:
-            found = partition.log.read(asked.offset, _MAX_BYTES, up_to=asked.up_to)
-            if not found.size:
-                _check_nothing_left(partition, asked)
+            found, reply = read_copy(partition, asked)
         except StorageError as failure:
             self._on_storage_failure(failure)
             raise
-        end = found.next_offset if found.size else asked.up_to
-        aborted = partition.log.integrity.aborted(asked.offset, end)
-        return CallResult([end, [list(each) for each in aborted]], [found])
+        return CallResult([reply.next_offset, [list(each) for each in reply.aborted]], [found])
+
+
+def read_copy(partition: LocalReplica, asked: CopyRequest) -> tuple[LogSlice, CopyReply]:
+    """The first intact batches that were asked for. Raises as `CopyServer.copy` does."""
+    if asked.up_to > partition.high_watermark:
+        raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE)
+    integrity = partition.log.integrity
+    try:
+        found = partition.log.read(asked.offset, _MAX_BYTES, up_to=asked.up_to)
+    except KafkaError as error:
+        if error.code is not ErrorCode.CORRUPT_MESSAGE:
+            raise
+        found = integrity.salvage(asked.offset)
+    if not found.size:
+        _check_nothing_left(partition, asked)
+    end = found.next_offset if found.size else asked.up_to
+    return found, CopyReply(end, integrity.aborted(asked.offset, end))
 
 
 def _check_nothing_left(partition: LocalReplica, asked: CopyRequest) -> None:

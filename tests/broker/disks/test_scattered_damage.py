@@ -1,0 +1,112 @@
+"""All replicas are damaged in one segment. Each batch that has an intact copy is restored."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Iterator, Sequence
+from typing import Any
+from uuid import UUID
+
+import pytest
+
+from kafkawire.records import headers
+from kraft.process.clock import SystemClock
+from kraft.server.broker.disks.log_scrubber import LogScrubber, ScrubberSettings
+from kraft.server.broker.replication.replica_copies import CopyServer
+from kraft.server.transport.messages import CallResult
+from logstore.config import LogConfig
+from logstore.steps import run
+from metadata.image import PartitionImage, TopicImage
+from replication.outbox import PendingWork
+from replication.partition import LocalReplica
+from replication.settings import ReplicationSettings
+from tests.rotten_logs import Replica, batches_of, filled
+
+KEY = (bytes(15) + b"\x01", 0)
+LOWEST_OF_OFFSET, MAGIC, RECORDS = 7, 16, 70
+"""Positions in a batch. A wrong magic byte hides the following batches too."""
+
+
+class Broker:
+    """One broker's replicas and metadata, and the link to that broker."""
+
+    connected = True
+
+    def __init__(self, broker_id: int, replica: Replica, ids: tuple[int, ...]) -> None:
+        self.log = log = replica.log
+        outbox = PendingWork(lambda: None)
+        self.partition = LocalReplica(
+            "t", KEY, log, broker_id, ReplicationSettings(), outbox, high_watermark=log.end_offset
+        )
+        self.image = self.topics = self
+        self._topic = TopicImage("t", UUID(bytes=KEY[0]), (PartitionImage(ids, ids, 0, 0, 0),))
+
+    def __iter__(self) -> Iterator[LocalReplica]:
+        return iter((self.partition,))
+
+    def by_key(self, _key: object) -> LocalReplica:
+        return self.partition
+
+    def find(self, _name: str) -> TopicImage:
+        return self._topic
+
+    async def call(self, _method: str, value: Any, *, timeout: float) -> CallResult:
+        await asyncio.sleep(0)
+        here: Any = self
+        reply = CopyServer(here, pytest.fail).copy(here, value)
+        return CallResult(reply.value, b"".join(each.bytes() for each in reply.payload))
+
+
+async def repaired(damage: Sequence[Sequence[int]], byte: int, policy: str = "delete") -> list[bool]:
+    """Damage these batches of each replica, and let each try one repair. Returns which are whole again."""
+    replicas = filled(*[LogConfig(cleanup_policy=policy)] * len(damage))
+    first, ids = replicas[0].log, tuple(range(len(damage)))
+    expected = batches_of(first), first.integrity.aborted(0, first.end_offset)
+    positions = [position for position, _ in headers(b"".join(expected[0]))]
+    for replica, numbers in zip(replicas, damage, strict=True):
+        replica.log.integrity.content.roll()
+        replica.close_cleanly()
+        for number in numbers:
+            replica.storage.flip_bit(replica.segments()[0], 8 * (positions[number] + byte))
+        replica.reopen()
+        while replica.log.integrity.needs_scrub:
+            run(replica.log.integrity.scrub(1000))
+    brokers: dict[int, Any] = {each: Broker(each, replicas[each], ids) for each in ids}
+    for broker_id, here in brokers.items():
+        others = {each: peer for each, peer in brokers.items() if each != broker_id}
+        settings = ScrubberSettings(math.inf, math.inf)
+        scrubber = LogScrubber(here, here, others.get, SystemClock(), settings, lambda _: None, pytest.fail)
+        await scrubber._repair(here.partition)
+    whole = [each.log for each in brokers.values() if not each.log.integrity.damaged]
+    for log in whole:
+        assert (batches_of(log), log.integrity.aborted(0, log.end_offset)) == expected
+    return [each.log in whole for each in brokers.values()]
+
+
+@pytest.mark.parametrize("byte", [RECORDS, MAGIC])
+@pytest.mark.parametrize(
+    "damage",
+    [
+        [(1, 13), (5, 17), (9, 21)],
+        [(2, 5), (3, 6), (4, 7)],
+        [(1, 9, 20), (5, 13)],
+        [(1, 2, 25), (2, 3, 25), (1, 3, 24)],
+    ],
+)
+async def test_each_batch_comes_from_a_replica_that_has_it(damage: list[tuple[int, ...]], byte: int) -> None:
+    assert all(await repaired(damage, byte))
+
+
+@pytest.mark.parametrize("byte", [RECORDS, MAGIC])
+async def test_a_batch_without_an_intact_copy_is_not_passed_over(byte: int) -> None:
+    assert not any(await repaired([(2, 7), (4, 7), (7,)], byte))
+
+
+async def test_a_batch_with_a_wrong_offset_does_not_pass_for_its_successor() -> None:
+    assert all(await repaired([(3,), (2,), (20,)], LOWEST_OF_OFFSET))
+
+
+async def test_a_compacted_log_takes_no_pieces_from_two_replicas() -> None:
+    """One replica's old record would outlive a tombstone that the other replica has removed."""
+    assert not any(await repaired([(1,), (5,), (9,)], RECORDS, "compact"))
