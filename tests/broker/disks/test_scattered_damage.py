@@ -68,7 +68,7 @@ async def repaired(damage: Sequence[Sequence[int]], byte: int, policy: str = "de
         replica.log.integrity.content.roll()
         replica.close_cleanly()
         for number in numbers:
-            replica.storage.flip_bit(replica.segments()[0], 8 * (positions[number] + byte))
+            replica.storage.flip_bit(replica.segments()[0], 8 * (positions[number] + byte) + 7)
         replica.reopen()
         while replica.log.integrity.needs_scrub:
             run(replica.log.integrity.scrub(1000))
