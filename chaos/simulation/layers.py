@@ -17,6 +17,8 @@ from chaos.cluster.plan import Plan
 from chaos.cluster.queue_mutants import MUTANTS as QUEUE_MUTANTS
 from chaos.damage import history as damage
 from chaos.damage.mutants import MUTANTS as DAMAGE_MUTANTS
+from chaos.losses import history as losses
+from chaos.losses.mutants import MUTANTS as LOSS_MUTANTS
 from chaos.operations.history import run_history as run_operations_history
 from chaos.operations.mutants import MUTANTS as OPERATIONS_MUTANTS
 from chaos.quorum.mutants import MUTANTS as QUORUM_MUTANTS
@@ -77,6 +79,11 @@ LAYERS: Mapping[str, Layer] = {
         DAMAGE_MUTANTS,
         heavy=True,
         history_class=damage.DamageHistory,
+    ),
+    "losses": Layer(
+        "the SDK's workers on a queue that loses records, its state or its cluster",
+        losses.run_history,
+        LOSS_MUTANTS,
     ),
     "operations": Layer(
         "a cluster whose operators restore backups and replace disks",

@@ -12,7 +12,7 @@ from kraft.server.quorum.raft import guard
 
 pytestmark = pytest.mark.cluster
 
-WITHIN = {"cluster": 150, "damage": 100, "operations": 100, "replication": 100, "quorum": 500}
+WITHIN = {"cluster": 150, "damage": 100, "losses": 50, "operations": 100, "replication": 100, "quorum": 500}
 """Histories to search. The search ends at the first failure, so a wide limit is free."""
 FIRST_SEEDS = {
     "sequence-gap-accepted": 11,
@@ -29,6 +29,7 @@ FIRST_SEEDS = {
     "rotten-checkpoint-trusted": 2,
     "first-segment-passes-for-deleted": 4,
     "last-leader-wins": 3,
+    "read-hides-a-loss": 2,
     "stale-append-truncates": 5,
     "snapshot-commits-tail": 30,
     "change-before-own-commit": 22,

@@ -1,0 +1,1 @@
+"""The simulation of queues that lose what no replica can restore."""
