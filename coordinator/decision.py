@@ -8,7 +8,7 @@ ShardDecision(records, reply)`, and only `replay(record)` changes durable state.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Generic, Protocol, TypeVar, runtime_checkable
 
 import msgspec
 
@@ -136,3 +136,11 @@ class Shard(Protocol):
 
         May be early, never late. Must be cheap: it is read after every decision.
         """
+
+
+@runtime_checkable
+class ExpiringShard(Protocol):
+    """A shard that deletes state by its date."""
+
+    def postpone_expiry(self, now: float) -> None:
+        """Skip the check for expired state that is due. Called before `tick`, while the date is in doubt."""

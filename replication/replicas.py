@@ -114,6 +114,11 @@ class Replicas:
         return len(self._by_key)
 
     @property
+    def image_offset(self) -> int:
+        """The offset of the newest image, whose logs may not be open yet."""
+        return self._image.offset
+
+    @property
     def topics(self) -> TopicsImage:
         """All topics of the cluster, including topics whose logs are not open here yet."""
         return self._image.topics

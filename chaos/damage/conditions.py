@@ -14,6 +14,7 @@ DAMAGES: Mapping[str, tuple[float, float, float]] = {
     "revert": (2.0, 5.0, 0.6),
     "clone": (2.5, 6.0, 0.75),
     "wrong-clock": (2.5, 6.0, 0.8),
+    "clock-jump": (2.5, 6.0, 0.85),
     "cut-power": (2.0, 5.0, 0.7),
     "empty-machine": (2.5, 6.0, 0.85),
 }

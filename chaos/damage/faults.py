@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any
 
 from chaos.cluster.bit_flips import CONTROLLER_DOWN, OUTAGE_STEP, is_refusal_of, kind_of
+from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.machines.nodes import LOG_DIR, Machine, NodeProcess
 from chaos.cluster.simulation import AllFaults
 from chaos.damage.copies import Harm, HarmedCopies, log_directory, storage_of
@@ -15,7 +16,7 @@ from chaos.damage.files import HARMS, REMOVE, choose_file, damage_file, director
 from chaos.damage.storage import DiskImage
 from chaos.simulation.disk import DiskConditions
 from kafkawire.aliases import TopicIdPartition
-from kraft.server.broker.cluster.lifecycle import CopiedNodeError
+from kraft.server.broker.cluster.lifecycle import BrokerSupersededError, CopiedNodeError
 from logstore.checkpoints import META_PROPERTIES
 from logstore.disk.files import LOG
 
@@ -34,6 +35,10 @@ WRONG_FOR = (2.0, 8.0)
 DAY_MS = 86_400_000
 SKEWS_MS = (-7300 * DAY_MS, -730 * DAY_MS, -DAY_MS // 2, DAY_MS // 2, 300 * DAY_MS)
 """A dead battery, a wrong time zone, and a wrong date."""
+KEEP_SESSIONS = frozenset(
+    {"clone", "elect", "reassign", "throttle", "clock-jump", "cut-power", "kill-machine"}
+)
+"""The faults under which a running broker keeps its session, and so its id."""
 
 Images = dict[Machine, DiskImage]
 
@@ -45,6 +50,8 @@ class DamageFaults(AllFaults):
         super().__init__(*args)
         self.copies = HarmedCopies(self._machines, self._image)
         self.clones: list[Machine] = []
+        self._originals: set[NodeProcess] = set()
+        """The processes that served when their clones started."""
         self._actions |= {
             "damage-stopped": self._damage_stopped,
             "damage-running": self._damage_running,
@@ -52,6 +59,7 @@ class DamageFaults(AllFaults):
             "revert": self._revert,
             "clone": self._clone,
             "wrong-clock": self._wrong_clock,
+            "clock-jump": self._clock_jump,
             "cut-power": self._cut_power,
             "empty-machine": self._empty_machine,
             "kill-machine": self._kill_machine,
@@ -82,8 +90,11 @@ class DamageFaults(AllFaults):
             super().revive(machine)
 
     def failed(self, process: NodeProcess, error: BaseException) -> None:
-        """See `BitFlips`. A clone that is refused stays down."""
+        """See `BitFlips`. A clone that is refused stays down, and no clone may end a healthy original."""
         machine = process.machine
+        is_healthy = self._rates.every.keys() <= KEEP_SESSIONS and not process.is_leaving
+        if is_healthy and process in self._originals and isinstance(error, BrokerSupersededError):
+            raise ViolationError(f"a clone has made its healthy original exit: {error}")
         cause = next(
             (each for each in storage_of(machine).damaged if is_refusal_of(kind_of(each), error)), ""
         )
@@ -340,6 +351,8 @@ class DamageFaults(AllFaults):
                 put_back(clone, image)
                 self.clones.append(clone)
                 self.copies.ongoing.add(clone.node_id)
+                if original.process is not None and original.process.serving:
+                    self._originals.add(original.process)
                 self.revive(clone)
                 self._after(life, self._destroy, clone)
             if not self._kept_down and rng.random() < 0.5:
@@ -377,6 +390,16 @@ class DamageFaults(AllFaults):
             return self._while_stopped(victims, rng, set_wrong)
         self._stop(victims, rng, set_wrong_and_start)
         return str(victims[0].node_id)
+
+    def _clock_jump(self) -> str | None:
+        """Set the clock of a running machine far ahead, and correct the clock later."""
+        if any(each.clock.skew_ms for each in self._machines.values()):
+            return None
+        victims = self._some_machine()
+        self._set_clocks(victims, max(SKEWS_MS))
+        self.exercised["a clock jumped ahead"] += 1
+        self._after(self._rng.uniform(*WRONG_FOR), self._set_clocks, victims, 0)
+        return str([each.node_id for each in victims])
 
     def _set_clocks(self, machines: Sequence[Machine], skew_ms: int) -> None:
         for each in machines:

@@ -84,7 +84,8 @@ class DamageHistory(ClusterHistory):
         return DamageInvariants(self, self.trace, cleaner_runs=self._shape.compacts)
 
     def _settings(self) -> dict[str, str]:
-        return super()._settings() | (FREQUENT_EXPIRY if "wrong-clock" in self._rates.every else {})
+        has_wrong_clocks = self._rates.every.keys() & {"wrong-clock", "clock-jump"}
+        return super()._settings() | (FREQUENT_EXPIRY if has_wrong_clocks else {})
 
     def _on_process_start(self, process: NodeProcess) -> None:
         if process.machine is not self._faults.reverted:

@@ -9,6 +9,7 @@ from chaos.simulation.planting import Mutant
 from kraft.server.broker.shares.leader import dead_letter_appends, stored_batches
 from kraft.server.broker.shares.leader.stored_batches import StoredBatches
 from kraft.server.quorum.raft.histories import Histories
+from kraft.server.system.expiry_clock import ExpiryClock
 from logstore.compaction.compaction import _Cleaning
 from logstore.log import LogSlice
 from logstore.recovery.absence import Expected
@@ -17,6 +18,7 @@ from logstore.recovery.recovery import LogLoader
 from logstore.segments.segment import Segment
 from metadata.controller.clocks import MachineClocks
 from metadata.controller.partitions import best_copy
+from metadata.controller.sessions import Sessions
 from metadata.log_ends import LogEnd
 from replication import partition
 from replication.fetches import sessions
@@ -92,6 +94,16 @@ MUTANTS: Mapping[str, Mutant] = {
         "a broker starts with a clock that is far ahead, and deletes its records as expired",
         ((MachineClocks, "check", _nothing),),
         scenarios.WRONG_CLOCKS,
+    ),
+    "clock-jump-trusted": Mutant(
+        "a running broker whose clock jumps far ahead deletes its records as expired",
+        ((ExpiryClock, "jump_ms", lambda _: 0),),
+        scenarios.JUMPING_CLOCKS,
+    ),
+    "clone-takes-over": Mutant(
+        "a clone passes for a restart of its running original, which then loses its registration",
+        ((Sessions, "occupied", lambda *_: False),),
+        scenarios.CLONES,
     ),
     "epoch-starts-guessed": Mutant(
         "a copy of a compacted log begins each leader epoch at the earliest possible offset",

@@ -28,6 +28,7 @@ FAILING_REPAIRS = _small({"damage-stopped": 1.5}, REMOVE, FLIP, repairs_fail=Tru
 REVERTS = _small({"revert": 1.0})
 CLONES = _small({"clone": 2.0}, brokers=4, further_brokers=1)
 WRONG_CLOCKS = _small({"wrong-clock": 2.0}, members=1)
+JUMPING_CLOCKS = _small({"clock-jump": 2.0}, members=1, copiers=1)
 MOVING_COMPACTED_LOGS = _small({"drain": 2.0, "kill": 3.0}, producers=0, rare_clients=("key-writers",))
 COMPACTED_BACKLOGS = _small({}, producers=0, rare_clients=(*_COMPACTED_QUEUE, "backlogs"))
 REVERTED_FOUNDERS = _small({"revert-founder": 1.0, "change-voters": 0.7})

@@ -77,6 +77,12 @@ class Housekeeping:
         while self._expiring:
             yield self._expire(self._expiring[-1], now_ms)
 
+    def postpone_expiry(self, now: float) -> None:
+        """See `ExpiringShard`."""
+        self._expiring = []
+        if now >= self._expires_at:
+            self._expires_at = now + self._config.retention_check_interval_ms / 1000
+
     # -- deleted topics ---------------------------------------------------------------------------
 
     def _search(self, group_id: str) -> HousekeepingStep:

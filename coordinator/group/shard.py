@@ -184,6 +184,10 @@ class GroupShard:
         yield from self._housekeeping.tick(now, now_ms)
         yield from self.consumer.background.tick(now, now_ms)
 
+    def postpone_expiry(self, now: float) -> None:
+        """See `ExpiringShard`."""
+        self._housekeeping.postpone_expiry(now)
+
     def resumed(self, now: float) -> None:
         """See `Shard`."""
         self.classic.rebalancing.resumed(self.classic.groups, now)

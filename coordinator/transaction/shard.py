@@ -167,6 +167,12 @@ class TransactionShard:
         while self._expiring:
             yield self._expire(self._expiring.pop(), now_ms)
 
+    def postpone_expiry(self, now: float) -> None:
+        """See `ExpiringShard`."""
+        self._expiring = []
+        if now >= self._expires_at:
+            self._expires_at = now + self._settings.expiration_interval
+
     def resumed(self, now: float) -> None:
         """See `Shard`. A timed-out transaction is still aborted, as in Kafka."""
 

@@ -73,6 +73,7 @@ from kraft.server.transport.server.server import NodeServer
 from logstore.disk.storage import LocalStorage, Storage, StorageError
 from metadata.controller.decision import ControllerConfig
 from metadata.image import MetadataImage
+from metadata.machines import machine_of
 
 if TYPE_CHECKING:
     from kraft.server.processes.further import FurtherProcesses
@@ -211,6 +212,7 @@ class Node:
                 self._spawn(stack, report_other_quorums(config, member.known_quorum, self._peer))
             if broker is not None:
                 stack.push_async_callback(self._close_broker, broker)
+                self._spawn(stack, self._clock_check.follow_jumps(partial(_other_machines, config, broker)))
                 self._spawn(stack, broker.run(reached, partial(started, addresses)))
                 if self._further is not None:
                     cluster_id = self._identity.cluster_id
@@ -514,6 +516,14 @@ def _configured_servers(config: NodeConfig) -> tuple[Address, ...]:
 def _other_servers(config: NodeConfig) -> set[Address]:
     own = dict(config.cluster.voters).get(config.node_id)
     return set(_configured_servers(config)) - {own, config.network.advertised_node_listener}
+
+
+def _other_machines(config: NodeConfig, broker: BrokerServer) -> set[Address]:
+    """One node of each other machine with a broker, or else the other controllers."""
+    brokers = broker.metadata.image.brokers
+    own = machine_of(brokers, config.node_id)
+    endpoints = {each.machine: each.node_endpoint for each in brokers.values() if each.machine != own}
+    return {Address(each.host, each.port) for each in endpoints.values()} or _other_servers(config)
 
 
 def _newest_image(member: QuorumMember | None, broker: BrokerServer | None) -> MetadataImage:

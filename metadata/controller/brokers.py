@@ -199,7 +199,8 @@ def heartbeat(
                 sessions.shutting_down(broker.broker_id, view.image.offset + len(records))
             case _:
                 assert_never(target)
-    reply = BrokerHeartbeatReply(caught_up, target is BrokerState.FENCED, may_stop)
+    is_fenced = target is BrokerState.FENCED
+    reply = BrokerHeartbeatReply(caught_up, is_fenced, may_stop, metadata_offset=view.image.offset)
     return Decision(records, reply)
 
 

@@ -22,6 +22,7 @@ pytestmark = pytest.mark.cluster
         ("REVERTED_FOUNDERS", "the founder was reverted"),
         ("CLONES", "a machine was cloned"),
         ("WRONG_CLOCKS", "a machine started with a wrong clock"),
+        ("JUMPING_CLOCKS", "a clock jumped ahead"),
     ],
 )
 def test_each_harm_takes_place_and_costs_no_record(name: str, harm: str) -> None:

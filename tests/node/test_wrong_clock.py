@@ -22,9 +22,11 @@ from kraft.launch.local_cluster import HOST, plan_cluster
 from kraft.server.config import Address, build_config
 from kraft.server.config.sources import from_assignments
 from kraft.server.node import Node
+from kraft.server.system.expiry_clock import ExpiryClock
 from kraft.server.transport import clock_check
 from kraft.server.transport.clock_check import DAY_MS, SETTLING, ClockCheck, contradicting_lead
 from kraft.server.transport.server.server import NodeServer
+from tests import background
 from tests.node.test_producer_expiry import producers
 from tests.own_nodes import OwnNodes, ShiftedClock
 from tests.waiting import PATIENCE, until
@@ -36,6 +38,7 @@ YEAR = 365 * DAY_MS
 def _quick(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
     monkeypatch.setattr(clock_check, "ANSWER_TIMEOUT", 60)
     monkeypatch.setattr(clock_check, "RETRY_INTERVAL", 0.01)
+    monkeypatch.setattr(clock_check, "JUMP_INTERVAL", 0.01)
     caplog.set_level(logging.INFO, "kraft")
 
 
@@ -119,6 +122,51 @@ async def test_a_node_that_its_disk_vouches_for_starts_and_expires_by_the_earlie
     assert len(logged(caplog, "node.clock_disputed")) == 1
 
 
+@pytest.mark.parametrize("jump", [YEAR, DAY_MS // 2])
+async def test_a_jump_counts_only_once_it_has_lasted_and_the_other_nodes_agree(
+    others: list[Address], jump: int, caplog: pytest.LogCaptureFixture
+) -> None:
+    clock, members, looks = ShiftedClock(), others[:1], []
+    check = ClockCheck((), None, clock)
+
+    def lead_ms() -> int:
+        return check.expiry.now_ms() - ShiftedClock().wall_ms()
+
+    clock.wall_ahead_ms = jump
+    assert check.expiry.is_held
+    assert lead_ms() < jump // 2
+    async with background.running(check.follow_jumps(lambda: looks.append(None) or members)):
+        await until(lambda: logged(caplog, "node.clock_ahead"))
+        assert not looks
+        clock.ahead += SETTLING
+        await until(lambda: len(looks) > 1)
+        assert lead_ms() < jump // 2
+        assert check.expiry.is_held == (jump > DAY_MS)
+        members = []
+        await until(lambda: lead_ms() > jump // 2)
+    assert not check.expiry.is_held
+    assert len(logged(caplog, "node.clock_ahead")) == 1
+
+
+async def test_a_node_that_starts_hours_ahead_expires_by_the_date_of_the_others(
+    others: list[Address],
+) -> None:
+    clock = ShiftedClock(DAY_MS // 2)
+    check = ClockCheck(others, clock.wall_ms(), clock)
+    await check.wait_while_outvoted()
+    await check.run()
+    assert check.expiry.now_ms() < ShiftedClock(DAY_MS // 4).wall_ms()
+    assert not check.expiry.is_held
+
+
+def test_a_jump_is_measured_from_the_earliest_date_and_ends_with_the_correction() -> None:
+    clock = ShiftedClock(YEAR)
+    expiry, held = ExpiryClock(clock), []
+    for clock.wall_ahead_ms in (0, YEAR, 0):
+        held.append(expiry.is_held)
+    assert held == [False, True, False]
+
+
 async def test_a_single_node_deletes_nothing_until_its_clock_has_had_time(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -149,3 +197,5 @@ async def test_a_single_node_deletes_nothing_until_its_clock_has_had_time(
         assert retained() == ["old"]
         nodes.disks[1].clock.ahead += SETTLING
         await until(lambda: "t" in retained())
+        nodes.disks[1].clock.wall_ahead_ms += YEAR
+        await until(lambda: logged(caplog, "node.clock_ahead"))

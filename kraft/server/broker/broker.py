@@ -18,6 +18,7 @@ from kraft.server.broker.cluster.broker_links import BrokerLinks
 from kraft.server.broker.cluster.contact_watch import ContactWatch
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.cluster.controller_links import ControllerLinks, Controllers
+from kraft.server.broker.cluster.coordinator_lease import CoordinatorLease
 from kraft.server.broker.cluster.heartbeats import Heartbeats
 from kraft.server.broker.cluster.isolation import Isolation, isolation_timeout
 from kraft.server.broker.cluster.lifecycle import (
@@ -199,6 +200,7 @@ class _Liveness(msgspec.Struct, frozen=True):
 
     lifecycle: BrokerLifecycle
     isolation: Isolation
+    lease: CoordinatorLease
     contact: ContactWatch
     full_disks: FullDisks
 
@@ -230,9 +232,10 @@ def _liveness(
         base.broker_links.peer,
         base.clock.monotonic,
     )
-    return _Liveness(
-        lifecycle, isolation, ContactWatch(base, isolation, lifecycle, roles_changed), full_disks
-    )
+    lease = CoordinatorLease(isolation_timeout(configuration), isolation, lambda: base.replicas.image_offset)
+    lifecycle.on_reply.append(lease.note_reply)
+    contact = ContactWatch(base, isolation, lifecycle, roles_changed)
+    return _Liveness(lifecycle, isolation, lease, contact, full_disks)
 
 
 class _Coordination(msgspec.Struct, frozen=True):
@@ -246,9 +249,9 @@ class _Coordination(msgspec.Struct, frozen=True):
 
 
 def _coordination(
-    base: BrokerBase, isolation: Isolation, on_pending_states: Callable[[str], object]
+    base: BrokerBase, lease: CoordinatorLease, on_pending_states: Callable[[str], object]
 ) -> _Coordination:
-    node_id = base.identity.node_id
+    node_id, expiry = base.identity.node_id, base.directories.expiry
     groups = group_coordinator(
         base.configuration,
         base.clock,
@@ -256,7 +259,8 @@ def _coordination(
         base.metadata,
         base.on_failure,
         base.identity.incarnation,
-        is_isolated=isolation.is_isolated,
+        is_isolated=lease.has_lapsed,
+        is_date_held=lambda: expiry.is_held,
         on_pending_states=on_pending_states,
     )
     producer_ids = ProducerIds(node_id, base.controller)
@@ -271,6 +275,8 @@ def _coordination(
         producer_ids,
         groups,
         base.on_failure,
+        lease.has_lapsed,
+        lambda: expiry.is_held,
     )
     growth = InternalTopicGrowth(node_id, base.configuration, base.metadata, base.controller)
     topics = InternalTopics(base.configuration, base.metadata, base.controller)
@@ -376,7 +382,7 @@ class BrokerServer:
         self._replication = _replication(base, self._publish, self._roles_changed)
         self._maintenance = _maintenance(base, self._replication.followers, self._find_spared)
         self._liveness = _liveness(base, self._replication, self._heartbeat_now, self._roles_changed)
-        self._coordination = _coordination(base, self._liveness.isolation, self._share_states_pending)
+        self._coordination = _coordination(base, self._liveness.lease, self._share_states_pending)
         self._feed = MetadataFeed(links.peers, self, self._leader_changed, links.follow)
         self._latest: MetadataImage | None = None
 

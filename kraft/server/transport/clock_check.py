@@ -2,13 +2,14 @@
 
 A clock that is years ahead would let a leader delete all records as expired, and its followers would follow.
 Each HTTP response has its sender's date, so the check works with any release and needs no valid certificate.
+A clock that jumps ahead under a running node is checked likewise, with the monotonic clock as first witness.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from email.utils import parsedate_to_datetime
 from pathlib import Path
 from typing import Final
@@ -19,7 +20,7 @@ from yarl import URL
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.config import Address
-from kraft.server.system.expiry_clock import ExpiryClock
+from kraft.server.system.expiry_clock import MAX_STEP_MS, ExpiryClock
 from kraft.server.transport.client.names import SharedLookupResolver
 from logstore.checkpoints import HIGH_WATERMARKS
 
@@ -30,6 +31,8 @@ SETTLING: Final = 600.0
 """Seconds that NTP gets after a start. Offsets and tokens do not expire earlier either, by default."""
 ANSWER_TIMEOUT: Final = 1.0
 RETRY_INTERVAL: Final = 2.0
+JUMP_INTERVAL: Final = 10.0
+"""Seconds between two looks for a jump. `ExpiryClock` disregards a jump at once."""
 MAX_ASKED: Final = 16
 
 
@@ -42,13 +45,15 @@ def last_write_ms(log_dirs: Iterable[str]) -> int | None:
     return max(dates, default=None)
 
 
-def contradicting_lead(leads: Collection[int], *, by_majority: bool) -> int | None:
+def contradicting_lead(
+    leads: Collection[int], *, by_majority: bool, tolerance_ms: int = TOLERANCE_MS
+) -> int | None:
     """The milliseconds by which this clock is ahead of half of the nodes, or of most. Negative if behind.
 
     `leads` has this clock's lead over each other node that answers. This node counts too.
     """
     for sign in (1, -1):
-        far = [each for each in leads if sign * each > TOLERANCE_MS]
+        far = [each for each in leads if sign * each > tolerance_ms]
         if 2 * len(far) >= len(leads) + 1 + by_majority:
             return min(far, key=abs)
     return None
@@ -74,7 +79,7 @@ class ClockCheck:
         leads: list[int] = []
         is_logged = False
         while self._written_ms is None or abs(self._clock.wall_ms() - self._written_ms) > TOLERANCE_MS:
-            leads = await self._leads()
+            leads = await self._leads(self._others)
             if (lead := contradicting_lead(leads, by_majority=True)) is None:
                 break
             if not is_logged:
@@ -86,16 +91,48 @@ class ClockCheck:
             leads, is_logged = [], True
             await asyncio.sleep(RETRY_INTERVAL)
         self._settled_at = self._clock.monotonic() + SETTLING
+        self.expiry.accept(self.expiry.jump_ms())
         self._judge(leads)
 
     async def run(self) -> None:
         """Go on until no doubt is left. After a power cut, the other nodes may answer only later."""
         while True:
-            leads = await self._leads()
+            leads = await self._leads(self._others)
             self._judge(leads)
-            if not self.expiry.is_held and (leads or not self._others or self._is_settled):
+            if self.expiry.limit_ms is None and (leads or not self._others or self._is_settled):
                 return
             await asyncio.sleep(RETRY_INTERVAL)
+
+    async def follow_jumps(self, members: Callable[[], Collection[Address]]) -> None:
+        """Accept a jump that has lasted SETTLING seconds, unless half of the nodes have kept the old date.
+
+        `members` returns the other machines of the cluster. Runs until cancelled.
+        """
+        known_ms, settled_at = 0, 0.0
+        while True:
+            await asyncio.sleep(JUMP_INTERVAL)
+            jump_ms, now = self.expiry.jump_ms(), self._clock.monotonic()
+            if jump_ms > known_ms + MAX_STEP_MS:
+                known_ms, settled_at = jump_ms, now + SETTLING
+                reason = (
+                    f"this machine's clock is {jump_ms / 1000:,.0f} s ahead of the date that the node trusts"
+                )
+                self._events.warning("node.clock_ahead", reason=reason)
+            elif not jump_ms:
+                known_ms = 0
+            elif now >= settled_at:
+                leads = await self._leads(sorted(members())[:MAX_ASKED])
+                if (contradicting_lead(leads, by_majority=False, tolerance_ms=jump_ms // 2) or 0) <= 0:
+                    self.expiry.accept(jump_ms)
+                    known_ms = 0
+                else:
+                    self._disregard_small_lead(leads)
+
+    def _disregard_small_lead(self, leads: Collection[int]) -> None:
+        """Follow the other nodes' date without a hold: a cluster without NTP must go on compacting."""
+        lead = contradicting_lead(leads, by_majority=False, tolerance_ms=MAX_STEP_MS) or 0
+        if 0 < lead <= TOLERANCE_MS:
+            self.expiry.disregard(lead)
 
     @property
     def _is_settled(self) -> bool:
@@ -103,7 +140,7 @@ class ClockCheck:
 
     def _judge(self, leads: Collection[int]) -> None:
         """Hold or release the expiry. Nodes that agree end no doubt: a power cut can reset all clocks."""
-        now_ms, was_held = self._clock.wall_ms(), self.expiry.is_held
+        now_ms, was_held = self._clock.wall_ms(), self.expiry.limit_ms is not None
         of_nodes = contradicting_lead(leads, by_majority=False) or 0
         of_disk = 0 if self._written_ms is None or self._is_settled else now_ms - self._written_ms
         lead = max(of_nodes, of_disk)
@@ -114,17 +151,18 @@ class ClockCheck:
                 reason=_distance(of_nodes, "other nodes"),
                 advice="Correct the wrong clock. Until then, retention follows the earlier date.",
             )
-        elif self.expiry.is_held and not was_held:
+        elif lead > TOLERANCE_MS and not was_held:
             self._events.info("node.expiry_held", reason=_distance(lead, "the node's last write"))
         self._is_contradicted = of_nodes > 0
+        self._disregard_small_lead(leads)
 
-    async def _leads(self) -> list[int]:
-        if not self._others:
+    async def _leads(self, others: Collection[Address]) -> list[int]:
+        if not others:
             return []
         connector = aiohttp.TCPConnector(resolver=SharedLookupResolver(), force_close=True)
         timeout = aiohttp.ClientTimeout(ANSWER_TIMEOUT)
         async with aiohttp.ClientSession(connector=connector, timeout=timeout) as http:
-            dates = await asyncio.gather(*(_date_ms(http, each) for each in self._others))
+            dates = await asyncio.gather(*(_date_ms(http, each) for each in others))
         return [self._clock.wall_ms() - each for each in dates if each is not None]
 
 

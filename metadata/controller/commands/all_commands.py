@@ -248,6 +248,8 @@ class BrokerHeartbeatReply(msgspec.Struct, frozen=True):
     should_shutdown: bool
     unreachable_from: tuple[int, ...] = ()
     """The ids of the active brokers that get no link to this broker."""
+    metadata_offset: int = -1
+    """The controller's metadata offset before the heartbeat; -1 from a controller of an earlier release."""
 
 
 class BrokerConnected(msgspec.Struct, frozen=True):

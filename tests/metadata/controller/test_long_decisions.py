@@ -116,7 +116,7 @@ def test_others_are_decided_on_between_two_steps(crowded: Cluster) -> None:
     heartbeat = BrokerHeartbeat(2, crowded.epochs[2], crowded.image.offset)
     asked = controller.decide(crowded.image, heartbeat, crowded.now + LATER, 0)
     assert commit(crowded, asked) == []
-    assert asked.reply == BrokerHeartbeatReply(True, False, False)
+    assert asked.reply == BrokerHeartbeatReply(True, False, False, metadata_offset=crowded.image.offset)
     created = controller.decide(crowded.image, CreateTopics((NewTopic("new", 3, 2),)), crowded.now + LATER, 0)
     commit(crowded, created)
     assert isinstance(created.reply, CreateTopicsReply)

@@ -5,14 +5,14 @@ brokers. It goes on serving if a majority of the brokers are in contact, and non
 the controllers are down, and nobody has replaced it. Otherwise other brokers probably lead its partitions,
 and it cannot learn of that. It then sends clients away.
 
-A group coordinator stops earlier, as soon as the last contact is too old. If it kept confirming heartbeats,
-its successor would expire the members and give their partitions to other members.
+A coordinator stops earlier, when its lease ends (`coordinator_lease`). If it kept confirming heartbeats, its
+successor would expire the members and give their partitions to other members.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from math import inf
 from typing import Any, Final
 
@@ -97,14 +97,21 @@ class Isolation(Part):
         replied_at = self._controller.replied_at
         if now - replied_at <= self._timeout * _ASK_AFTER:
             return replied_at
-        image, fetched_at = self._metadata.image, self._fetches.fetched_at
+        return max(replied_at, self._majority_at(now, self._answered_at, self._fetches.fetched_at))
+
+    def answered_at(self, now: float) -> float:
+        """The time of the last questions that a majority of the brokers have answered."""
+        return self._majority_at(now, self._answered_at)
+
+    def _majority_at(self, now: float, *contacts: Mapping[int, float]) -> float:
+        image = self._metadata.image
         latest = {machine_of(image.brokers, self._local_id): now}  # the brokers of a machine count once
         for each, broker in image.brokers.items():
             if broker.active:
-                heard_at = max(self._answered_at.get(each, -inf), fetched_at.get(each, -inf))
+                heard_at = max(times.get(each, -inf) for times in contacts)
                 latest[broker.machine] = max(latest.get(broker.machine, -inf), heard_at)
         latest_first = sorted(latest.values(), reverse=True)
-        return max(replied_at, latest_first[len(latest_first) // 2])
+        return latest_first[len(latest_first) // 2]
 
     def register(self, handlers: Handlers) -> None:
         """See `Part`."""

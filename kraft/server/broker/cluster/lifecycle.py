@@ -105,6 +105,8 @@ class BrokerLifecycle:
         self._log_dirs_report: LogDirsReport | None = None
         self.on_unregistered: list[Callable[[], None]] = []
         """Called each time that the controller refuses an unregistered broker. May raise to stop the node."""
+        self.on_reply: list[Callable[[float, int], None]] = []
+        """Called with the time at which a heartbeat was sent, and the metadata offset of its reply."""
         self.removal_advice = ""
         """What an unregistered broker says in place of the controller's advice, if anything."""
         self._events = Events("broker")
@@ -202,7 +204,8 @@ class BrokerLifecycle:
                 timer.cancel()
 
     async def _send_heartbeat(self) -> None:
-        log_ends = self._leaderless.take_reports(self._clock.monotonic())
+        sent_at = self._clock.monotonic()
+        log_ends = self._leaderless.take_reports(sent_at)
         heartbeat = BrokerHeartbeat(
             self._broker_id,
             self._controller.broker_epoch,
@@ -220,6 +223,8 @@ class BrokerLifecycle:
         )
         reply = await self._controller.call(heartbeat, self._settings.timeout)
         assert isinstance(reply, BrokerHeartbeatReply)
+        for observer in self.on_reply:
+            observer(sent_at, reply.metadata_offset)
         self.unreachable_from = reply.unreachable_from
         if reply.should_shutdown:
             self._may_stop.set()

@@ -10,6 +10,7 @@ from typing import Any, Final, Generic, TypeVar
 from coordinator.decision import (
     NO_PRODUCER_ID,
     DeferredReply,
+    ExpiringShard,
     LogRecord,
     PendingReply,
     Shard,
@@ -224,7 +225,7 @@ class ShardHost(Generic[S]):
         self._await_alone(future, None)
         return future
 
-    def tick(self, committed: Callable[[Any], None], until: float) -> None:
+    def tick(self, committed: Callable[[Any], None], until: float, is_date_held: Callable[[], bool]) -> None:
         """Run the shard's timers until about `until` (monotonic seconds); the rest stays due.
 
         `committed` gets each reply other than None. Raises KafkaError while the partition is unwritable.
@@ -237,7 +238,9 @@ class ShardHost(Generic[S]):
         if self._was_blocked:
             self._was_blocked = False
             self.shard.resumed(self._clock.monotonic())
-        now_ms = self._clock.wall_ms()
+        now, now_ms = self._clock.monotonic(), self._clock.wall_ms()
+        if is_date_held() and isinstance(self.shard, ExpiringShard):
+            self.shard.postpone_expiry(now)
 
         def done(future: asyncio.Future[Any]) -> None:
             error = future.exception()
@@ -248,7 +251,7 @@ class ShardHost(Generic[S]):
             elif error is None and future.result() is not None:
                 committed(future.result())
 
-        for decision in self.shard.tick(self._clock.monotonic(), now_ms):
+        for decision in self.shard.tick(now, now_ms):
             if decision is not None:
                 future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
                 future.add_done_callback(done)

@@ -21,6 +21,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from typing import Any, Final, Generic, Protocol, TypeVar
 
 import msgspec
@@ -74,6 +75,8 @@ MIN_TICK_INTERVAL: Final = 0.005
 BACKOFF: Final = 0.5
 """Seconds for which a shard's timers pause while its partition is unwritable."""
 
+_CUT_OFF: Final = "the broker is cut off from its cluster, or its metadata lag"
+
 
 class RuntimeContext(msgspec.Struct, frozen=True):
     """The dependencies of the runtime.
@@ -92,6 +95,8 @@ class RuntimeContext(msgspec.Struct, frozen=True):
     """
     is_isolated: Callable[[float], bool] = lambda _now: False
     """Whether another broker may have taken over, at a monotonic time."""
+    is_date_held: Callable[[], bool] = lambda: False
+    """Whether the wall clock may be far ahead, so that nothing may expire."""
 
 
 class ShardObserver(Protocol[S_contra]):
@@ -172,11 +177,12 @@ class CoordinatorRuntime(Generic[S]):
         returns the reply, or None to reject the request. The future raises KafkaError:
 
         - the error of `decide`, NOT_COORDINATOR or COORDINATOR_LOAD_IN_PROGRESS;
-        - COORDINATOR_NOT_AVAILABLE for too few in-sync replicas (nothing is decided), or a commit timeout;
+        - COORDINATOR_NOT_AVAILABLE for too few in-sync replicas or an isolated broker (nothing is decided),
+          or a commit timeout;
         - UNKNOWN_SERVER_ERROR if the records exceed a batch. Nothing is replayed then, so decisions that
           change soft state must be small.
         """
-        host = self._host(index)
+        host = self._current_host(index)
         if isinstance(host, KafkaError):
             return _refused(host)
         future = host.submit(decide, unwritten)
@@ -189,7 +195,7 @@ class CoordinatorRuntime(Generic[S]):
         The result waits until all earlier records are committed. Works even with too few in-sync replicas.
         Raises like `submit`.
         """
-        host = self._host(index)
+        host = self._current_host(index)
         if isinstance(host, KafkaError):
             return _refused(host)
         future = host.observe(read)
@@ -225,10 +231,14 @@ class CoordinatorRuntime(Generic[S]):
 
     def check_contact(self, index: int) -> None:
         """Raise NOT_COORDINATOR if this broker is isolated, and another replica may have taken over."""
+        if self._may_be_replaced(index):
+            raise KafkaError(ErrorCode.NOT_COORDINATOR, _CUT_OFF)
+
+    def _may_be_replaced(self, index: int) -> bool:
         if self._context.is_isolated(self._context.clock.monotonic()) and (state := self._states.get(index)):
             role = state.partition.role
-            if isinstance(role, LeaderRole) and len(role.maximal) > 1:
-                raise KafkaError(ErrorCode.NOT_COORDINATOR, "the broker is cut off from its cluster")
+            return isinstance(role, LeaderRole) and len(role.maximal) > 1
+        return False
 
     def indices(self) -> list[int]:
         """The partitions that this broker coordinates or is loading."""
@@ -242,6 +252,12 @@ class CoordinatorRuntime(Generic[S]):
     def room(self, index: int) -> int:
         """Maximum bytes of records in one decision of a shard; see `size_of`."""
         return room_in(self._states[index].partition)
+
+    def _current_host(self, index: int) -> ShardHost[S] | KafkaError:
+        """Like `_host`, unless the shard's state may be outdated. The shard stays loaded."""
+        if self._may_be_replaced(index):
+            return KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE, _CUT_OFF)
+        return self._host(index)
 
     def _host(self, index: int) -> ShardHost[S] | KafkaError:
         state = self._states.get(index)
@@ -337,7 +353,7 @@ class CoordinatorRuntime(Generic[S]):
             now = monotonic()
             if max(host.shard.next_deadline(), host.paused_until) <= now:
                 try:
-                    host.tick(lambda reply, index=index: self._observer.committed(index, reply), until)  # type: ignore[misc]
+                    host.tick(partial(self._observer.committed, index), until, self._context.is_date_held)
                 except KafkaError:
                     # Timers pause while the partition is unwritable: their effects could not be stored.
                     host.paused_until = now + BACKOFF

@@ -225,7 +225,7 @@ class LogCleaner(Part):
 
         steps = partition.log.compaction.clean(
             _stable_end(partition),
-            self._clock.wall_ms(),
+            self._directories.expiry.now_ms(),
             memory=settings.memory,
             chunk=settings.chunk,
             purge_below=purge_limit(partition.role, partition.log),

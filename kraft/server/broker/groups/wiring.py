@@ -41,6 +41,7 @@ def group_coordinator(
     incarnation: UUID,
     *,
     is_isolated: Callable[[float], bool] = lambda _now: False,
+    is_date_held: Callable[[], bool] = lambda: False,
     on_pending_states: Callable[[str], object] = lambda _group_id: None,
 ) -> GroupCoordinator:
     """The coordinator of the groups whose partitions this broker leads.
@@ -55,7 +56,11 @@ def group_coordinator(
 
     timings, share_settings = GroupTimings(configuration), KnownShareSettings(configuration.group_layers)
     context = RuntimeContext(
-        clock, lambda: led_partitions(replicas, CONSUMER_OFFSETS), on_failure, is_isolated=is_isolated
+        clock,
+        lambda: led_partitions(replicas, CONSUMER_OFFSETS),
+        on_failure,
+        is_isolated=is_isolated,
+        is_date_held=is_date_held,
     )
     lookups = GroupLookups(
         timing=lambda group_id: timings.of(metadata.image, group_id),

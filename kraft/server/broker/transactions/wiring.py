@@ -41,6 +41,9 @@ class TransactionContext(msgspec.Struct, frozen=True):
     producer_ids: ProducerIds
     offsets: TransactionalOffsets
     on_failure: Callable[[BaseException], None]
+    is_isolated: Callable[[float], bool] = lambda _now: False
+    is_date_held: Callable[[], bool] = lambda: False
+    """See `RuntimeContext`, also for `is_isolated`."""
 
 
 class Transactions(Part):
@@ -53,7 +56,11 @@ class Transactions(Part):
         self.coordinator = TransactionCoordinator(
             transaction_settings(context.configuration),
             RuntimeContext(
-                context.clock, lambda: led_partitions(context.replicas, TRANSACTION_STATE), context.on_failure
+                context.clock,
+                lambda: led_partitions(context.replicas, TRANSACTION_STATE),
+                context.on_failure,
+                is_isolated=context.is_isolated,
+                is_date_held=context.is_date_held,
             ),
             self._partition_count,
             context.producer_ids.next,
