@@ -97,7 +97,12 @@ MUTANTS: Mapping[str, Mutant] = {
     ),
     "clock-jump-trusted": Mutant(
         "a running broker whose clock jumps far ahead deletes its records as expired",
-        ((ExpiryClock, "jump_ms", lambda _: 0),),
+        ((ExpiryClock, "now_ms", lambda self: self._clock.wall_ms()),),
+        scenarios.JUMPING_CLOCKS,
+    ),
+    "offsets-expire-by-a-jump": Mutant(
+        "a coordinator whose clock jumps far ahead deletes committed offsets as expired",
+        ((ExpiryClock, "is_held", False),),
         scenarios.JUMPING_CLOCKS,
     ),
     "clone-takes-over": Mutant(

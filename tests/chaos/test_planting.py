@@ -29,6 +29,7 @@ FIRST_SEEDS = {
     "rotten-checkpoint-trusted": 2,
     "first-segment-passes-for-deleted": 4,
     "last-leader-wins": 3,
+    "offsets-expire-by-a-jump": 6,
     "read-hides-a-loss": 2,
     "stale-append-truncates": 5,
     "snapshot-commits-tail": 30,
