@@ -154,10 +154,11 @@ LIBRARY_TESTS := $(addprefix tests/, \
 	$(addprefix sdk/,schemas celery telemetry reading/test_arrow.py sending/test_value_types.py) \
 	chaos/test_report.py cluster/test_cluster_failover.py::test_sigterm_moves_leaderships_first)
 
+# The chords need the databases' libraries of test-full.
 test-lowest:
 	$(MAKE) $(LOWEST_VENV)/.installed-test-lowest $(LOWEST)
 	HYPOTHESIS_PROFILE=quick $(LOWEST_VENV)/bin/python -m pytest --durations=30 -p no:randomly -n $(BUSY_WORKERS) \
-		--target=test --target=test-full $(or $(ARGS),$(LIBRARY_TESTS))
+		--target=test --target=test-full --ignore=tests/sdk/celery/test_chords.py $(or $(ARGS),$(LIBRARY_TESTS))
 
 # The code that reads bytecode, on each Python that pyproject.toml names. The newest Python also tests Django 6,
 # which needs Python 3.12.
