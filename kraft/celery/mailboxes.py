@@ -20,6 +20,7 @@ from kraft.celery.routing import Binding, is_generated, is_remote_control, is_re
 from kraft.celery.spans import read_span, span_feed
 from kraft.celery.topics import Topics
 from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, TopicPartition
+from kraft.client.producing.outbox import HeaderList
 from kraft.client.retries import RESTARTS, Backoff
 from kraft.sdk.errors import explained
 from kraft.sdk.flows.side_feeds import SideFeed, next_records, side_feed
@@ -29,14 +30,51 @@ from kraft.sdk.runtime import ClientRuntime
 _log = logging.getLogger(__name__)
 
 MOST_MESSAGES = 100_000
-"""Unread messages of one private queue. The oldest message gives way."""
+"""Unread messages of one private queue and priority step. The oldest message gives way."""
 MOST_UNUSED = 1000
 """Private queues without a consumer. The oldest queue gives way."""
 _MOST_EXPECTED = 20_000
 """Result queues that can be filled from the topic when they are declared. The oldest queue gives way."""
 _SKEW_MS = 300_000
 """How far a worker's clock, which stamps a result, may be behind this process's clock."""
+_STEP = "kraft.celery.step"
 _IDLE_WAIT, _BATCH = 60.0, 1000
+
+
+class Messages:
+    """The unread messages of a private queue, the most urgent step first. Any thread may take a message."""
+
+    def __init__(self) -> None:
+        self._by_step = {0: deque[bytes](maxlen=MOST_MESSAGES)}
+
+    def __len__(self) -> int:
+        return sum(map(len, self._by_step.values()))
+
+    def of_step(self, step: int) -> deque[bytes]:
+        """The messages of one priority step. Only the client's thread may ask for a new step."""
+        if step not in self._by_step:  # other threads may be iterating, so the dictionary is replaced
+            steps = sorted({step, *self._by_step})
+            self._by_step = {each: self._by_step.get(each, deque(maxlen=MOST_MESSAGES)) for each in steps}
+        return self._by_step[step]
+
+    def popleft(self) -> bytes:
+        """Take the next message; raises IndexError."""
+        return next(filter(None, self._by_step.values()), self._by_step[0]).popleft()
+
+    def clear(self) -> None:
+        """Delete all messages."""
+        for each in self._by_step.values():
+            each.clear()
+
+
+def step_headers(step: int) -> HeaderList | None:
+    """The headers that tell private queues a record's priority step, from 0 to 9."""
+    return [(_STEP, b"%d" % step)] if step else None
+
+
+def _step_of(record: ConsumerRecord[bytes, bytes]) -> int:
+    digit = dict(record.headers).get(_STEP) or b""
+    return int(digit) if len(digit) == 1 and digit.isdigit() else 0
 
 
 class Mailbox:
@@ -44,7 +82,7 @@ class Mailbox:
 
     def __init__(self, name: str, since_ms: int) -> None:
         self.name, self.since_ms = name, since_ms
-        self.messages: deque[bytes] = deque(maxlen=MOST_MESSAGES)
+        self.messages = Messages()
         self.bindings: set[Binding] = set()
         self.ring: Callable[[], None] | None = None
         self._has_overflown = False
@@ -55,12 +93,13 @@ class Mailbox:
         is_celerys = self.name.endswith(".pidbox") or self.name.startswith(("celeryev.", "bcast."))
         return not (self.bindings and is_celerys)
 
-    def put(self, value: bytes, *, first: bool = False) -> None:
+    def put(self, value: bytes, *, first: bool = False, step: int = 0) -> None:
         """Add a message."""
-        if len(self.messages) == MOST_MESSAGES and not self._has_overflown:
+        messages = self.messages.of_step(step)
+        if len(messages) == MOST_MESSAGES and not self._has_overflown:
             self._has_overflown = True
             _log.warning("private queue %r has %d unread messages, and drops some", self.name, MOST_MESSAGES)
-        (self.messages.appendleft if first else self.messages.append)(value)
+        (messages.appendleft if first else messages.append)(value)
         if (ring := self.ring) is not None:
             ring()
 
@@ -240,9 +279,9 @@ class Mailboxes:
             if exchange:
                 for each in self.by_name.values():
                     if any(bound.exchange == exchange and bound.matches(key) for bound in each.bindings):
-                        each.put(value)
+                        each.put(value, step=_step_of(record))
             elif key in self.by_name:
-                self.by_name[key].put(value)
+                self.by_name[key].put(value, step=_step_of(record))
 
     async def _close(self) -> None:
         self.by_name.clear()

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from kraft.celery.audience import Audience
 from kraft.celery.bindings import Announcement, Entry, StoredBindings
 from kraft.celery.envelopes import Envelope, Schedule
-from kraft.celery.mailboxes import Mailboxes
+from kraft.celery.mailboxes import Mailboxes, step_headers
 from kraft.celery.options import TransportOptions
 from kraft.celery.revocations import Revocations
 from kraft.celery.routing import (
@@ -81,17 +81,17 @@ class Publisher:
             mailboxes.expect(reply_to)
         route = await (self._route(message) if message.exchange else self._route_by_name(message))
         task_id, due_ms = message.schedule or ("", 0)
+        priority = options.priority(properties.get("priority"))
         for queue in route.queues:
             record = EncodedRecord(await topics.of_queue(queue), message.value)
             topics.sizes.check_task(len(message.value))
-            if priority := options.priority(properties.get("priority")):
+            if priority:
                 topic = await self._audience.topic_for(record.topic, priority, size_of(record))
                 record = record._replace(topic=topic)
             await topics.send(record, due_ms=due_ms, task_id=task_id, confirms=options.confirm_publish)
         if route.reaches_private:
-            record = EncodedRecord(
-                await topics.of_exchange(message.exchange), message.value, message.key.encode()
-            )
+            topic = await topics.of_exchange(message.exchange)
+            record = EncodedRecord(topic, message.value, message.key.encode(), step_headers(-priority))
             await topics.sizes.admit_private(record.topic, len(message.value))
             # A worker sends events from its main loop, which must not wait for the brokers.
             await topics.send(record, confirms=options.confirm_publish and not message.is_event)

@@ -311,6 +311,14 @@ def test_counts_and_purges_cover_all_priorities(space: Namespace) -> None:
     assert (channel.queue_purge("celery"), channel.queue_purge("celery")) == (6, 0)
 
 
+def test_a_private_queue_hands_out_urgent_messages_first(space: Namespace) -> None:
+    with space.connect().SimpleBuffer("buffer") as queue:
+        for number, priority in enumerate((9, 3, None, 4)):
+            queue.put(number, priority=priority)
+        eventually(lambda: queue.qsize() == 4)
+        assert [queue.get(timeout=PATIENCE).payload for _ in range(4)] == [2, 1, 3, 0]
+
+
 def test_a_worker_that_reads_no_priority_topic_gets_each_task(
     space: Namespace, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
