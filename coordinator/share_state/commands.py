@@ -79,11 +79,15 @@ class FindStarts(msgspec.Struct, frozen=True):
 
 
 class StoredStart(NamedTuple):
-    """The start offset of a share partition, which belongs to the log of the leader epoch `log_epoch`."""
+    """The start offset of a share partition, which belongs to the log of the leader epoch `log_epoch`.
+
+    `open_offset` is the first offset that is neither finished nor awaits its dead letter.
+    """
 
     name: bytes
     offset: int
     log_epoch: int
+    open_offset: int
 
 
 StateCommand: TypeAlias = (

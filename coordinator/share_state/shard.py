@@ -30,7 +30,7 @@ from coordinator.share_state.formats import (
     encode_update,
     topic_of,
 )
-from coordinator.share_state.values import ARCHIVING, UNSET
+from coordinator.share_state.values import ARCHIVING, AVAILABLE, UNSET
 from kafkawire.errors import ErrorCode, KafkaError
 
 UPDATED_BYTES: Final = 65_536
@@ -157,7 +157,18 @@ class ShareStateShard:
 
     def find_starts(self) -> list[StoredStart]:
         """The start offset of each share partition."""
-        return [StoredStart(name, each.start_offset, each.log_epoch) for name, each in self._shares.items()]
+        return [
+            StoredStart(name, each.start_offset, each.log_epoch, self._open_offset(name, each))
+            for name, each in self._shares.items()
+        ]
+
+    def _open_offset(self, name: bytes, share: _Share) -> int:
+        offset = share.start_offset
+        for first, last, state, _ in unpack(share.batches(offset)) if name in self._archiving else ():
+            if first != offset or state == AVAILABLE:
+                break
+            offset = last + 1
+        return offset
 
     def initialize(
         self, name: bytes, start_offset: int, now: float, now_ms: int

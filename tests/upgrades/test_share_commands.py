@@ -38,7 +38,7 @@ SHARD, NAME, STATE = 7, b"n", PackedState(1, 2, 3, -1, b"b")
         (ResetState(NAME, 1, 3), "84 04 07 416e 82 01 03", ErrorCode.NOT_COORDINATOR, "10"),
         (DeleteState(NAME, 1), "84 05 07 416e 82 01 f6", None, "f6"),
         (FindArchiving(SHARD), "84 06 07 40 f6", [(NAME, 3)], "81 82 416e 03"),
-        (FindStarts(SHARD), "84 07 07 40 f6", [StoredStart(NAME, 3, 2)], "81 83 416e 03 02"),
+        (FindStarts(SHARD), "84 07 07 40 f6", [StoredStart(NAME, 3, 2, 4)], "81 84 416e 03 02 04"),
     ],
 )
 def test_a_command_and_its_outcome_keep_their_bytes(

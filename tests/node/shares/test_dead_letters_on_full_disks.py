@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from coordinator.share.acknowledgements import REJECT
+from coordinator.share.acknowledgements import ACCEPT, REJECT
 from kafkawire.errors import ErrorCode
 from kraft.launch.local_cluster import plan_cluster
 from tests.forked_nodes import forked_cluster
@@ -44,10 +44,12 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Wire, Small
             process.kill_now()
 
 
-@pytest.mark.parametrize("rejected", [1, 3])
-def test_writes_resume_although_tasks_were_rejected(node: tuple[Wire, SmallDisk], rejected: int) -> None:
-    wire, disk = node
-    create_topic(wire, dead_letter_topic := f"dlq.{rejected}", errors_deadletterqueue_group_enable="true")
+@pytest.mark.parametrize(("rejected", "keeps_tasks"), [(1, False), (3, False), (3, True)])
+def test_writes_resume_although_tasks_were_rejected(
+    node: tuple[Wire, SmallDisk], rejected: int, keeps_tasks: bool
+) -> None:
+    (wire, disk), dead_letter_topic = node, f"dlq.{rejected}.{keeps_tasks}"
+    create_topic(wire, dead_letter_topic, errors_deadletterqueue_group_enable="true")
     keys = {
         "errors_deadletterqueue_topic_name": dead_letter_topic,
         "errors_deadletterqueue_copy_record_enable": "true",
@@ -64,6 +66,10 @@ def test_writes_resume_although_tasks_were_rejected(node: tuple[Wire, SmallDisk]
     disk.fill(room=6 * MIB)
     try:
         eventually(lambda: produce() == ErrorCode.KAFKA_STORAGE_ERROR)
+        if keeps_tasks:  # the worker finishes all other tasks, and the stored probes
+            configure(wire, queue.topic, TOPIC, retention_keep_unfinished_tasks="true")
+            ((first_offset, last_offset, _),) = member.acquire(max_records=2000, max_bytes=8 * MIB)
+            assert member.acknowledge((first_offset, last_offset, ACCEPT)) is ErrorCode.NONE
         assert member.acknowledge((0, rejected - 1, REJECT)) is ErrorCode.NONE
         eventually(lambda: wire.read(dead_letter_topic, max_wait_ms=100))
         configure(wire, queue.topic, TOPIC, retention_ms="1")

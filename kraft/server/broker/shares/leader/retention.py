@@ -3,13 +3,15 @@
 Each replica applies retention by itself, and may lead later. So each broker asks all share coordinators for
 their start offsets before each round. A start offset only rises, unless an operator resets the group, so an
 old answer keeps more than a new answer.
+
+A failed task that awaits its dead letter is left to the hold of the dead letters, which ends when those dead
+letters wait for the room that only retention can make.
 """
 
 from __future__ import annotations
 
-import asyncio
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 import msgspec
@@ -53,17 +55,19 @@ class _Progress(msgspec.Struct, frozen=True):
     def finished_end(self, partition: LocalReplica) -> int:
         if not self.is_complete:
             return 0
-        return max(0, min((start for _, start in self._starts_in(partition)), default=0))
+        starts = self.starts.get(partition.key, ())
+        return max(0, min((_kept(partition, it.open_offset, it.log_epoch) for it in starts), default=0))
 
     def note_deletion(self, partition: LocalReplica, offsets: range) -> None:
-        for name, start in self._starts_in(partition):
-            self.report(key_of(name).group_id, start, partition, offsets)
+        for each in self.starts.get(partition.key, ()):
+            start = _kept(partition, each.offset, each.log_epoch)
+            self.report(key_of(each.name).group_id, start, partition, offsets)
 
-    def _starts_in(self, partition: LocalReplica) -> Iterator[tuple[bytes, int]]:
-        """If the log has lost records, then other records have their offsets, and are not finished."""
-        for name, start, log_epoch in self.starts.get(partition.key, ()):
-            kept = partition.log.end_offset_for_epoch(log_epoch).end_offset
-            yield name, start if kept < 0 else min(start, kept)
+
+def _kept(partition: LocalReplica, offset: int, log_epoch: int) -> int:
+    """If the log has lost records, then other records have their offsets, and are not finished."""
+    end = partition.log.end_offset_for_epoch(log_epoch).end_offset
+    return offset if end < 0 else min(offset, end)
 
 
 class TaskRetention:
@@ -81,10 +85,10 @@ class TaskRetention:
     async def find_spared(self) -> SparedRecords:
         """The waiting dead letters and the unfinished tasks, for one round of retention."""
         image = self._context.metadata.image
-        if SHARE_GROUP_STATE not in image.topics or not allows(image, Level.KEPT_TASKS):
-            return await self._manager.resume_dead_letters()
-        spared, progress = await asyncio.gather(self._manager.resume_dead_letters(), self._find_progress())
-        return replace(spared, tasks=progress)
+        has_starts = SHARE_GROUP_STATE in image.topics and allows(image, Level.KEPT_TASKS)
+        # In this order, the second answer has each waiting dead letter that the first answer has passed.
+        progress = await self._find_progress() if has_starts else None
+        return replace(await self._manager.resume_dead_letters(), tasks=progress)
 
     async def _find_progress(self) -> _Progress:
         found, is_complete = await self._persister.find_starts()
