@@ -15,6 +15,7 @@ from kraft.admin.console.permissions import EVERY, ConsoleUser, GuardedResource,
 from kraft.admin.console.state import ConsoleState
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.target import Target
+from kraft.client.consuming.watched_topics import DELAY_PREFIX
 
 PlanT = TypeVar("PlanT")
 
@@ -66,11 +67,19 @@ class ApiCall:
         return self.may_describe("TOPIC", EVERY) and self.may_describe("GROUP", EVERY)
 
     def require(self, action: ResourceAction, wording: str = "") -> None:
-        """Raise ApiError unless the user may take the action. `wording` keeps a name out of the error."""
+        """Raise ApiError unless the user may take the action. `wording` keeps a name out of the error.
+
+        As on the brokers, WRITE on a delay topic needs WRITE on its topic too.
+        """
         if not self.may(action):
             reason = f"{self.user.principal} lacks {wording or action}"
             raise ApiError(403, "denied", reason, "Ask the cluster's operator for this permission.")
         self._required.append(action)
+        is_write = (action.operation, action.resource_type) == (AclOperation.WRITE, "TOPIC")
+        if is_write and action.name.startswith(DELAY_PREFIX):
+            self.require(
+                ResourceAction(action.operation, "TOPIC", action.name.removeprefix(DELAY_PREFIX)), wording
+            )
 
     def require_on_topics(self, operation: AclOperation, topics: Iterable[str], owner: str) -> None:
         """Require an operation on each topic of an `owner`, such as a group. The error names no topic."""
