@@ -16,8 +16,9 @@ class TaskCounts(msgspec.Struct, frozen=True):
     The counters begin when the leader loads the share partition for a worker, and are unknown without a
     worker. `failed` counts the tasks that were rejected, or have reached the delivery limit.
 
-    `deleted` counts the unfinished tasks that the leader's retention has deleted lately, also without a
-    worker. That number is an upper bound.
+    `deleted` counts the unfinished tasks that the leader's retention has deleted lately. Without a
+    worker, `deleted` also covers each offset between the group's stored start and the log's start. That
+    number is an upper bound.
     """
 
     in_flight: int | None = None

@@ -200,11 +200,9 @@ async def show_scheduled(
 
     These are the tasks with an ETA, a countdown or run_after, and the records of `send(after=...)`.
     """
-    target = session.target
-    delayed = await _delay_topics(session, queue, topics)
-    found = await scheduled.list_scheduled(
-        DelayTopics(target), delayed, scheduled.TaskChoice(name=name), limit
-    )
+    delayed, choice = await _delay_topics(session, queue, topics), scheduled.TaskChoice(name=name)
+    reader = DelayTopics(session.target, only=choice.takes)
+    found = await scheduled.list_scheduled(reader, delayed, choice, limit)
     session.show(found, lambda: scheduled_view(found.tasks, found.count), (each.id for each in found.tasks))
     session.warn(*found.gaps)
 
@@ -241,10 +239,9 @@ async def cancel(
         raise invalid(reason, "Pass ids or --task, or else --all. See `kraft queues scheduled`.")
     if everything and queue is None and not topics:
         raise invalid("--all needs --queue or --topic", "Pass --topic '*' for all topics.")
-    target, reader = session.target, DelayTopics(session.target)
-    delayed = await _delay_topics(session, queue, topics)
-    plan = await scheduled.plan_cancellation(reader, delayed, scheduled.TaskChoice(ids or (), name))
-    plan = session.previewed(plan)
+    target, choice = session.target, scheduled.TaskChoice(frozenset(ids or ()), name)
+    reader, delayed = DelayTopics(target, only=choice.takes), await _delay_topics(session, queue, topics)
+    plan = session.previewed(await scheduled.plan_cancellation(reader, delayed, choice))
     session.warn(*plan.notes)
     if plan.tasks and session.proceeds(
         f"cancel {counted(len(plan.tasks), 'scheduled task')}", Impact.DESTROYS

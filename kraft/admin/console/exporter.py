@@ -45,7 +45,7 @@ GAUGES: Final = {
     "kraft_queue_in_flight": "Tasks that workers have acquired.",
     "kraft_queue_backing_off": "Tasks that wait for the end of their back-off.",
     "kraft_queue_awaiting_dead_letter": "Failed tasks whose dead letters are not written yet.",
-    "kraft_queue_deleted_tasks": "Unfinished tasks that retention has deleted lately, at most.",
+    "kraft_queue_deleted_tasks": "Unfinished tasks that were deleted lately, at most.",
     "kraft_queue_waiting": "Unfinished tasks of a topic that no worker holds, in all priorities.",
     "kraft_queue_running": "Tasks of a topic that workers hold, in all priorities.",
     "kraft_queue_scheduled": "Tasks of a topic that wait in its delay topics.",

@@ -431,7 +431,7 @@ class QueueMetrics:
     )
     DELETED = plain(
         "kraft_queue_deleted_tasks",
-        "Unfinished tasks that retention has deleted, at most. Returns to 0 a day after the last deletion.",
+        "Unfinished tasks that were deleted, at most. Returns to 0 after a day, once a worker has run.",
         *_SHARE_PARTITION,
     )
     DEAD_LETTERS = plain(

@@ -330,6 +330,28 @@ async def test_a_topic_that_ceases_to_keep_its_tasks_gets_a_warning(cli, target,
         await until(
             partial(cli.run, f"configs {change} --dry-run"), lambda it: "deletes about 6" in it.stderr
         )
+    lower = partial(cli.run, f"configs set --topic {name} retention.ms=20min --dry-run")
+    await until(lower, lambda it: "except the unfinished tasks" in it.stderr)
+    await until(lambda: findings(cli, f"{name} (6 records)"), lambda rules: rules == {"topic-without-queue"})
+    await cli.run("topics delete --yes", name)
+
+
+async def findings(cli: CommandRunner, subject: str) -> set[str]:
+    report = await cli.run_json("doctor --observe 0", status=None)
+    return {each["rule"] for each in report["findings"] if subject in " ".join(each["subjects"])}
+
+
+@only_kraft
+async def test_the_stored_state_shows_deleted_tasks_until_a_worker_passes_them(cli, target, queue):
+    """No broker remembers this deletion, as after a restart or a change of the leader."""
+    await fill_tasks(target, queue)
+    await create_queue(target, queue, queue)
+    await cli.run("topics truncate --execute", queue)
+    await until(lambda: findings(cli, f"{queue} (up to 6"), lambda rules: rules == {"queue-tasks-deleted"})
+    await produce_records(target, queue, [RecordDraft(b"new")])
+    async with worker(target, queue, queue) as working:
+        await working.settle(Outcome.ACCEPT, *await working.take(1))
+    await figures(target, queue, lambda each: (each.workers, each.partitions[0].deleted) == (0, 0))
 
 
 @only_kraft

@@ -78,5 +78,6 @@ def test_the_doctor_warns_before_and_after_retention_deletes_tasks() -> None:
     assert rules(BUSY) == ["queue-tasks-expire"]
     assert rules(BUSY, retention_ms="600000") == rules(BUSY, retention_ms="-1") == []
     assert rules(BUSY, cleanup_policy="compact") == rules(BUSY, retention_keep_unfinished_tasks="true") == []
+    assert rules(BUSY, retention_ms="200000", retention_keep_unfinished_tasks="true") == ["queue-tasks-kept"]
     emptied = replace(BUSY, lag=0, lag_ms=0, tasks=TaskCounts(0, 0, deleted=5))
     assert (rules(emptied), queue_of(group(emptied)).note) == (["queue-tasks-deleted"], "tasks deleted")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kraft.admin.console.state import ConsoleOptions
+from kraft.admin.operations.queues import scheduled
 from kraft.admin.operations.queues.delay_topics import DelayTopics
 from kraft.admin.operations.queues.scheduled import (
     TaskChoice,
@@ -16,6 +17,7 @@ from kraft.admin.operations.queues.scheduled import (
 from kraft.admin.operations.records.producing import RecordDraft, produce_records
 from kraft.celery.envelopes import Envelope
 from kraft.client.sharing.priorities import priority_topic
+from kraft.client.transactions import TransactionalProducer, TransactionOptions
 from kraft.launch.local_cluster import HOST
 from kraft.sdk.flows.delay_format import delay_topic
 from tests.admin.console.calling import console_of
@@ -98,7 +100,7 @@ async def test_a_relay_delivers_no_cancelled_task(cli, target, queue):
 async def test_a_cancellation_spares_a_task_that_has_changed_and_the_reader_has_limits(target, busy):
     reader, topics = DelayTopics(target), await find_delay_topics(target, None, [busy])
     assert "not read to its end" in (await list_scheduled(reader, topics, TaskChoice(), 9, -1)).gaps[0]
-    plan = await plan_cancellation(reader, topics, TaskChoice(["django", "old"]))
+    plan = await plan_cancellation(reader, topics, TaskChoice(frozenset({"django", "old"})))
     await schedule(target, busy, {b"django": b"scheduled anew"})
     done = await apply_cancellation(reader, target, plan)
     assert ([each.id for each in done.tasks], len(done.notes)) == (["old"], 1)
@@ -106,6 +108,29 @@ async def test_a_cancellation_spares_a_task_that_has_changed_and_the_reader_has_
     assert (
         "more than 3 tasks" in (await list_scheduled(DelayTopics(target, 3), topics, TaskChoice(), 9)).gaps[0]
     )
+
+
+@only_kraft
+async def test_a_cancellation_names_an_open_transaction_that_hides_it(cli, target, queue, monkeypatch):
+    await schedule(target, queue, {b"task": b"runs"})
+    monkeypatch.setattr(scheduled, "STABLE_SECONDS", 0.0)
+    producer = TransactionalProducer(target.cluster, queue, None, TransactionOptions(600))
+    await producer.init()
+    producer.begin()
+    try:
+        await (await producer.send(delay_topic(queue), b"undecided", key=b"other", partition=0))
+        assert "an open transaction" in (await cli.run("queues cancel task --execute --topic", queue)).stderr
+    finally:
+        await producer.abort()
+        await producer.close()
+
+
+@only_kraft
+async def test_only_the_chosen_tasks_count_against_the_limit(cli, busy, monkeypatch):
+    monkeypatch.setattr(DelayTopics.__init__, "__defaults__", (2,))
+    assert "more than 2 tasks" in (await cli.run("queues cancel --all --queue", busy, status=1)).stderr
+    assert (await cli.run("queues scheduled -o name --task shop.*", busy)).rows == ["late"]
+    assert (await cli.run("queues cancel old --execute --queue", busy)).rows[-1].startswith("cancelled 1")
 
 
 @only_kraft
@@ -151,8 +176,10 @@ async def test_the_api_shows_and_cancels_only_what_the_user_may(target, busy):
             security.denied = {denied}
             await api.get(f"{path}/scheduled", 403)
             await api.post(f"{path}/cancel", 403, ids=["old"])
-        security.denied = {f"WRITE on TOPIC {delay_topic(busy)}"}
-        await api.post(f"{path}/cancel", 403, ids=["old"])
+        for topic in (delay_topic(busy), busy):
+            security.denied = {f"WRITE on TOPIC {topic}"}
+            await api.post(f"{path}/cancel", 403, ids=["old"])
+            await api.post(f"topics/{delay_topic(busy)}/records", 403, key="key", value="smuggled")
         security.denied = set()
         assert (await api.post(f"{path}/cancel"))["plan"]["tasks"] == []
         assert len((await api.apply(await api.post(f"{path}/cancel", ids=["old"])))["tasks"]) == 1

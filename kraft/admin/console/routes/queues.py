@@ -157,12 +157,12 @@ async def get_scheduled(call: ApiCall, given: _ScheduledSearch) -> ScheduledTask
 async def preview_task_cancellation(call: ApiCall, given: _TaskIds) -> PlanPreview[TaskCancellation]:
     """Preview the cancellation of scheduled tasks.
 
-    Needs the permissions of the list, and WRITE on the delay topics of these tasks.
+    Needs the permissions of the list, and WRITE on the topics and delay topics of these tasks.
     """
     topics = await _readable_delay_topics(call, given)
     reader, plan = call.console.sampling.delay_topics, TaskCancellation((), ())
     if given.ids:
-        plan = await plan_cancellation(reader, topics, TaskChoice(given.ids), SCAN_SECONDS)
+        plan = await plan_cancellation(reader, topics, TaskChoice(frozenset(given.ids)), SCAN_SECONDS)
     call.require_on_topics(AclOperation.WRITE, {each.delay_topic for each in plan.tasks}, "queue")
     return call.preview(plan, partial(apply_cancellation, reader))
 

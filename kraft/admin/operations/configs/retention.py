@@ -68,7 +68,10 @@ async def record_losses(
 async def _stricter_limits(
     target: Target, names: list[str], values: NewValues
 ) -> dict[str, dict[str, float]]:
-    """The limits that become lower, by topic and key. New compaction counts as a limit of 0."""
+    """The limits that become lower, by topic and key. New compaction counts as a limit of 0.
+
+    KEEPS_TASKS is among the keys if only the time becomes lower, and the topic keeps its unfinished tasks.
+    """
     request = describe_request(ConfigScope.TOPIC, names, list(CLEANUP_DEFAULTS))
     stricter = {}
     for result in (await ask_any(target, ApiKey.DESCRIBE_CONFIGS, request, DescribeConfigsResponse)).results:
@@ -77,7 +80,8 @@ async def _stricter_limits(
             before[entry.name] = entry.value or ""
             value = new.get(entry.name, before[entry.name])
             after[entry.name] = (inherited_value(entry) or after[entry.name]) if value is None else value
-        if before[KEEPS_TASKS] == "true" and after[KEEPS_TASKS].strip().lower() != "true":
+        keeps_tasks = after[KEEPS_TASKS].strip().lower() == "true"
+        if before[KEEPS_TASKS] == "true" and not keeps_tasks:
             before[_TIME] = "-1"  # the old records that are left are unfinished tasks
         try:
             limits = {
@@ -87,6 +91,8 @@ async def _stricter_limits(
             }
         except ValueError:  # the brokers refuse a value that is no number
             continue
+        if keeps_tasks and limits.keys() == {_TIME}:
+            limits[KEEPS_TASKS] = 0
         if "compact" in after[_POLICY] and "compact" not in before[_POLICY]:
             limits[_POLICY] = 0
         if limits:
@@ -109,7 +115,8 @@ async def _counted_losses(target: Target, limits: Mapping[str, Mapping[str, floa
     for name, (deleted, present) in totals.items():
         records = f"{records_text(present)} of {name}"
         if deleted:
-            losses[name] = f"the new retention deletes about {deleted:,} of {records}"
+            spared = ", except the unfinished tasks" * (KEEPS_TASKS in limits[name])
+            losses[name] = f"the new retention deletes about {deleted:,} of {records}{spared}"
         elif _POLICY in limits[name]:
             losses[name] = f"compaction keeps only the newest record of each key among {records}"
     return losses

@@ -21,6 +21,7 @@ from kraft.admin.operations.cluster.log_dirs import list_log_dirs
 from kraft.admin.operations.cluster.overview import overview_of
 from kraft.admin.operations.cluster.survey import Survey, Unknown, take_survey
 from kraft.admin.operations.configs.reading import topic_values
+from kraft.admin.operations.configs.retention import KEEPS_TASKS
 from kraft.admin.operations.coordinators import Coordinators
 from kraft.admin.operations.doctor import client_rules, damage_rules, node_rules, queue_rules, topic_rules
 from kraft.admin.operations.doctor.findings import DoctorLimits, Evidence, Finding, Severity
@@ -28,15 +29,16 @@ from kraft.admin.operations.errors import FAILURES, FailureKind, explain_failure
 from kraft.admin.operations.groups.listing import GroupList, list_groups
 from kraft.admin.operations.groups.members import Roster, fetch_rosters
 from kraft.admin.operations.groups.observation import observe_groups
-from kraft.admin.operations.queues.depths import count_unopened
+from kraft.admin.operations.queues.depths import count_records, count_unopened
 from kraft.admin.operations.queues.listing import QueueReader
 from kraft.admin.operations.reassignment.status import ongoing_moves
 from kraft.admin.operations.requests import ask_knowing_brokers
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.offsets import list_offsets
 from kraft.admin.operations.transactions.hanging import hanging_in
-from kraft.admin.operations.visibility import hidden_groups
+from kraft.admin.operations.visibility import HIDDEN_GROUPS, hidden_groups
 from kraft.client.coordinators import CoordinatorType
+from kraft.client.sharing.priorities import split_priority
 from kraft.process.clock import SystemClock
 
 T = TypeVar("T")
@@ -70,6 +72,7 @@ RULES: Final = {
     "rebalances": client_rules.rebalances,
     "queues": queue_rules.waiting_tasks,
     "retention of tasks": queue_rules.retention,
+    "topics of tasks": queue_rules.topics_without_queues,
     "priorities": queue_rules.unopened_priorities,
     "dead letters": queue_rules.dead_letters,
 }
@@ -140,6 +143,8 @@ async def _with_details(target: Target, evidence: Evidence, now_ms: int, gaps: l
         *(attempt(partial(read_certificate, target, each)) for each in reachable)
     )
     moves = None if evidence.lacks_quorum else await attempt(lambda: ongoing_moves(target))
+    if configs:
+        evidence = replace(evidence, configs={each.name: each.values() for each in configs.resources})
     evidence = await attempt(lambda: _with_queues(target, evidence, groups, gaps)) or evidence
     unsupported = (
         await attempt(lambda: ask_knowing_brokers(target, reachable, LIST_UNSUPPORTED_CLIENTS)) or {}
@@ -148,7 +153,6 @@ async def _with_details(target: Target, evidence: Evidence, now_ms: int, gaps: l
     gaps += (gap for each in parts if each for gap in each.gaps)
     return replace(
         evidence,
-        configs={each.name: each.values() for each in configs.resources} if configs else {},
         moves=moves or (),
         has_autopilot=not evidence.lacks_quorum and await is_autopilot_on(target),
         certificates=[each for each in presented if each is not None],
@@ -171,8 +175,14 @@ async def _with_queues(
 ) -> Evidence:
     listed = await QueueReader(target).listed(groups or GroupList(()))
     unopened, unknown = await count_unopened(target, listed.queues, evidence.topics)
-    gaps += (*listed.gaps, *unknown)
-    return replace(evidence, queues=listed.queues, unopened_priorities=unopened)
+    read = {split_priority(name)[0] for queue in listed.queues for name in queue.topics}
+    keeping = (it for it in evidence.topics if evidence.configs.get(it.name, {}).get(KEEPS_TASKS) == "true")
+    knows_all = groups is not None and not groups.gaps and HIDDEN_GROUPS not in gaps
+    unread, uncounted = await count_records(
+        target, [each for each in keeping if knows_all and split_priority(each.name)[0] not in read]
+    )
+    gaps += (*listed.gaps, *unknown, *uncounted)
+    return replace(evidence, queues=listed.queues, unopened_priorities=unopened, topics_without_queues=unread)
 
 
 async def _observed_groups(target: Target, evidence: Evidence) -> GroupList:

@@ -83,6 +83,8 @@ class Evidence(msgspec.Struct, frozen=True):
     queues: Sequence[QueueDetails] = ()
     unopened_priorities: Mapping[str, Mapping[str, int | None]] = {}
     """The records of the priority topics that no worker has opened, by queue and topic."""
+    topics_without_queues: Mapping[str, int | None] = {}
+    """The records of the topics that keep unfinished tasks, and that belong to no queue."""
     unsupported_clients: Sequence[UnsupportedClient] = ()
     has_autopilot: bool = False
 

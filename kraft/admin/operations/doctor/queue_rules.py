@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from kraft.admin.operations.configs.retention import KEEPS_TASKS
 from kraft.admin.operations.doctor.findings import Evidence, Finding, Severity, partly_covered
 from kraft.admin.operations.queues.figures import RECENT_MS, QueueDetails, QueuePartition
+from kraft.admin.operations.records.copying.topic_configs import retention_limit
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_age, format_duration
 
@@ -26,48 +27,32 @@ def waiting_tasks(evidence: Evidence) -> Iterator[Finding]:
             "warning" if is_old else "note",
             f"{counted(len(unattended), 'queue')} with tasks, and without workers.",
             {each.name: _backlog(each) for each in unattended},
-            "Start a worker, or purge the queue.",
+            "Start a worker, purge the queue, or delete an unused queue.",
         )
-    if stuck := [each for each in evidence.queues if each.stuck]:
+    if stuck := _details(evidence, lambda each: each.stuck, _task):
         watched = format_duration(evidence.limits.watch_ms)
         yield _about(
             "queue-task-stuck",
             "warning",
             f"{counted(len(stuck), 'queue')} stuck: an old task did not finish within {watched}.",
-            {
-                queue.name: "; ".join(_task(each) for each in queue.partitions if each.stuck)
-                for queue in stuck
-            },
+            stuck,
             "Look for a worker that hangs, or a task that fails again and again. "
             "For long tasks, raise --stuck-after.",
         )
 
 
 def retention(evidence: Evidence) -> Iterator[Finding]:
-    """Finds queues whose unfinished tasks retention has deleted, or is about to delete."""
-    deleted = {
-        queue.name: "; ".join(
-            f"up to {counted(each.deleted, 'task')} of {each.topic}-{each.partition}"
-            for each in queue.partitions
-            if each.deleted
-        )
-        for queue in evidence.queues
-    }
-    if deleted := {name: detail for name, detail in deleted.items() if detail}:
+    """Finds unfinished tasks that were deleted, that retention is about to delete, or that hold it back."""
+    configs = evidence.configs
+    if deleted := _details(evidence, lambda each: bool(each.deleted), _deletion):
         yield _about(
             "queue-tasks-deleted",
             "warning",
-            f"{counted(len(deleted), 'queue')} lost unfinished tasks to retention.",
+            f"{counted(len(deleted), 'queue')} lost unfinished tasks to retention or a truncation.",
             deleted,
-            f"Send the tasks again. {_KEEP} up to retention.bytes.",
+            f"Send the tasks again, unless they were purged. {_KEEP} up to retention.bytes.",
         )
-    expiring = {
-        queue.name: "; ".join(
-            _task(each) for each in queue.partitions if _expires(each, evidence.configs.get(each.topic, {}))
-        )
-        for queue in evidence.queues
-    }
-    if expiring := {name: detail for name, detail in expiring.items() if detail}:
+    if expiring := _details(evidence, lambda it: not _keeps(it, configs) and _used(it, configs) > 0.5, _task):
         yield _about(
             "queue-tasks-expire",
             "warning",
@@ -75,12 +60,47 @@ def retention(evidence: Evidence) -> Iterator[Finding]:
             expiring,
             f"Add workers, or raise retention.ms. {_KEEP}.",
         )
+    if kept := _details(evidence, lambda it: _keeps(it, configs) and _used(it, configs) > 1, _task):
+        yield _about(
+            "queue-tasks-kept",
+            "warning",
+            f"{counted(len(kept), 'queue')} with an unfinished task that holds retention back.",
+            kept,
+            "The topic grows, and a lower retention.ms frees no space. Add workers, purge the queue, or set "
+            "retention.bytes. Delete a queue that nobody uses any more.",
+        )
 
 
-def _expires(partition: QueuePartition, configs: Mapping[str, str]) -> bool:
-    if configs.get(KEEPS_TASKS) == "true" or "delete" not in configs.get("cleanup.policy", ""):
-        return False
-    return 0 <= int(configs.get("retention.ms", -1)) < 2 * (partition.oldest_ms or 0)
+def _details(
+    evidence: Evidence, applies: Callable[[QueuePartition], bool], text: Callable[[QueuePartition], str]
+) -> dict[str, str]:
+    """The texts of the partitions that meet a condition, for each queue with such a partition."""
+    details = {each.name: "; ".join(map(text, filter(applies, each.partitions))) for each in evidence.queues}
+    return {name: detail for name, detail in details.items() if detail}
+
+
+def _keeps(partition: QueuePartition, configs: Mapping[str, Mapping[str, str]]) -> bool:
+    return configs.get(partition.topic, {}).get(KEEPS_TASKS) == "true"
+
+
+def _used(partition: QueuePartition, configs: Mapping[str, Mapping[str, str]]) -> float:
+    """The age of the oldest task, as a multiple of retention.ms."""
+    return (partition.oldest_ms or 0) / max(
+        1, retention_limit(configs.get(partition.topic, {}), "retention.ms")
+    )
+
+
+def topics_without_queues(evidence: Evidence) -> Iterator[Finding]:
+    """Finds topics that keep all their records, because no queue finishes any."""
+    if unread := {name: count for name, count in evidence.topics_without_queues.items() if count}:
+        yield Finding(
+            "topic-without-queue",
+            "note",
+            f"{counted(len(unread), 'topic')} with unfinished tasks that no queue reads: no record expires.",
+            tuple(f"{name} ({counted(count, 'record')})" for name, count in unread.items()),
+            "Start a worker for the topic. If a sender has misspelled a queue's name, delete the topic.",
+            "kraft topics list --sort size",
+        )
 
 
 def unopened_priorities(evidence: Evidence) -> Iterator[Finding]:
@@ -158,3 +178,7 @@ def _backlog(queue: QueueDetails) -> str:
 def _task(partition: QueuePartition) -> str:
     age = f", {format_age(partition.oldest_ms)} old" if partition.oldest_ms else ""
     return f"offset {partition.start_offset} of {partition.topic}-{partition.partition}{age}"
+
+
+def _deletion(partition: QueuePartition) -> str:
+    return f"up to {counted(partition.deleted or 0, 'task')} of {partition.topic}-{partition.partition}"

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import aclosing
 from math import inf
 from typing import Final, NamedTuple
@@ -44,6 +44,7 @@ class DelayedRecord(NamedTuple):
 
 Waiting = dict[bytes, DelayedRecord]
 """The waiting records of a delay topic, by key."""
+Selection = Callable[[DelayedRecord], bool]
 
 
 class _CeleryHeaders(msgspec.Struct):
@@ -96,20 +97,25 @@ class _Contents:
         self.waiting: Waiting = {}
         self.read_at = -inf
 
-    def enter(self, records: Iterable[DecodedRecord]) -> None:
+    def enter(self, records: Iterable[DecodedRecord], only: Selection | None) -> None:
         for record in records:
             if (key := record.key) is None or len(key) > LONGEST_TEXT:
                 continue
             if record.value is None:
                 self.waiting.pop(key, None)
             elif (due_ms := due_ms_of(record.headers)) is not None:
-                self.waiting[key] = DelayedRecord(due_ms, record.offset, *_id_and_name(key, record))
+                task = self.waiting[key] = DelayedRecord(due_ms, record.offset, *_id_and_name(key, record))
+                if only is not None and not only(task):
+                    del self.waiting[key]
 
 
 class DelayTopics:
-    """Follows delay topics. All topics together may have `most_tasks` waiting records."""
+    """Follows delay topics, and keeps `only` some of their waiting records, up to `most_tasks` together."""
 
-    def __init__(self, target: Target, most_tasks: int = MOST_TASKS) -> None:
+    def __init__(
+        self, target: Target, most_tasks: int = MOST_TASKS, *, only: Selection | None = None
+    ) -> None:
+        self._only = only
         self._target = target
         self._most_tasks = most_tasks
         self._contents: dict[str, _Contents] = {}
@@ -172,7 +178,7 @@ class DelayTopics:
                     raise OperationError(FailureKind.UNAVAILABLE, reason, "Try again.")
                 for part in await reader.poll():
                     for step in part.steps():
-                        known.enter(step)
+                        known.enter(step, self._only)
                         await asyncio.sleep(0)
                     known.position = part.covered.stop
                 self._check_size()
@@ -181,5 +187,8 @@ class DelayTopics:
     def _check_size(self) -> None:
         if sum(len(each.waiting) for each in self._contents.values()) > self._most_tasks:
             reason = f"more than {self._most_tasks:,} tasks are scheduled"
-            advice = f"`kraft queues scheduled --topic` reads up to {MOST_TASKS:,} tasks of one topic."
+            advice = (
+                f"`kraft queues` holds up to {MOST_TASKS:,} tasks: choose fewer by id, --task or --topic. "
+                "Deleting a delay topic cancels all of its tasks."
+            )
             raise OperationError(FailureKind.REFUSED, reason, advice)

@@ -11,15 +11,13 @@ from math import inf
 
 import msgspec
 
-from kraft.admin.operations.name_patterns import matches
 from kraft.admin.operations.queues.delay_topics import DelayTopics, Waiting
 from kraft.admin.operations.queues.figures import QueueDetails
-from kraft.admin.operations.queues.scheduled import served_topic
+from kraft.admin.operations.queues.scheduled import delay_topics_of, gaps_of, served_topic, without_priorities
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import select_partitions
 from kraft.admin.operations.topics.offsets import EARLIEST, LATEST, list_offsets
 from kraft.client.cluster import CachedTopic
-from kraft.client.consuming.watched_topics import DELAY_PREFIX
 from kraft.client.sharing.priorities import split_priority
 from kraft.process.clock import SystemClock
 
@@ -68,10 +66,16 @@ async def count_unopened(
     """The records of the `unopened_priorities`, by queue and topic; and the gaps."""
     of_priorities = [each for each in topics if split_priority(each.name)[1]]
     unopened = {each.name: unopened_priorities(each.topics, of_priorities) for each in queues}
-    wanted = list({topic.name: topic for each in unopened.values() for topic in each}.values())
-    if not wanted:
-        return {}, ()
-    starts, ends = await list_offsets(target, wanted, EARLIEST), await list_offsets(target, wanted, LATEST)
+    wanted = {topic.name: topic for each in unopened.values() for topic in each}
+    counts, gaps = await count_records(target, list(wanted.values()))
+    return {queue: {it.name: counts[it.name] for it in each} for queue, each in unopened.items()}, gaps
+
+
+async def count_records(
+    target: Target, topics: Sequence[CachedTopic]
+) -> tuple[dict[str, int | None], tuple[str, ...]]:
+    """The offsets in the logs of each topic, and the gaps."""
+    starts, ends = await list_offsets(target, topics, EARLIEST), await list_offsets(target, topics, LATEST)
 
     def records(topic: CachedTopic) -> int | None:
         return _sum(
@@ -79,8 +83,7 @@ async def count_unopened(
             for key in select_partitions(topic)
         )
 
-    counts = {queue: {topic.name: records(topic) for topic in each} for queue, each in unopened.items()}
-    return counts, (*starts.gaps, *ends.gaps)
+    return {each.name: records(each) for each in topics}, (*starts.gaps, *ends.gaps)
 
 
 async def read_depths(
@@ -94,9 +97,8 @@ async def read_depths(
 ) -> DepthList:
     """The depth of each topic of the queues. `topics` are the cluster's topics, and `only` has patterns."""
     unopened, gaps = await count_unopened(target, queues, topics)
-    served = {split_priority(name)[0] for queue in queues for name in queue.topics}
-    served = {name for name in served if any(matches(name, each) for each in only or ["*"])}
-    delayed = [it for it in topics if it.name.startswith(DELAY_PREFIX) and served_topic(it.name) in served]
+    served = without_priorities((name for queue in queues for name in queue.topics), only)
+    delayed = delay_topics_of(served, topics)
     found, failures = await reader.read(delayed, max_seconds)
     schedules: dict[str, list[Waiting | None]] = defaultdict(list)
     for each in delayed:
@@ -106,9 +108,9 @@ async def read_depths(
         (
             _depth(queue, topic, unopened.get(queue.name, {}), schedules[topic], now_ms)
             for queue in queues
-            for topic in sorted({split_priority(name)[0] for name in queue.topics} & served)
+            for topic in sorted(without_priorities(queue.topics, only))
         ),
-        (*gaps, *(f"the tasks in {name} are unknown: {error.reason}" for name, error in failures.items())),
+        (*gaps, *gaps_of(failures)),
     )
 
 

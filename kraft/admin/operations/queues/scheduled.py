@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from math import inf
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -15,14 +15,19 @@ from kraft.admin.operations.groups.progress import GroupDetails
 from kraft.admin.operations.name_patterns import matches
 from kraft.admin.operations.queues.delay_topics import DelayedRecord, DelayTopics, Waiting
 from kraft.admin.operations.records.producing import RecordDraft, produce_records
+from kraft.admin.operations.requests import repeat_until
 from kraft.admin.operations.safe_text import counted, shortened
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import fetch_topics
+from kraft.admin.operations.topics.offsets import LATEST, list_offsets
 from kraft.client.cluster import CachedTopic
 from kraft.client.consuming.watched_topics import DELAY_PREFIX
 from kraft.client.sharing.priorities import priority_topic, split_priority
 from kraft.process.clock import SystemClock
 from kraft.sdk.flows.delay_format import delay_topic
+
+STABLE_SECONDS: Final = 5.0
+"""Time for which a cancellation waits for the end of earlier transactions in a delay topic."""
 
 
 class ScheduledTask(msgspec.Struct, frozen=True):
@@ -63,7 +68,7 @@ class TaskCancellation(msgspec.Struct, frozen=True):
 class TaskChoice(NamedTuple):
     """Selects tasks by `ids`, by a pattern of their `name`, and by a `text` within either. Empty is all."""
 
-    ids: Collection[str] = ()
+    ids: frozenset[str] = frozenset()
     name: str = ""
     text: str = ""
 
@@ -81,20 +86,34 @@ def served_topic(delay_topic_name: str) -> str:
     return split_priority(delay_topic_name.removeprefix(DELAY_PREFIX))[0]
 
 
+def without_priorities(names: Iterable[str], patterns: Sequence[str] = ()) -> set[str]:
+    """The topics to which `names` belong. `patterns` select among those topics."""
+    served = {split_priority(each)[0] for each in names}
+    return {name for name in served if any(matches(name, each) for each in patterns or ["*"])}
+
+
+def delay_topics_of(served: Collection[str], topics: Iterable[CachedTopic]) -> list[CachedTopic]:
+    """The `topics` in which the tasks of the `served` topics wait, in all priorities."""
+    return [it for it in topics if it.name.startswith(DELAY_PREFIX) and served_topic(it.name) in served]
+
+
+def gaps_of(failures: Mapping[str, OperationError]) -> tuple[str, ...]:
+    """A clause for each unread delay topic."""
+    return tuple(f"the tasks in {name} are unknown: {error.reason}" for name, error in failures.items())
+
+
 async def find_delay_topics(
     target: Target, queue: GroupDetails | None, patterns: Sequence[str]
 ) -> list[CachedTopic]:
     """The delay topics of a queue's topics, or of all topics. `patterns` select among those topics."""
     topics = await fetch_topics(target)
     names = queue.topics if queue is not None else [it.name for it in topics]
-    served = {split_priority(each)[0] for each in names}
     for pattern in patterns:
-        if not any(matches(each, pattern) for each in served):
+        if not without_priorities(names, [pattern]):
             owner = "the cluster" if queue is None else f"queue {queue.group_id!r}"
             advice = "Name the topic of the tasks, without a priority. See `kraft queues depth`."
             raise OperationError(FailureKind.NOT_FOUND, f"{owner} has no topic {pattern!r}", advice)
-    chosen = {name for name in served if any(matches(name, each) for each in patterns or ["*"])}
-    return [it for it in topics if it.name.startswith(DELAY_PREFIX) and served_topic(it.name) in chosen]
+    return delay_topics_of(without_priorities(names, patterns), topics)
 
 
 async def list_scheduled(
@@ -109,12 +128,11 @@ async def list_scheduled(
         raise invalid(f"the limit is {limit}", "Ask for one task or more.")
     found, failures = await reader.read(topics, max_seconds)
     chosen = list(_chosen(found, choice))
-    gaps = tuple(f"the tasks in {name} are unknown: {error.reason}" for name, error in failures.items())
-    return ScheduledTasks(tuple(_task(*each) for each in heapq.nsmallest(limit, chosen)), len(chosen), gaps)
+    earliest = tuple(_task(*each) for each in heapq.nsmallest(limit, chosen))
+    return ScheduledTasks(earliest, len(chosen), gaps_of(failures))
 
 
 def _chosen(found: Mapping[str, Waiting], choice: TaskChoice) -> Iterator[tuple[DelayedRecord, str, bytes]]:
-    choice = choice._replace(ids=frozenset(choice.ids))
     for name, waiting in found.items():
         yield from ((record, name, key) for key, record in waiting.items() if choice.takes(record))
 
@@ -141,7 +159,7 @@ async def plan_cancellation(
     Raises OperationError if a delay topic stays unread, or if none of the ids is scheduled.
     """
     chosen = sorted(_chosen(await _read_all(reader, topics, max_seconds), choice))
-    missing = sorted(set(choice.ids) - {record.id for record, _, _ in chosen})
+    missing = sorted(choice.ids - {record.id for record, _, _ in chosen})
     notes = [f"no scheduled task has the id {shortened(each, 100)!r}" for each in missing]
     if notes and not chosen:
         advice = "The task may be delivered or cancelled already. See `kraft queues scheduled`."
@@ -151,19 +169,34 @@ async def plan_cancellation(
 
 async def apply_cancellation(reader: DelayTopics, target: Target, plan: TaskCancellation) -> TaskCancellation:
     """Write a tombstone for each task that still waits as in the preview. Returns the cancelled tasks."""
-    found = await _read_all(reader, await fetch_topics(target, {each.delay_topic for each in plan.tasks}))
-    tasks = []
+    topics = await fetch_topics(target, {each.delay_topic for each in plan.tasks})
+    found, tasks, notes = await _read_all(reader, topics), [], []
     for task in plan.tasks:
         record = found.get(task.delay_topic, {}).get(bytes.fromhex(task.key))
         if record is not None and (record.offset, record.id) == (task.offset, task.id):
             tasks.append(task)
-    for name in sorted({each.delay_topic for each in tasks}):
-        keys = (bytes.fromhex(each.key) for each in tasks if each.delay_topic == name)
-        await produce_records(target, name, (RecordDraft(None, key, partition=0) for key in keys))
+    for topic in topics:
+        keys = [bytes.fromhex(each.key) for each in tasks if each.delay_topic == topic.name]
+        if keys and not await _write_tombstones(target, topic, keys):
+            notes.append(
+                f"an open transaction in {topic.name} may hide the cancellation from the workers, so a task "
+                "runs if it is due before that transaction ends; see `kraft transactions list --open`"
+            )
     # A relay reads the cancellations when a task is due, and so may have missed these tombstones.
-    now_ms, notes = SystemClock().wall_ms(), []
+    now_ms = SystemClock().wall_ms()
     if gone := len(plan.tasks) - len(tasks):
         notes.append(f"{counted(gone, 'task')} left the schedule or changed after the preview")
     if due := sum(each.due_ms <= now_ms for each in tasks):
         notes.append(f"{counted(due, 'task')} had become due, and a worker may have got there first")
     return replace(plan, tasks=tuple(tasks), notes=tuple(notes))
+
+
+async def _write_tombstones(target: Target, topic: CachedTopic, keys: Iterable[bytes]) -> bool:
+    """Returns whether a relay can read the tombstones: a relay reads only up to the last stable offset."""
+    report = await produce_records(target, topic.name, (RecordDraft(None, key, partition=0) for key in keys))
+
+    async def is_stable() -> bool:
+        ends = await list_offsets(target, [topic], LATEST, committed_only=True)
+        return ends.offsets.get((topic.name, 0), -1) > report.partitions[0].last_offset
+
+    return await repeat_until(is_stable, bool, STABLE_SECONDS)

@@ -168,7 +168,9 @@ class TaskCounter:
 
     def _answer(self, replica: LocalReplica, question: _Question) -> PartitionTasks:
         tasks = self._unfinished(replica, question)
-        deleted = self._retention.deleted_tasks(question.group_id, replica.key)
+        deleted = max(
+            tasks.counts.deleted or 0, self._retention.deleted_tasks(question.group_id, replica.key)
+        )
         return replace(tasks, counts=replace(tasks.counts, deleted=deleted))
 
     def _unfinished(self, replica: LocalReplica, question: _Question) -> PartitionTasks:
@@ -190,7 +192,8 @@ class TaskCounter:
         depth = max(0, end - start - finished)
         oldest_ms = _age(timestamp_at(replica, start), now_ms) if depth else 0
         shown = None if question.start_offset == UNSET else start
-        return PartitionTasks(question.topic, question.partition, shown, depth, oldest_ms, TaskCounts(0, 0))
+        counts = TaskCounts(0, 0, deleted=start - stored)
+        return PartitionTasks(question.topic, question.partition, shown, depth, oldest_ms, counts)
 
 
 def _stored_start(question: _Question, settings: ShareSettings, log: range) -> int | None:

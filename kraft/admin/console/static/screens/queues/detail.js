@@ -105,7 +105,7 @@ export function queueDetail(name) {
 function troubleNotices({ stuck, dead_letters, partitions }) {
   const deleted = partitions.reduce((sum, each) => sum + (each.deleted ?? 0), 0);
   const deletedText =
-    `Retention has deleted up to ${plural(deleted, "unfinished task")}. ` +
+    `Retention or a truncation has deleted up to ${plural(deleted, "unfinished task")}. ` +
     "A topic with `retention.keep.unfinished.tasks=true` keeps such tasks, up to `retention.bytes`.";
   const stuckText =
     `The oldest task stays unfinished in ${plural(stuck, "partition")}, although a worker runs. ` +
