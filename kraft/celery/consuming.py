@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import logging
 import math
+import sys
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from enum import Enum, auto
 from itertools import count
@@ -168,9 +169,9 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
         if consumer.mailbox is not None:
             consumer.mailbox.ring = None
             if consumer.mailbox.bindings:  # a reply queue outlasts its consumers
-                client.loop.clean_up(client.mailboxes.delete, consumer.queue)
+                _clean_up(client, client.mailboxes.delete, consumer.queue)
         elif self._intake and consumer.queue not in self._by_queue:
-            client.loop.clean_up(self._intake.unsubscribe, consumer.queue)
+            _clean_up(client, self._intake.unsubscribe, consumer.queue)
 
     def basic_get(self, queue: str, no_ack: bool = False, **_: object) -> Any:
         """Take a queue's next message, or None."""
@@ -391,6 +392,15 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
             self.connection = None
             self.forget_consumers()
             owner.channels.remove(self)
+
+
+def _clean_up(client: SharedClient, function: Callable[[str], Awaitable[object]], queue: str) -> None:
+    """Celery's cold shutdown cancels consumers in a signal handler. In gevent's hub, nothing may wait."""
+    gevent = sys.modules.get("gevent")
+    if gevent is not None and isinstance(gevent.getcurrent(), gevent.hub.Hub):
+        gevent.spawn(client.loop.clean_up, function, queue)
+    else:
+        client.loop.clean_up(function, queue)
 
 
 def _lock_of(delivery: Delivery) -> Lock:

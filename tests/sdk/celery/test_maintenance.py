@@ -91,3 +91,14 @@ def test_one_worker_leaves_locks_to_the_others(kraft_bootstrap: str, tmp_path: P
         worker = site.worker("-Pthreads", "-c1", "--prefetch-multiplier=5000")
         eventually(lambda: site.log(worker).count(" received") >= 1000)
         site.take("celery", "forward")
+
+
+@pytest.mark.long
+def test_a_cold_shutdown_ends_a_gevent_worker(kraft_bootstrap: str, tmp_path: Path) -> None:
+    with Site(kraft_bootstrap, tmp_path) as site:
+        site.send("late", "endless", 10 * PATIENCE)
+        worker = site.worker("--pool=gevent")
+        site.await_journal("endless")
+        site.ask("ping")
+        worker.send_signal(signal.SIGQUIT)
+        worker.wait(PATIENCE)
