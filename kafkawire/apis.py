@@ -237,6 +237,8 @@ PRIVATE_APIS: Mapping[int, Api] = MappingProxyType({int(_PRIVATE_CALL.key): _PRI
 
 OWN_SOFTWARE = "kraft-client"
 """The name of this project's client in ApiVersions."""
+CLAIMER_PREFIX = "kraft-"
+"""The start of the id of each share group member that claims its locks from a new leader."""
 
 SERVED_APIS: Mapping[int, Api] = MappingProxyType({**APIS, **PRIVATE_APIS})
 """Every API that a broker has a handler for."""

@@ -41,6 +41,9 @@ class AcknowledgementBatch(Protocol):
     @property
     def is_given_back(self) -> bool: ...
 
+    @property
+    def lock_epoch(self) -> int: ...
+
 
 def ranges_of(batches: Iterable[AcknowledgementBatch], *, may_renew: bool) -> list[Acknowledged]:
     """Ascending ranges without overlap. Raises KafkaError(INVALID_REQUEST)."""
@@ -69,13 +72,19 @@ def ranges_of(batches: Iterable[AcknowledgementBatch], *, may_renew: bool) -> li
     return ranges
 
 
-def claims_of(batches: Iterable[AcknowledgementBatch], is_kept: Callable[[int, int], bool]) -> dict[int, int]:
+def claims_of(
+    batches: Iterable[AcknowledgementBatch], is_kept: Callable[[int, int], bool], stored_epoch: int
+) -> dict[int, int]:
     """The delivery count of each claimed range, by its first offset.
 
     `is_kept` takes a leader epoch and an offset. Other records may have the offsets that a log has lost.
+    `stored_epoch` is the epoch of the last leader before this one that has written the state. That leader may
+    have given the records of a member that has missed its grace to another member, with the same count.
     """
     return {
         each.first_offset: each.delivery_count
         for each in batches
-        if each.delivery_count > 0 and is_kept(each.batch_epoch, each.last_offset)
+        if each.delivery_count > 0
+        and not 0 <= each.lock_epoch < stored_epoch
+        and is_kept(each.batch_epoch, each.last_offset)
     }

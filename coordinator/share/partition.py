@@ -10,9 +10,9 @@ Acquisitions and renewals are only in memory. Every other change takes effect wh
 One write is in flight at a time, and changes collect meanwhile. A failed write undoes the acknowledgements of
 members. The broker's own changes, such as expiries, go into the next write.
 
-A new leader knows no locks. So it holds back the records that its predecessor may have delivered, for
-`CLAIM_GRACE`. A member *claims* such a lock by an acknowledgement that names the delivery count. The stored
-count is one less, unless that delivery has ended.
+A new leader knows no locks. So it holds back the records that its predecessor may have delivered, for at
+most `CLAIM_GRACE`. A member *claims* such a lock by an acknowledgement that names the delivery count. The
+stored count is one less, unless that delivery has ended.
 
 Kafka's `SharePartition` limits the span from the start offset. This class limits the unfinished records, so
 that one long task does not stall the partition.
@@ -64,6 +64,7 @@ _ENDINGS: Final = {
     REJECT: Ending.REJECTED,
 }
 _FINISHING: Final = (Ending.ACCEPTED, Ending.DROPPED, Ending.DEAD_LETTERED)
+_UNLOCKED: Final = (Phase.AVAILABLE, Phase.BACKING_OFF, Phase.HELD_BACK)
 _ACQUIRED, _WRITING = Phase.ACQUIRED, Phase.WRITING  # looking up an enum member would cost every record
 
 
@@ -116,6 +117,7 @@ class SharePartition:
         self._passed: list[tuple[int, int]] = []
         """Unwritten ranges that had no record to deliver."""
         self._write: _Write | None = None
+        self._grace_end = inf
         for batch in stored.batches:
             self._load(batch, now)
 
@@ -146,8 +148,18 @@ class SharePartition:
         self._available.clear()
         for run in self._runs.all:
             if run.phase is not Phase.ARCHIVING:
-                run.phase, run.deadline = Phase.BACKING_OFF, max(run.deadline, now + CLAIM_GRACE)
-                self.next_deadline = min(self.next_deadline, run.deadline)
+                run.phase, self._grace_end = Phase.HELD_BACK, now + CLAIM_GRACE
+        self.next_deadline = min(self.next_deadline, self._grace_end)
+
+    @property
+    def awaits_claims(self) -> bool:
+        """Whether records may be held back."""
+        return self._grace_end < inf
+
+    def end_grace(self, now: float) -> None:
+        """Deliver the records that nobody has claimed, each after its back-off."""
+        self._grace_end = now
+        self.expire(now)
 
     # -- figures ----------------------------------------------------------------------------------
 
@@ -318,7 +330,7 @@ class SharePartition:
         deadline = now + self.settings.record_lock_duration_ms / 1000
         for first, end, kind in ranges:
             for run in list(self._runs.overlapping(first, end)) if first in claims else ():
-                if run.count + 1 == claims[first] and run.phase in (Phase.AVAILABLE, Phase.BACKING_OFF):
+                if run.count + 1 == claims[first] and run.phase in _UNLOCKED:
                     self._lock(self._cut_out(run, first, end), member, deadline)
             if first in claims and kind in (ACCEPT, REJECT) and end <= self.end:
                 left += [
@@ -404,9 +416,13 @@ class SharePartition:
         return bool(owned)
 
     def expire(self, now: float) -> None:
-        """End the locks and back-offs whose time is over."""
-        self.next_deadline = inf
+        """End the locks, the back-offs and the grace whose time is over."""
+        if self._grace_end <= now:
+            self._grace_end = inf
+        self.next_deadline = self._grace_end
         for run in self._runs.all:
+            if run.phase is Phase.HELD_BACK and not self.awaits_claims:
+                run.phase = Phase.BACKING_OFF
             if run.phase is not _ACQUIRED and run.phase is not Phase.BACKING_OFF:
                 continue
             if run.deadline > now:

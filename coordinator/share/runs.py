@@ -25,6 +25,8 @@ class Phase(Enum):
 
     AVAILABLE = auto()
     BACKING_OFF = auto()
+    HELD_BACK = auto()
+    """A member may yet claim the record's lock. The record's back-off runs on."""
     ACQUIRED = auto()
     WRITING = auto()
     """A change awaits its write. Nobody can acquire or acknowledge the record meanwhile."""

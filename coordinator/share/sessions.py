@@ -29,6 +29,10 @@ class ShareSession(msgspec.Struct, eq=False):
     partitions: dict[TopicIdPartition, None] = {}
     reported: dict[TopicIdPartition, ErrorCode] = {}
     """The partitions' errors in the latest response."""
+    reporter: str = ""
+    """The group member that has this session. A member may have several sessions, with ids of their own."""
+    report_epochs: dict[TopicIdPartition, int] = {}
+    """The leader epochs in which that member had nothing left to claim."""
     fetches: int = 0
     is_open: bool = True
 
@@ -98,6 +102,7 @@ class ShareSessions:
         """Remove a partition, if the session has it."""
         if key in session.partitions:
             del session.partitions[key]
+            session.report_epochs.pop(key, None)
             self._partitions -= 1
 
     def close(self, session: ShareSession) -> None:

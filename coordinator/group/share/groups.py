@@ -23,6 +23,7 @@ from coordinator.group.share.group import Current, ShareGroup, StoredTopics
 from coordinator.group.share.heartbeats import Beat, check_epoch, check_heartbeat, updated
 from coordinator.group.timers import Timers
 from coordinator.group.topics import KnownTopic, KnownTopics
+from kafkawire.apis import CLAIMER_PREFIX
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.share_settings import ShareSettings
 
@@ -195,6 +196,13 @@ class ShareGroups:
         group = self._existing(group_id)
         members = [(each, group.current.get(each.member_id, Current())) for each in group.members.values()]
         return DescribedShareGroup(group.state, group.epoch, group.target_epoch, members)
+
+    def claimers(self, group_id: str, topic: str) -> list[str]:
+        """The members that may claim locks in this topic from a new leader."""
+        members = self.groups[group_id].members if group_id in self.groups else {}
+        return [
+            key for key, each in members.items() if key.startswith(CLAIMER_PREFIX) and topic in each.topics
+        ]
 
     def stored(self, group_id: str) -> StoredTopics:
         """The group's topics in the share coordinator. An unknown group has none."""

@@ -6,6 +6,9 @@ to kraft's own client.
 - `delivery_count` makes an acknowledgement a *claim*: the member may have its lock from an earlier leader.
 - `batch_epoch` is the leader epoch in the batch of the claimed records.
 - `is_given_back` marks the release of records whose tasks have not begun.
+- `lock_epoch` marks a claim whose lock has had no confirmation for a whole grace. The value is the leader
+  epoch of the last confirmation.
+- `reporter`, in a ShareFetch, is the id of a group member that has nothing left to claim in the partition.
 """
 
 from typing import Annotated
@@ -28,6 +31,7 @@ class ShareAcknowledgeRequest(Message):
                 delivery_count: Annotated[Int16, Tag(10_000)] = 0
                 batch_epoch: Annotated[Int32, Tag(10_001)] = 0
                 is_given_back: Annotated[bool, Tag(10_002)] = False
+                lock_epoch: Annotated[Int32, Tag(10_003)] = -1
 
             partition_index: Int32 = 0
             acknowledgement_batches: list[AcknowledgementBatch] = []

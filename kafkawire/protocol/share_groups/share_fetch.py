@@ -20,9 +20,11 @@ class ShareFetchRequest(Message):
                 delivery_count: Annotated[Int16, Tag(10_000)] = 0
                 batch_epoch: Annotated[Int32, Tag(10_001)] = 0
                 is_given_back: Annotated[bool, Tag(10_002)] = False
+                lock_epoch: Annotated[Int32, Tag(10_003)] = -1
 
             partition_index: Int32 = 0
             acknowledgement_batches: list[AcknowledgementBatch] = []
+            reporter: Annotated[str, Tag(10_000)] = ""
 
         topic_id: UUID | None = None
         partitions: list[FetchPartition] = []

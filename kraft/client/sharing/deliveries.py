@@ -70,6 +70,10 @@ class Delivery(msgspec.Struct, eq=False):
     held_until: float = math.inf
     """The time of `clock` before which no other member gets the record."""
     clock: Callable[[], float] = monotonic
+    lock_epoch: int = -1
+    """The leader epoch in which the lock was last confirmed."""
+    late_from: float = math.inf
+    """The time of `clock` from which the member may have missed a leader's grace. A doubt keeps this time."""
 
     @property
     def is_held(self) -> bool:

@@ -9,6 +9,7 @@ claim. So the locks of a partition whose broker fails or resigns are not lost, b
 1. All their acknowledgements are queued again, with a renewal for each delivery that has no outcome.
 2. They move to the session of the new leader, as soon as that leader is known.
 3. They are held again after the confirmation. They are lost after a refusal, or after a lock time in doubt.
+4. The session *reports* that it has nothing left to claim. The grace ends when all members have reported.
 
 A worker without free capacity sends no fetch, so only a renewal tells that worker of a new leader. Locks are
 therefore renewed several times within the grace.
@@ -91,6 +92,10 @@ class Locks:
         """Whether acknowledgements wait for the end of a pause."""
         return bool(self._pauses)
 
+    def is_decided(self, place: PartitionId) -> bool:
+        """Whether the partition's leader has confirmed or refused each claim."""
+        return place not in self._doubts and place not in self._repeats
+
     @property
     def can_claim(self) -> bool:
         """Whether the locks can outlive their share session."""
@@ -129,14 +134,15 @@ class Locks:
         return min(asked_at + grace, locked_at + self.duration)
 
     def acquire(
-        self, place: PartitionId, acquired: Acquired, now: float, waited: float = 0.0
+        self, place: PartitionId, acquired: Acquired, now: float, waited: float = 0.0, epoch: int = -1
     ) -> list[Delivery]:
-        """Take the records of a fetch that has `waited`. Returns their earlier deliveries, now lost."""
+        """Take the records of a fetch that has `waited` in a leader epoch. Returns their lost deliveries."""
         known = self._open.setdefault(place, {})
         lost = self._lose([known[each.offset] for each in acquired.deliveries if each.offset in known])
         held_until, can_claim = self._held_until(now - waited, now), bool(self.grace)
         for each in acquired.deliveries:
             each.held_until, each.clock, each.can_claim = held_until, self._clock, can_claim
+            each.lock_epoch, each.late_from = epoch, held_until
             known[each.offset], self._renewed_at[each] = each, now
         for each in acquired.deliveries if held_until < now + 2 * self._interval else ():
             self._queue_for(each)
@@ -198,7 +204,7 @@ class Locks:
                 self._renewing.discard(place)
         return taken
 
-    def confirm(self, listed: list[Acknowledgement], sent_at: float = 0.0) -> bool:
+    def confirm(self, listed: list[Acknowledgement], sent_at: float = 0.0, epoch: int = -1) -> bool:
         """Record one partition's applied acknowledgements. Returns whether a doubt has ended."""
         held_until, now, ends_doubt = self._held_until(sent_at, sent_at), self._clock(), False
         for _, _, kind, delivery in listed:
@@ -206,7 +212,8 @@ class Locks:
                 continue
             if kind == RENEW:
                 ends_doubt |= delivery.held_until <= now
-                delivery.held_until = held_until
+                delivery.held_until = delivery.late_from = held_until
+                delivery.lock_epoch = max(delivery.lock_epoch, epoch)
             else:
                 delivery.is_confirmed = True
                 del self._open[delivery.partition_id][delivery.offset]

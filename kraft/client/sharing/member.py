@@ -24,7 +24,7 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.client.cluster import ClusterClient
+from kraft.client.cluster import ClusterClient, Leader
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.events import GROUPS
 from kraft.client.sharing.capacity import allot
@@ -262,6 +262,10 @@ class ShareMember:
         """Look up the leaders again."""
         self._routes.revalidate()
 
+    def leader_of(self, place: PartitionId) -> Leader | None:
+        """The partition's leader, if that is known."""
+        return self._routes.leader_of(place)
+
     # -- steps ------------------------------------------------------------------------------------
 
     def reroute(self) -> None:
@@ -318,7 +322,7 @@ class ShareMember:
         self._follow_leaders(now)
         for lane, session in self._sessions.items():
             wanted = lanes.get(lane, {}).items()
-            session.wanted = {place: name for place, name in wanted if self.may_fetch(name.topic, place)}
+            session.want({place: name for place, name in wanted if self.may_fetch(name.topic, place)})
         self._precedence.routed(set(places), now)
         ranks = {0, *self._ranks.values()}
         self._retired = [lane for lane in self._sessions if lane.rank not in ranks]
@@ -333,8 +337,8 @@ class ShareMember:
         """Pass the locks of each partition that has a new leader to the session with that leader."""
         for lane, session in list(self._sessions.items()):
             for place in session.locks.partitions:
-                if (leader := self._routes.leader_of(place)) is not None and leader != lane.broker:
-                    successor = self._session_of(Lane(lane.rank, leader))
+                if (leader := self._routes.leader_of(place)) is not None and leader.node_id != lane.broker:
+                    successor = self._session_of(Lane(lane.rank, leader.node_id))
                     moved, lost = session.locks.move(place, successor.locks, now)
                     self._unsettled.update((each, successor) for each in moved if each.outcome is None)
                     self.lost(lost, "the partition has a new leader")

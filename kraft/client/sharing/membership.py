@@ -13,7 +13,7 @@ import uuid
 from collections.abc import Callable
 from contextlib import suppress
 
-from kafkawire.apis import ApiKey
+from kafkawire.apis import CLAIMER_PREFIX, ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.share_groups.share_group_heartbeat import (
     ShareGroupHeartbeatRequest,
@@ -49,7 +49,8 @@ class ShareMembership:
     """One member. `on_change` is called when the `assignment` has changed."""
 
     def __init__(self, cluster: ClusterClient, group_id: str, on_change: Callable[[], None]) -> None:
-        self.member_id = base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=")
+        random_id = base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=")
+        self.member_id = CLAIMER_PREFIX + random_id[len(CLAIMER_PREFIX) :]
         self.topics: tuple[str, ...] = ()
         self.assignment: tuple[PartitionId, ...] = ()
         self._cluster = cluster

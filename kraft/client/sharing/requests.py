@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from functools import partial
 from itertools import groupby
+from types import MappingProxyType
 from uuid import UUID
 
 from kafkawire.protocol.share_groups.share_acknowledge import ShareAcknowledgeRequest
@@ -41,9 +43,13 @@ class SessionRequests:
         return epoch
 
     def fetch(
-        self, wanted: Mapping[PartitionId, object], ask: Ask, acknowledgements: Acknowledgements
+        self,
+        wanted: Mapping[PartitionId, object],
+        ask: Ask,
+        acknowledgements: Acknowledgements,
+        reports: Mapping[PartitionId, str] = MappingProxyType({}),
     ) -> ShareFetchRequest:
-        """Make a fetch from the `wanted` partitions, to which the acknowledgements must belong."""
+        """Make a fetch from the `wanted` partitions, to which acknowledgements and reports must belong."""
         topic, known = ShareFetchRequest.FetchTopic, self.partitions
         partition, batch = topic.FetchPartition, topic.FetchPartition.AcknowledgementBatch
         self.partitions = tuple(wanted)
@@ -52,13 +58,15 @@ class SessionRequests:
             topic(
                 topic_id,
                 [
-                    partition(each.partition, [batch(*run) for run in _batches(acknowledgements[each])])
-                    if each in acknowledgements
-                    else partition(each.partition)
+                    partition(
+                        each.partition,
+                        [batch(*run) for run in _batches(acknowledgements.get(each, []))],
+                        reports.get(each, "") if reports else "",
+                    )
                     for each in places
                 ],
             )
-            for topic_id, places in _by_topic({**added, **acknowledgements})
+            for topic_id, places in _by_topic({**added, **reports, **acknowledgements})
         ]
         forgotten = [
             ShareFetchRequest.ForgottenTopic(topic_id, [each.partition for each in places])
@@ -101,19 +109,22 @@ class SessionRequests:
         return ShareAcknowledgeRequest(self._group_id, self._member_id, _CLOSING)
 
 
-def _batches(listed: list[Acknowledgement]) -> Iterator[tuple[int, int, list[int], int, int, bool]]:
+def _batches(listed: list[Acknowledgement]) -> Iterator[tuple[int, int, list[int], int, int, bool, int]]:
     """The fields of each AcknowledgementBatch. Only a broker that knows the tags gets them."""
-    for (count, epoch), alike in groupby(listed, _claim_of):
+    now = next((each.delivery.clock() for each in listed if each.delivery is not None), 0.0)
+    for (count, epoch, lock_epoch), alike in groupby(listed, partial(_claim_of, now)):
         for first, last, kinds in merged(list(alike)):
             if kinds[0] == Outcome.GIVE_BACK:
-                yield first, last, [Outcome.RELEASE], count, epoch, count > 0
+                yield first, last, [Outcome.RELEASE], count, epoch, count > 0, lock_epoch
             else:
-                yield first, last, kinds, count, epoch, False
+                yield first, last, kinds, count, epoch, False, lock_epoch
 
 
-def _claim_of(acknowledgement: Acknowledgement) -> tuple[int, int]:
+def _claim_of(now: float, acknowledgement: Acknowledgement) -> tuple[int, int, int]:
     delivery = acknowledgement.delivery
-    return (delivery.count, delivery.batch_epoch) if delivery is not None and delivery.can_claim else (0, 0)
+    if delivery is None or not delivery.can_claim:
+        return 0, 0, -1
+    return delivery.count, delivery.batch_epoch, delivery.lock_epoch if now >= delivery.late_from else -1
 
 
 def _by_topic(places: Iterable[PartitionId]) -> Iterable[tuple[UUID, list[PartitionId]]]:

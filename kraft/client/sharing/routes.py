@@ -11,7 +11,7 @@ from uuid import UUID
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.client.cluster import ClusterClient
+from kraft.client.cluster import ClusterClient, Leader
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.events import GROUPS, listed
@@ -83,11 +83,10 @@ class Routes:
         self._topics = topics
         self._names = {UUID(bytes=known[name].topic_id): name for name in topics if name in known}
 
-    def leader_of(self, place: PartitionId) -> int | None:
+    def leader_of(self, place: PartitionId) -> Leader | None:
         """The partition's leader, if that is known."""
         name = self._names.get(place.topic_id)
-        leader = None if name is None else self._cluster.known_leader(name, place.partition)
-        return None if leader is None else leader.node_id
+        return None if name is None else self._cluster.known_leader(name, place.partition)
 
     def fetched(self, place: PartitionId, code: ErrorCode, now: float) -> None:
         """Record the result of a partition's fetch; a permanent error raises KafkaError."""

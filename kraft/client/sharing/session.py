@@ -22,7 +22,7 @@ import msgspec
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.share_groups.share_fetch import ShareFetchResponse
-from kraft.client.cluster import ClusterClient
+from kraft.client.cluster import ClusterClient, Leader
 from kraft.client.connections import CONNECTION_FAILURES, Connection, DisconnectedError, failure_reason
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.events import GROUPS
@@ -71,6 +71,7 @@ class SessionOwner(Protocol):
 
     cluster: ClusterClient
     options: ShareOptions
+    member_id: str
 
     def wake(self, _: object = None, /) -> None: ...
     def delivered(self, session: ShareSession, deliveries: list[Delivery], /) -> None: ...
@@ -78,6 +79,7 @@ class SessionOwner(Protocol):
     def held(self) -> None: ...
     def fetched(self, place: PartitionId, code: ErrorCode, /) -> None: ...
     def revalidate_leaders(self) -> None: ...
+    def leader_of(self, place: PartitionId, /) -> Leader | None: ...
 
 
 class _Sent(NamedTuple):
@@ -101,6 +103,8 @@ class ShareSession:
         self._requests = SessionRequests(owner.options.group_id, member_id, owner.options.max_bytes)
         self._names: Mapping[PartitionId, TopicPartition] = {}
         """The partitions of the latest fetch."""
+        self._unreported: dict[PartitionId, None] = {}
+        """The wanted partitions whose leader may still await this member's claims."""
         self._connection: Connection | None = None
         self._sent: deque[_Sent] = deque()
         self._backoff = Backoff(owner.cluster.options.retry)
@@ -158,6 +162,13 @@ class ShareSession:
     def is_own(self) -> bool:
         """Whether the session is connected to a kraft-node broker."""
         return self._connection is not None and OWN_FEATURE in self._connection.features
+
+    def want(self, wanted: Mapping[PartitionId, TopicPartition]) -> None:
+        """Replace the partitions to fetch from. The session must have got the member's locks there."""
+        self._unreported = {
+            each: None for each in wanted if each in self._unreported or each not in self.wanted
+        }
+        self.wanted = wanted
 
     def expect_records(self) -> None:
         """Look for records in a further fetch, which does not wait."""
@@ -228,6 +239,7 @@ class ShareSession:
             each.response.cancel()
         self._sent.clear()
         self._requests.reset()
+        self._unreported = dict.fromkeys(self.wanted)
         self._connection, self._may_have_records, self._check_at = None, True, math.inf
 
     def _take(self, sent: _Sent, now: float) -> None:
@@ -259,7 +271,7 @@ class ShareSession:
         listed = sent.acknowledgements[place]
         if code is ErrorCode.NONE:
             self.locks.reached(place)
-            if self.locks.confirm(listed, sent.at):
+            if self.locks.confirm(listed, sent.at, self._epoch_of(place)):
                 self._owner.held()
         elif code in _NO_LOCK:
             self.locks.reached(place)
@@ -275,8 +287,15 @@ class ShareSession:
 
     def _doubt(self, place: PartitionId, code: ErrorCode, now: float) -> None:
         self._owner.lost(self.locks.doubt([place], now), f"broker {self.broker}: {code.name}")
+        if place in self.wanted:
+            self._unreported[place] = None
         if code in _NO_PARTITION:
             self._owner.revalidate_leaders()
+
+    def _epoch_of(self, place: PartitionId) -> int:
+        """The leader epoch of this session's broker; -1 if the metadata name another leader, or none."""
+        leader = self._owner.leader_of(place)
+        return leader.epoch if leader is not None and leader.node_id == self.broker else -1
 
     def _acquire(
         self,
@@ -297,7 +316,10 @@ class ShareSession:
                     for each in result.acquired_records
                 ]
                 acquired = read_acquired(result.records, ranges, name, place, self.broker)
-                self._owner.lost(self.locks.acquire(place, acquired, now, now - asked_at), _EXPIRED)
+                epoch = self._epoch_of(place)
+                self._owner.lost(self.locks.acquire(place, acquired, now, now - asked_at, epoch), _EXPIRED)
+                if epoch < 0 and self.locks.grace:  # the member may have reported to a successor already
+                    self._doubt(place, ErrorCode.NOT_LEADER_OR_FOLLOWER, now)
                 deliveries += acquired.deliveries
                 has_others |= bool(acquired.gaps or acquired.unreadable)
                 if acquired.unreadable:
@@ -337,21 +359,36 @@ class ShareSession:
                     self.connecting = asyncio.create_task(connect)
                     self.connecting.add_done_callback(self._owner.wake)
             elif not self._requests.is_open and self.locks.partitions:
-                self._open_for_claims(now)
+                self._announce(now)
             elif ask is not None:
                 taken, self._names, self._asked_at = self.locks.take(), self.wanted, now
                 self._may_have_records, self._must_look = self._may_have_records or self._must_look, False
-                self._send(ApiKey.SHARE_FETCH, self._requests.fetch(self.wanted, ask, taken), now, taken, ask)
+                self._fetch(ask, taken, now)
             elif self._must_interrupt(recall=recall) if self._sent else self.locks.unsent:
                 taken = self.locks.take()
                 self._send(ApiKey.SHARE_ACKNOWLEDGE, self._requests.acknowledge(taken), now, taken)
+            elif self._unreported and not self._sent and self._due_reports():
+                self._announce(now)
         except CONNECTION_FAILURES as failure:
             self._start_over(failure, now)
 
-    def _open_for_claims(self, now: float) -> None:
-        """Only a fetch opens a share session, and that fetch cannot acknowledge records."""
-        ask, self._names = Ask(0, 0.0), {}
-        self._send(ApiKey.SHARE_FETCH, self._requests.fetch({}, ask, {}), now, {}, ask)
+    def _announce(self, now: float) -> None:
+        """Fetch no records: only a fetch reports, or opens a share session for claims."""
+        self._names = {}
+        self._fetch(Ask(0, 0.0), {}, now)
+
+    def _fetch(self, ask: Ask, taken: Acknowledgements, now: float) -> None:
+        reports = dict.fromkeys(self._due_reports(), self._owner.member_id)
+        for place in reports:
+            del self._unreported[place]
+        self._send(
+            ApiKey.SHARE_FETCH, self._requests.fetch(self.wanted, ask, taken, reports), now, taken, ask
+        )
+
+    def _due_reports(self) -> list[PartitionId]:
+        if not self._unreported or not self.is_own or self.locks.grace == 0:
+            return []
+        return [place for place in self._unreported if self.locks.is_decided(place)]
 
     def _must_interrupt(self, *, recall: bool) -> bool:
         if len(self._sent) > 1 or not self.is_waiting or not self.is_own:

@@ -58,7 +58,7 @@ def test_a_record_that_is_given_back_keeps_its_count_and_has_no_pause() -> None:
 def test_tags_make_a_release_free_and_need_one_type() -> None:
     tagged = [Range(0, 1, [RELEASE], 2, 7, True), Range(2, 2, [ACCEPT], 1, 8, True), Range(3, 3, [RELEASE])]
     assert ranges_of(tagged, may_renew=False) == [(0, 2, GIVE_BACK), (2, 3, ACCEPT), (3, 4, RELEASE)]
-    assert claims_of(tagged, lambda epoch, _: epoch != 8) == {0: 2}
+    assert claims_of(tagged, lambda epoch, _: epoch != 8, 9) == {0: 2}
     with pytest.raises(KafkaError, match="INVALID_REQUEST"):
         ranges_of([Range(0, 1, [ACCEPT, RELEASE], 1)], may_renew=False)
 
@@ -79,6 +79,23 @@ def test_a_new_leader_holds_back_old_records_for_claims_and_delivers_new_records
     assert claims(bench, 7, 7, RENEW), "a late claim succeeds while nobody else has the record"
     assert bench.acquire("b") == [(0, 0, 1), (6, 6, 1), (8, 9, 1)]
     assert not claims(bench, 0, 0, ACCEPT)
+
+
+def test_an_early_end_of_the_grace_keeps_claims_and_back_offs() -> None:
+    bench = Bench(3, redelivery_backoff_ms=2000)
+    bench.acquire()
+    bench.acknowledge(0, 0, RELEASE)
+    change_leader(bench)
+    assert claims(bench, 1, 1, RENEW)
+    bench.core.end_grace(bench.now)
+    assert bench.acquire("b") == [(2, 2, 1)]
+    bench.wait(2)
+    assert bench.acquire("b") == [(0, 0, 2)]
+
+
+def test_a_late_claim_counts_only_if_no_leader_came_in_between() -> None:
+    late = [Range(n, n, [RENEW], 1, lock_epoch=epoch) for n, epoch in enumerate((-1, 3, 4, 5))]
+    assert list(claims_of(late, lambda *_: True, 4)) == [0, 2, 3]
 
 
 def test_a_backlog_flows_as_the_claimed_tasks_end() -> None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
 from typing import Any, NamedTuple
 
 import pytest
@@ -14,6 +14,7 @@ import kraft
 from coordinator.share.partition import CLAIM_GRACE
 from kraft.client.sharing.deliveries import Delivery, Outcome
 from kraft.client.sharing.member import ShareMember, ShareOptions
+from kraft.client.sharing.membership import ShareMembership
 from kraft.sdk.queues.group_settings import configure_group
 from kraft.testing import Simulation, simulated
 from tests.sdk.simulated.programs import connect
@@ -104,7 +105,7 @@ async def test_locks_and_outcomes_outlive_a_restart_of_the_only_broker(sim: Simu
                 await jobs.send(5)
                 await holder.engine.flush()
                 await sim.elapse(1)
-                assert (sorted(offsets(rival.got)), held) == ([2, 5], [True])
+                assert (sorted(offsets(rival.got)), held) == ([2, 4, 5], [True])
                 await sim.elapse(CLAIM_GRACE + 40)
                 assert sorted(offsets(rival.got)) == [2, 4, 5]
                 assert {each.count for each in rival.got} == {1}
@@ -208,3 +209,97 @@ async def test_a_rolling_restart_of_brokers_and_workers_runs_each_task_once(sim:
             stopped.set()
         await asyncio.gather(*(task for _, task in workers))
     assert ([task for task, count in runs.items() if count > 1], counts) == ([], {1})
+
+
+async def restart(sim: Simulation) -> float:
+    """Restart the only broker, and return the time of its return."""
+    await stop(sim, 1)
+    await start(sim, 1)
+    return sim.now
+
+
+def pause(engine: ShareMember) -> Callable[[], None]:
+    """Stop a member's steps, and return the function that resumes them."""
+    engine._step = lambda: None
+
+    def resume() -> None:
+        del engine._step
+        engine._step()
+
+    return resume
+
+
+@three_brokers
+async def test_a_backlog_goes_on_as_soon_as_all_members_are_back(sim: Any) -> None:
+    async with connect() as k:
+        await queue_of(k, 20)
+        async with member_of(k, 2) as holder:
+            await sim.until(lambda: len(holder.got) == 2)
+            async with member_of(k, 0) as rival:
+                for broker in (1, 2, 3):
+                    await stop(sim, broker)
+                    stopped_at, rival.engine.limit = sim.now, broker
+                    await sim.until(lambda: len(rival.got) == rival.engine.limit)
+                    assert sim.now - stopped_at < 1.5
+                    await start(sim, broker)
+                assert (offsets(rival.got), holder.lost, rival.lost) == ([2, 3, 4], [], [])
+
+
+@one_broker
+@pytest.mark.parametrize("other", ["gone", "cannot claim", "silent"])
+async def test_a_new_leader_waits_only_for_members_that_may_claim(sim: Simulation, other: str) -> None:
+    async with connect() as k:
+        await queue_of(k, 2)
+        async with member_of(k, 1) as first:
+            await sim.until(lambda: first.got)
+            first.engine.settle(first.got[0], Outcome.ACCEPT)
+            first.engine.limit = 0
+        membership = ShareMembership(k.runtime.cluster, "q", lambda: None)
+        if other == "cannot claim":
+            membership.member_id = "AAAAAAAAAAAAAAAAAAAAAQ"
+        if other != "gone":
+            membership.subscribe(("jobs",))
+            await membership.join()
+        membership.disconnect()
+        back_at = await restart(sim)
+        async with member_of(k, 1) as second:
+            await sim.until(lambda: second.got)
+            assert (sim.now - back_at >= CLAIM_GRACE) == (other == "silent")
+
+
+@one_broker
+async def test_records_that_were_held_back_wait_for_their_transaction(sim: Simulation) -> None:
+    async with connect() as k:
+        jobs = await queue_of(k, 1)
+        async with member_of(k, 5) as member:
+            await sim.until(lambda: member.got)
+            with suppress(LookupError):
+                async with k.transaction() as tx:
+                    await tx.send(jobs, 1)
+                    await sim.elapse(1)
+                    await jobs.send(2)
+                    await restart(sim)
+                    await sim.elapse(CLAIM_GRACE + 1)
+                    assert offsets(member.got) == [0]
+                    raise LookupError
+            await sim.elapse(1)
+            assert (offsets(member.got), member.lost) == ([0, 2], [])
+
+
+@one_broker
+async def test_a_member_that_has_missed_a_grace_loses_to_the_newer_holder(sim: Simulation) -> None:
+    async with connect() as k, kraft.connect("localhost:9092") as own:
+        await queue_of(k, 1, lock=60)
+        async with member_of(own, 1) as late:
+            await sim.until(lambda: late.got)
+            async with member_of(k, 1) as newer:
+                resume_late = pause(late.engine)
+                await restart(sim)
+                await sim.until(lambda: newer.got)
+                resume_newer = pause(newer.engine)
+                await restart(sim)
+                resume_late()
+                await sim.elapse(2)
+                resume_newer()
+                await sim.elapse(2)
+                assert (late.lost, newer.lost, newer.got[0].is_held) == (late.got, [], True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kraft.server.broker.part import Part
 from kraft.server.broker.shares.context import ShareContext
-from kraft.server.broker.shares.groups.service import FORGET, RESTORE, ShareGroupService
+from kraft.server.broker.shares.groups.service import CLAIMERS, FORGET, RESTORE, ShareGroupService
 from kraft.server.broker.shares.groups.task_counts import TASKS, TaskCounter
 from kraft.server.broker.shares.leader.context import LeaderContext
 from kraft.server.broker.shares.leader.dead_letter_appends import WRITE_DEAD_LETTERS, receive_dead_letters
@@ -28,7 +28,7 @@ class Shares(Part):
         persister = StatePersister(context, self._coordinator, tasks)
         self.groups: ShareGroupService = ShareGroupService(context, persister, tasks, self._revalidate)
         self.manager = SharePartitionManager(
-            LeaderContext(context, persister, tasks, self.groups.report_missing)
+            LeaderContext(context, persister, tasks, self.groups.report_missing, self.groups.find_claimers)
         )
         self.retention = TaskRetention(context, persister, self.manager)
         self.task_counter = TaskCounter(context, persister, self.manager, self.retention)
@@ -37,6 +37,7 @@ class Shares(Part):
         """See `Part`."""
         handlers.handle(APPLY, lambda _link, commands: self._coordinator.apply_all(commands))
         handlers.handle(RESTORE, lambda _link, name: self.groups.restore(name))
+        handlers.handle(CLAIMERS, lambda _link, names: self.groups.claimers(*names))
         handlers.handle(FORGET, lambda _link, names: self._revalidate(names))
         handlers.handle(TASKS, lambda _link, questions: self.task_counter.answer(questions))
         handlers.handle(WRITE_DEAD_LETTERS, lambda _link, value: receive_dead_letters(self._context, value))

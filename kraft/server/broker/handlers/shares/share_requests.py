@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final, cast
 from uuid import UUID
@@ -75,6 +76,8 @@ class ShareRequestHandler:
         except KafkaError as error:
             self._refuse(request, slot, message, error)
             return
+        if isinstance(message, ShareFetchRequest):
+            self._note_reports(request, session, message)
         delayed: DelayedAcknowledge
         if isinstance(message, ShareFetchRequest) and _wants_records(request, message):
             delayed = fetch = self._new_fetch(request, session, slot, message)
@@ -89,6 +92,18 @@ class ShareRequestHandler:
         if message.share_session_epoch == CLOSING_EPOCH:
             self._manager.close_session(session)
         delayed.proceed()
+
+    def _note_reports(self, request: Request, session: ShareSession, message: ShareFetchRequest) -> None:
+        rights = self._context.rights
+        for topic in message.topics:
+            for part in topic.partitions:
+                if not 0 < len(part.reporter) <= MAX_MEMBER_ID_LENGTH:
+                    continue
+                key = _bytes_of(topic.topic_id), part.partition_index
+                is_refused = rights.enabled and rights.topic_refusal(request, AclOperation.READ, key[0])
+                if key in session.partitions and not is_refused:
+                    with suppress(KafkaError):  # a fetch of records gets the error
+                        self._manager.note_report(session, key, part.reporter)
 
     def _fetch_to_follow(
         self, request: Request, message: _ShareRequest, listed: _Listed

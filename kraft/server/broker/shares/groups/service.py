@@ -38,11 +38,14 @@ from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
 from metadata.image import CONSUMER_OFFSETS, SHARE_GROUP_STATE
+from metadata.levels import Level, allows
 
 FORGET: Final = "shares.forget"
 """The call that tells a partition's leader that states were reset or deleted. It carries their names."""
 RESTORE: Final = "shares.restore"
 """The call that tells a group's coordinator that a partition's leader has found no state."""
+CLAIMERS: Final = "shares.claimers"
+"""The call that asks a group's coordinator who may claim locks in a topic. It needs `Level.KEPT_TASKS`."""
 
 JOIN_WAIT: Final = 1.0
 """Seconds for which a joining member waits for the initialization of its partitions."""
@@ -50,6 +53,7 @@ FIRST_BACKOFF: Final = 0.1
 LONGEST_BACKOFF: Final = 5.0
 FORGET_TIMEOUT: Final = 1.0
 RESTORE_TIMEOUT: Final = 10.0
+CLAIMERS_TIMEOUT: Final = 0.5
 _LOGGED_ID: Final = 300
 
 
@@ -107,6 +111,28 @@ class ShareGroupService:
             lambda shard, *now: shard.shares.heartbeat(command, *now),
             lambda shard, now, _: shard.shares.heartbeat_unwritten(command, now),
         )
+
+    async def find_claimers(self, group_id: str, topic: str) -> list[str] | None:
+        """Ask the group's coordinator, on any broker, for `ShareGroups.claimers`. None means no answer."""
+        context, coordinator = self._context, self._coordinator_of(group_id)
+        with suppress(PeerError, KafkaError):
+            if coordinator == context.node_id:
+                return list((await self.claimers(group_id, topic)).value)
+            if allows(context.metadata.image, Level.KEPT_TASKS) and (peer := context.peer(coordinator)):
+                return list((await peer.call(CLAIMERS, (group_id, topic), timeout=CLAIMERS_TIMEOUT)).value)
+        return None
+
+    async def claimers(self, group_id: str, topic: str) -> CallResult:
+        """Answer CLAIMERS."""
+        found = await self._groups.observe(group_id, lambda shard, *_: shard.shares.claimers(group_id, topic))
+        return CallResult(found)
+
+    def _coordinator_of(self, group_id: str) -> int:
+        """The id of the broker that coordinates the group, or -1."""
+        if (topic := self._context.metadata.image.topics.get(CONSUMER_OFFSETS)) is None:
+            return -1
+        index = self._groups.partition_of(group_id)
+        return topic.partitions[index].leader if 0 <= index < len(topic.partitions) else -1
 
     # -- offsets ----------------------------------------------------------------------------------
 
@@ -189,11 +215,7 @@ class ShareGroupService:
 
     async def report_missing(self, key: ShareKey) -> bool:
         """Tell the group's coordinator, on any broker, of a missing state. Returns whether it exists now."""
-        context, name = self._context, name_of(key)
-        if (topic := context.metadata.image.topics.get(CONSUMER_OFFSETS)) is None:
-            return False
-        index = self._groups.partition_of(key.group_id)
-        coordinator = topic.partitions[index].leader if 0 <= index < len(topic.partitions) else -1
+        context, name, coordinator = self._context, name_of(key), self._coordinator_of(key.group_id)
         with suppress(PeerError, KafkaError):
             if coordinator == context.node_id:
                 return bool((await self.restore(name)).value)

@@ -21,7 +21,7 @@ _DEAD_LETTERS_FROM: Final = 2
 
 
 class LeaderContext:
-    """The broker, the stored states, and the groups' settings. See `ShareGroupService.report_missing`."""
+    """The broker, the stored states, and the groups' settings. `ShareGroupService` has the callbacks."""
 
     def __init__(
         self,
@@ -29,11 +29,13 @@ class LeaderContext:
         persister: StatePersister,
         tasks: OwnedTasks,
         report_missing: Callable[[ShareKey], Awaitable[bool]],
+        find_claimers: Callable[[str, str], Awaitable[list[str] | None]],
     ) -> None:
         self.broker = broker
         self.persister = persister
         self.tasks = tasks
         self.report_missing = report_missing
+        self.find_claimers = find_claimers
         self.records = RecordWork(broker.turns)
         self.kept = KeptBytes()
         self._settings = KnownShareSettings(broker.configuration.group_layers)

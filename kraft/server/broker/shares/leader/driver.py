@@ -10,7 +10,8 @@ A deposed leader must not hand out a record that its successor has finished, so 
 3. A successor waits for `LEASE` seconds after its read.
 
 The response to a claim needs the lease too. A member whose fetch or claim has succeeded therefore knows that
-no successor delivers its records within `CLAIM_GRACE` from the request.
+no successor delivers its records within `CLAIM_GRACE` from the request, unless the member has reported to
+that successor (see `roll_call`).
 """
 
 from __future__ import annotations
@@ -39,6 +40,7 @@ from kraft.server.broker.shares.leader.context import LeaderContext
 from kraft.server.broker.shares.leader.dead_letter_writer import DeadLetterWriter
 from kraft.server.broker.shares.leader.driver_states import Event, State, next_state
 from kraft.server.broker.shares.leader.oldest import NO_TIMESTAMP, timestamp_at
+from kraft.server.broker.shares.leader.roll_call import RollCall
 from kraft.server.broker.shares.leader.stored_batches import Payload, StoredBatches
 from kraft.server.stepping.backoff import Backoff
 from logstore.disk.storage import StorageError
@@ -123,6 +125,9 @@ class SharePartitionDriver:
         self._lease_end = self._reports_at = -inf
         self._found_no_state = False
         """A state that is new or was lost tells nothing about locks, so no claims are awaited."""
+        self._stored_epoch = 0
+        self._roll_call: RollCall | None = None
+        self._calling: asyncio.Task[None] | None = None
         self._stays_until = -inf
         """A driver that a claim has loaded waits for the claim's repetition, also without share sessions."""
         replica.watchers[self] = None
@@ -226,8 +231,13 @@ class SharePartitionDriver:
             )
 
     def claims_in(self, batches: Sequence[AcknowledgementBatch]) -> dict[int, int]:
-        """The claims to records that the log has not lost. See `claims_of`."""
-        return claims_of(batches, self._is_kept)
+        """The claims to records that the log has not lost, and no later member has got. See `claims_of`."""
+        return claims_of(batches, self._is_kept, self._stored_epoch)
+
+    def note_report(self, member: str) -> None:
+        """Note that a member has nothing left to claim."""
+        if self._roll_call is not None:
+            self._roll_call.note_report(member)
 
     def _is_kept(self, epoch: int, offset: int) -> bool:
         log = self.replica.log
@@ -289,7 +299,7 @@ class SharePartitionDriver:
             end_offset=end,
             depth=depth,
             in_flight=core.records_in(Phase.ACQUIRED),
-            backing_off=core.records_in(Phase.BACKING_OFF),
+            backing_off=core.records_in(Phase.BACKING_OFF) + core.records_in(Phase.HELD_BACK),
             awaiting_dead_letter=core.awaiting_dead_letter,
             oldest_timestamp_ms=timestamp_at(replica, start) if depth else NO_TIMESTAMP,
             dead_letter_problem=str(problem or ""),
@@ -434,17 +444,33 @@ class SharePartitionDriver:
         else:
             settings = context.settings(self.group_id)
             self.core = SharePartition(key, self.role.epoch, settings, stored, start, self._now())
+            self._stored_epoch = stored.leader_epoch
             if has_predecessor:
                 self.core.revalidate()  # the offsets may have been reset during the wait
                 is_inherited = stored.leader_epoch != self.role.epoch and not self._found_no_state
                 if is_inherited and isinstance(self.role, LeaderRole):
-                    self.core.await_claims(self.role.start_offset, self._now())
+                    self._await_claims(self.core, self.role.start_offset)
             self._state = next_state(self._state, Event.SUCCEEDED)
             self._backoff.reset()
             self.load_error = ErrorCode.NONE
             if self.core.end > replica.log.end_offset:
                 self._events().warning("share.ahead_of_log", offset=self.core.end, end=replica.log.end_offset)
             self.wake()
+
+    def _await_claims(self, core: SharePartition, inherited_end: int) -> None:
+        def reported() -> list[str]:
+            key, epoch = self.replica.key, self.role.epoch
+            return [each.reporter for each in self.sessions if each.report_epochs.get(key) == epoch]
+
+        def end_grace() -> None:
+            core.end_grace(self._now())
+            self.wake()
+
+        core.await_claims(inherited_end, self._now())
+        if core.awaits_claims:
+            find_claimers = partial(self._context.find_claimers, self.group_id, self.replica.topic)
+            self._roll_call = RollCall(find_claimers, reported, end_grace)
+            self._calling = self._context.tasks.start(self._roll_call.run(CLAIM_GRACE))
 
     async def _read_state(self, key: ShareKey) -> StoredState:
         """Read the state, and rewind it if it covers records that the log has lost. Raises KafkaError.
@@ -498,7 +524,7 @@ class SharePartitionDriver:
         self._state = next_state(self._state, Event.ENDED)
         self.replica.watchers.pop(self, None)
         writing = None if self._dead_letters is None else self._dead_letters.task
-        for pending in (self._timer, self._load_or_backoff, writing):
+        for pending in (self._timer, self._load_or_backoff, self._calling, writing):
             if pending is not None:
                 pending.cancel()
         self._batches.clear()

@@ -55,7 +55,17 @@ class SharePartitionManager:
         """The driver for a fetch. A missing driver is created, and begins to load. Raises like `find`."""
         driver = self.find_or_create(session.group_id, key)
         driver.attach(session)
+        if session.report_epochs.get(key, driver.role.epoch) != driver.role.epoch:
+            del session.report_epochs[key]
+            raise KafkaError(ErrorCode.FENCED_LEADER_EPOCH)  # so the member claims, and reports again
         return driver
+
+    def note_report(self, session: ShareSession, key: TopicIdPartition, member: str) -> None:
+        """Note that a member has nothing left to claim in a partition of its session. Raises like `find`."""
+        epoch = self._replicas.find(*key).leads().epoch
+        session.reporter, session.report_epochs[key] = member, epoch
+        if epoch > 0:
+            self.find_for_fetch(session, key).note_report(member)
 
     def _create(self, group_id: str, key: TopicIdPartition) -> SharePartitionDriver:
         driver = SharePartitionDriver(self.context, group_id, self._replicas.find(*key), self._forget)
