@@ -10,6 +10,7 @@ from coordinator.group.share.commands import StateChanges
 from coordinator.group.share.group import StoredTopics, TopicPartitions
 from coordinator.group.topics import KnownTopic, KnownTopics
 from coordinator.share_state.values import UNSET
+from kafkawire.priorities import split_priority
 
 
 def mark_initializing(
@@ -43,10 +44,13 @@ def list_pending(stored: StoredTopics, topics: KnownTopics) -> StateChanges:
     """The changes that the share coordinator has yet to make.
 
     A partition that was added to a known topic starts at 0. Its first records would otherwise be skipped by
-    `latest` (KAFKA-20742).
+    `latest` (KAFKA-20742). The same holds for a priority topic that was added to a known topic.
     """
+    known = {each.name for topic_id, each in stored.initialized.items() if topics.has(each.name, topic_id)}
     initialize = {
-        topic_id: dict.fromkeys(each.partitions, 0 if topic_id in stored.initialized else UNSET)
+        topic_id: dict.fromkeys(
+            each.partitions, 0 if known & {each.name, split_priority(each.name)[0]} else UNSET
+        )
         for topic_id, each in stored.initializing.items()
         if topics.has(each.name, topic_id)
     }

@@ -111,6 +111,10 @@ class ShareMember:
         """Whether the group's coordinator is a kraft-node broker."""
         return await self._membership.is_on_kraft_node()
 
+    async def starts_priorities_at_first(self) -> bool:
+        """Whether a new priority topic begins at its first record, wherever the group starts."""
+        return await self._membership.starts_priorities_at_first()
+
     async def start(self) -> None:
         """Join the group. Waits for the brokers without a limit; a refusal raises KafkaError.
 

@@ -36,6 +36,8 @@ _FIRST_INTERVAL, _GROWTH = 0.01, 1.5
 """Seconds to the first heartbeat after a change, and the growth of that interval. A coordinator assigns a new
 partition only after it has stored the partition's state."""
 _LEAVE_TIMEOUT = 1.0
+_PRIORITIES_FROM = 8
+"""The level of `cluster.version` at which all coordinators know priority topics."""
 _RENEWING_VERSION = 2
 """The version of ShareFetch that obeys a number of records, and renews locks."""
 
@@ -86,6 +88,10 @@ class ShareMembership:
     async def is_on_kraft_node(self) -> bool:
         """Whether the group's coordinator is a kraft-node broker."""
         return OWN_FEATURE in (await self._coordinator.connection()).features
+
+    async def starts_priorities_at_first(self) -> bool:
+        """Whether a priority topic that is added to a group's topic begins at its first record."""
+        return (await self._coordinator.connection()).features.get(OWN_FEATURE, 0) >= _PRIORITIES_FROM
 
     async def join(self) -> None:
         """Join, unless there are no topics. Retries forever; a refusal raises KafkaError."""

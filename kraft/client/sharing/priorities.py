@@ -1,29 +1,12 @@
-"""The names of priority topics, and the ranks by which a member orders its topics.
-
-A priority is an int, and a higher priority comes first. Priority 0 is the topic itself. Each other priority
-has a topic of its own, whose name begins with the topic's name, so that a prefixed ACL covers both.
-"""
+"""The ranks by which a member orders its topics, and the names of priority topics."""
 
 from __future__ import annotations
 
-import re
+from kafkawire.priorities import PRIORITIES, priority_topic, split_priority
 
-PRIORITIES = range(-9, 10)
+__all__ = ["PRIORITIES", "priority_topic", "rank", "split_priority"]
 
-_NAME = re.compile(r"(.+)\.priority-(plus|minus)-([1-9])")
 _MOST_PLACES = 1 << 20
-
-
-def priority_topic(topic: str, priority: int) -> str:
-    """The topic that holds the tasks of `topic` with one of the `PRIORITIES`."""
-    return f"{topic}.priority-{'plus' if priority > 0 else 'minus'}-{abs(priority)}" if priority else topic
-
-
-def split_priority(name: str) -> tuple[str, int]:
-    """Undo `priority_topic`. Any other name has priority 0."""
-    if (match := _NAME.fullmatch(name)) is None:
-        return name, 0
-    return match[1], int(match[3]) if match[2] == "plus" else -int(match[3])
 
 
 def rank(priority: int, place: int = 0) -> int:

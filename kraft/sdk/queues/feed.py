@@ -162,11 +162,11 @@ class TaskFeed(Generic[K, V]):
         self._topics.add(topic)
         await prepared.prepare(topic)
         member.subscribe(self._topics.ranks, self._topics.ranks)
-        if not self.group.starts_at_first and split_priority(topic)[1] not in self._options.get(
-            "priorities", ()
-        ):
+        priority = split_priority(topic)[1]
+        is_safe = self.group.starts_at_first or priority in self._options.get("priorities", ())
+        if not is_safe and not await member.starts_priorities_at_first():
             text = "queue %s may skip the first tasks of %s: pass priorities=[%d], or start at earliest"
-            _log.warning(text, self.name, topic, split_priority(topic)[1])
+            _log.warning(text, self.name, topic, priority)
 
     async def _join(self, member: ShareMember, prepared: PreparedTopics, watch: PriorityWatch) -> None:
         limit = self.settings.get("default_api_timeout_ms", 60_000) / 1000

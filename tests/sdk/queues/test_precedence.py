@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from itertools import pairwise
 
 import pytest
@@ -128,15 +127,21 @@ async def test_a_dead_letter_returns_with_its_priority_and_delays_need_no_worker
 
 @pytest.mark.cluster
 @healthy
-async def test_a_queue_that_starts_at_latest_warns_of_an_unlisted_priority(sim: Simulation, caplog) -> None:
-    logging.getLogger("kraft").addHandler(caplog.handler)
+async def test_a_queue_that_starts_at_latest_takes_the_first_task_of_a_new_priority(sim: Simulation) -> None:
+    async def note(task: kraft.Task) -> None:
+        got.append(task.value)
+
     async with connect() as k:
-        jobs = await filled(k, 0)
-        async with jobs.queue("q", start="latest", priorities=[1]):
-            await jobs.send(0, priority=2)
+        jobs, got = await filled(k, 0), []
+        await jobs.send(0, priority=1)
+        async with jobs.queue("q", start="latest").handle_in_background(note):
             await sim.elapse(1)
-    assert "may skip the first tasks of jobs.priority-plus-2" in caplog.text
-    assert "first tasks of jobs.priority-plus-1" not in caplog.text
+            await jobs.send(1, priority=2)
+            await sim.elapse(5)
+        await jobs.send(2, priority=3)
+        async with jobs.queue("q", start="latest").handle_in_background(note):
+            await sim.elapse(5)
+    assert got == [1, 2]
 
 
 @pytest.mark.cluster

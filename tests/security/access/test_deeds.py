@@ -249,6 +249,8 @@ def test_a_worker_takes_the_priorities_that_it_may_read(node: GuardedNode, caplo
         jobs = k.topic(queue.topic)
         jobs.queue(queue.group).open().close()
         assert f"READ on the prefix '{queue.topic}.priority-'" in caplog.text
+        eventually(lambda: f"{queue.topic}.priority-plus-1" in str(node.events("audit.denied")))
+        assert f"{queue.topic}.priority-plus-9" not in str(node.events("audit.denied")), "no such topic"
         with pytest.raises(kraft.SecurityError, match=f"{queue.topic}.priority-plus-1"):
             jobs.queue(queue.group, priorities=[1]).open()
         create_acls(node.admin, rule(user, "READ", "TOPIC", f"{queue.topic}.priority-plus-1"))

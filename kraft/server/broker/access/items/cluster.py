@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from kafkawire.access.acls import CLUSTER_NAME, AclOperation, ResourceType
 from kafkawire.errors import ErrorCode
+from kafkawire.priorities import split_priority
 from kafkawire.private.table import PRIVATE_CALLS
 from kafkawire.protocol.cluster.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 from kafkawire.protocol.cluster.metadata import MetadataRequest, MetadataResponse
@@ -72,7 +73,9 @@ def _sort_topics(
             continue
         seen.add(key)
         name = None if _is_by_id(asked) else asked.name
-        if denial := call.check_topic(
+        if name is not None and not creates and _is_hidden_unused_priority(call, name):
+            refused.append(_Topic(ErrorCode.TOPIC_AUTHORIZATION_FAILED, name, asked.topic_id))
+        elif denial := call.check_topic(
             AclOperation.DESCRIBE, call.name_of(asked.topic_id) if name is None else name
         ):
             refused.append(_Topic(denial.code, name, asked.topic_id))
@@ -83,6 +86,17 @@ def _sort_topics(
         else:
             created.append(asked)
     return described, created, refused
+
+
+def _is_hidden_unused_priority(call: Screening, name: str) -> bool:
+    """Whether the audit log omits a denial. Each worker looks for all priority topics of its topics."""
+    topic, priority = split_priority(name)
+    return (
+        priority != 0
+        and name not in call.broker.metadata.image.topics
+        and call.sees(ResourceType.TOPIC, topic)
+        and not call.sees(ResourceType.TOPIC, name)
+    )
 
 
 def _is_by_id(asked: _Asked) -> bool:
