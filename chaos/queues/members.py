@@ -8,10 +8,12 @@ import random
 from collections import deque
 from collections.abc import AsyncIterator, Callable
 
+from msgspec.structs import replace
+
 from chaos.judge.history import MISSING, LettersRead, QueueDrained, Read, StartFetched, TaskBegan, record_of
 from chaos.queues.queue import DEAD_LETTER_PREFIX, task_of
 from chaos.queues.tap import TappedCluster
-from kafkawire.apis import ApiKey
+from kafkawire.apis import CLAIMER_PREFIX, ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.share_groups.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
 from kraft.client.consumer import LATEST, Consumer, ConsumerOptions, TopicPartition
@@ -82,6 +84,7 @@ class _CarefulWorker:
         end = now() + seconds
         async with _membership(self._cluster, self._rng, SLOTS + PREFETCHED, self._take, patience) as starts:
             member = starts.member
+            member.options = replace(member.options, ignores_assignment=True)  # as in the SDK and in Celery
             member.on_held.append(lambda: self._begin_tasks(member))
             while self._running or not self._is_stopping:
                 await asyncio.sleep(INQUIRY_PAUSE / 4)
@@ -183,7 +186,8 @@ async def _membership(
     queue = cluster.witness.queue
     options = ShareOptions(queue.group, max_wait=FETCH_WAIT)
     member = ShareMember(cluster, options, on_records, lambda *_: None, lambda _: None)
-    member.member_id = member._membership.member_id = f"{rng.getrandbits(64):x}"  # a seed repeats no UUID
+    member_id = f"{CLAIMER_PREFIX}{rng.getrandbits(64):x}"  # a seed repeats no UUID
+    member.member_id = member._membership.member_id = member_id
     member.subscribe([queue.topic])
     starts = _Starts(cluster, member)
     try:
