@@ -1,9 +1,11 @@
-"""Counts and purges the tasks of a shared queue."""
+"""Counts and deletes the tasks of a shared queue, and asks which workers read the queue."""
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping
 from contextlib import closing
+from typing import Any
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
@@ -11,6 +13,10 @@ from kafkawire.protocol.records.delete_records import DeleteRecordsRequest
 from kafkawire.protocol.share_groups.describe_share_group_offsets import (
     DescribeShareGroupOffsetsRequest,
     DescribeShareGroupOffsetsResponse,
+)
+from kafkawire.protocol.share_groups.share_group_describe import (
+    ShareGroupDescribeRequest,
+    ShareGroupDescribeResponse,
 )
 from kraft.celery.spans import read_span, span_feed
 from kraft.client.cluster import describe_topics
@@ -31,35 +37,70 @@ async def topics_of(runtime: ClientRuntime, topic: str) -> list[str]:
     return own + await find_priority_topics(runtime, [topic])
 
 
-async def _spans(runtime: ClientRuntime, topic: str) -> dict[int, range]:
-    """The offsets of each partition."""
+async def _offsets(runtime: ClientRuntime, topic: str, time: int, *, committed_only: bool) -> dict[int, int]:
+    """The offset of each partition's first record at or after `time`, or -1."""
     timeout = runtime.cluster.options.request_timeout
     partitions = [TopicPartition(topic, index) for index in range(await runtime.partition_count(topic))]
-    lookup = OffsetLookup(runtime.cluster, timeout, committed_only=True)
+    lookup = OffsetLookup(runtime.cluster, timeout, committed_only=committed_only)
     async with asyncio.timeout(timeout):
-        starts, ends = await lookup.by_time(partitions, EARLIEST), await lookup.by_time(partitions, LATEST)
-    return {each.partition: range(starts[each].offset, ends[each].offset) for each in partitions}
+        return {each.partition: at.offset for each, at in (await lookup.by_time(partitions, time)).items()}
+
+
+async def _spans(runtime: ClientRuntime, topic: str) -> dict[int, range]:
+    """The offsets of each partition."""
+    starts, ends = [await _offsets(runtime, topic, each, committed_only=True) for each in (EARLIEST, LATEST)]
+    return {index: range(start, ends[index]) for index, start in starts.items()}
+
+
+async def has_record_since(runtime: ClientRuntime, topic: str, since_ms: int) -> bool:
+    """Whether a record of the topic has this timestamp, or a later one."""
+    return max((await _offsets(runtime, topic, since_ms, committed_only=False)).values()) >= 0
+
+
+async def _ask(runtime: ClientRuntime, group: str, api: ApiKey, request: Any) -> Any:
+    """The part of a coordinator's response for the group. A group that does not exist has empty lists."""
+    with explained(), closing(Coordinator(runtime.cluster, CoordinatorType.GROUP, group)) as coordinator:
+        return (await coordinator.ask(api, request, _error, runtime.cluster.options.request_timeout)).groups[
+            0
+        ]
+
+
+def _error(response: DescribeShareGroupOffsetsResponse | ShareGroupDescribeResponse) -> ErrorCode:
+    code = ErrorCode.of(response.groups[0].error_code)
+    return ErrorCode.NONE if code is ErrorCode.GROUP_ID_NOT_FOUND else code
+
+
+async def subscribed_topics(runtime: ClientRuntime, group: str) -> set[str]:
+    """The topics to which the group's members subscribe; raises KafkaError."""
+    request = ShareGroupDescribeRequest([group])
+    described = await _ask(runtime, group, ApiKey.SHARE_GROUP_DESCRIBE, request)
+    return {name for member in described.members for name in member.subscribed_topic_names}
+
+
+async def _progress(runtime: ClientRuntime, group: str, topic: str) -> list[Any]:
+    """The group's start offset and lag in each partition of a topic."""
+    asked = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup
+    indexes = list(range(await runtime.partition_count(topic)))
+    request = DescribeShareGroupOffsetsRequest(
+        [asked(group, [asked.DescribeShareGroupOffsetsRequestTopic(topic, indexes)])]
+    )
+    described = await _ask(runtime, group, ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, request)
+    return [each for found in described.topics for each in found.partitions if not each.error_code]
+
+
+async def was_consumed(runtime: ClientRuntime, group: str, topic: str) -> bool:
+    """Whether the group has ever read the topic."""
+    return any(each.start_offset >= 0 for each in await _progress(runtime, group, topic))
 
 
 async def count(runtime: ClientRuntime, group: str, topic: str) -> int:
     """The number of unfinished offsets, with the tasks that workers hold and without the delayed tasks."""
-    with explained(), closing(Coordinator(runtime.cluster, CoordinatorType.GROUP, group)) as coordinator:
+    with explained():
         counts = {index: len(span) for index, span in (await _spans(runtime, topic)).items()}
-        asked = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup
-        request = DescribeShareGroupOffsetsRequest(
-            [asked(group, [asked.DescribeShareGroupOffsetsRequestTopic(topic, list(counts))])]
-        )
-        timeout = runtime.cluster.options.request_timeout
-        response = await coordinator.ask(ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, request, _error, timeout)
-    for each in (each for found in response.groups[0].topics for each in found.partitions):
-        if not each.error_code and each.lag >= 0:
-            counts[each.partition_index] = min(counts[each.partition_index], each.lag)
+        for each in await _progress(runtime, group, topic):
+            if each.lag >= 0 and each.partition_index in counts:
+                counts[each.partition_index] = min(counts[each.partition_index], each.lag)
     return sum(counts.values())
-
-
-def _error(response: DescribeShareGroupOffsetsResponse) -> ErrorCode:
-    code = ErrorCode.of(response.groups[0].error_code)
-    return ErrorCode.NONE if code is ErrorCode.GROUP_ID_NOT_FOUND else code
 
 
 async def purge(runtime: ClientRuntime, group: str, topic: str) -> int:
@@ -67,23 +108,37 @@ async def purge(runtime: ClientRuntime, group: str, topic: str) -> int:
     with explained():
         purged = await _purge_delayed(runtime, topic) if await with_delay_topics(runtime, [topic]) else 0
         purged += await count(runtime, group, topic)
-        cluster, asked = runtime.cluster, DeleteRecordsRequest.DeleteRecordsTopic
-        timeout = cluster.options.request_timeout
-        for index, span in (await _spans(runtime, topic)).items():
-            partition = asked.DeleteRecordsPartition(index, span.stop)
-            request = DeleteRecordsRequest([asked(topic, [partition])], int(timeout * 1000))
-            async with asyncio.timeout(timeout):
-                leader = await cluster.leader(topic, index)
-            response = await cluster.call(leader.node_id, ApiKey.DELETE_RECORDS, request)
-            if code := response.topics[0].partitions[0].error_code:
-                raise KafkaError(ErrorCode.of(code), f"cannot purge {topic}-{index}")
+        await _delete(runtime, topic, await _offsets(runtime, topic, LATEST, committed_only=True))
     return purged
+
+
+async def delete_before(runtime: ClientRuntime, group: str, topic: str, time_ms: int) -> int:
+    """Delete the records up to the first one at or after a time, and count the deleted unfinished tasks."""
+    with explained():
+        before = await count(runtime, group, topic)
+        # The ends are read first, so they exclude a record that arrives between the two lookups.
+        ends, later = [await _offsets(runtime, topic, e, committed_only=True) for e in (LATEST, time_ms)]
+        await _delete(runtime, topic, ends | {index: each for index, each in later.items() if each >= 0})
+        return max(0, before - await count(runtime, group, topic))
+
+
+async def _delete(runtime: ClientRuntime, topic: str, ends: Mapping[int, int]) -> None:
+    cluster, asked = runtime.cluster, DeleteRecordsRequest.DeleteRecordsTopic
+    timeout = cluster.options.request_timeout
+    for index, end in ends.items():
+        partition = asked.DeleteRecordsPartition(index, end)
+        request = DeleteRecordsRequest([asked(topic, [partition])], int(timeout * 1000))
+        async with asyncio.timeout(timeout):
+            leader = await cluster.leader(topic, index)
+        response = await cluster.call(leader.node_id, ApiKey.DELETE_RECORDS, request)
+        if code := response.topics[0].partitions[0].error_code:
+            raise KafkaError(ErrorCode.of(code), f"cannot purge {topic}-{index}")
 
 
 async def delayed_keys(runtime: ClientRuntime, topic: str) -> list[bytes]:
     """The keys of the records that wait in a topic's existing delay topic."""
     partition, waiting = TopicPartition(delay_topic(topic), 0), dict[bytes, None]()
-    end = (await _spans(runtime, partition.topic))[0].stop
+    end = (await _offsets(runtime, partition.topic, LATEST, committed_only=True))[0]
     async with span_feed(runtime, partition.topic) as feed:
         async for records in read_span(feed, partition, 0, end):
             for each in records:

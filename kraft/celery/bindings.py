@@ -1,6 +1,7 @@
 """The namespace's compacted topic of bindings, from which senders learn the queues of other processes.
 
-A record's key is a shared queue's `Binding` as a JSON array, or an `Announcement` as a JSON object.
+A record's key is a shared queue's `Binding` as a JSON array, or an `Announcement` or a `Mark` as a JSON
+object.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ import asyncio
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from functools import lru_cache
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal, TypeVar
 
 import msgspec
 
@@ -36,7 +37,20 @@ class Announcement(msgspec.Struct, frozen=True, omit_defaults=True):
     owner: str = ""
 
 
+class Mark(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A fact about a shared queue, at the record's time.
+
+    `prioritized`: a worker that reads priority topics has consumed the queue. `used`: see `expiry`.
+    `closing`: the process `owner` may be deleting the queue; see `direct_queues`.
+    """
+
+    mark: Literal["prioritized", "used", "closing"]
+    queue: str
+    owner: str = ""
+
+
 Entry = Binding | Announcement
+E = TypeVar("E", Binding, Mark)
 
 
 class StoredBindings:
@@ -74,23 +88,36 @@ class StoredBindings:
         """The stored entries. Without `fresh`, the list may lack the changes of the last milliseconds."""
         self._is_followed = True
         async with self._reading(fresh=fresh) as table:
-            return [entry for key in table if (entry := _decoded(key)) is not None]
+            return [entry for key in table if isinstance(entry := _decoded(key), Entry)]
 
     async def bindings(self) -> dict[Binding, int]:
         """The shared queues' bindings, each with the time in ms at which it was last stored."""
-        async with self._reading(fresh=True) as table:
-            entries = ((_decoded(key), table.record(key).timestamp) for key in table)
-            return {entry: time for entry, time in entries if isinstance(entry, Binding)}
+        return await self._times(Binding)
 
-    async def add(self, entry: Entry) -> None:
-        """Store an entry."""
+    async def marks(self) -> dict[Mark, int]:
+        """The marks, each with the time in ms at which it was last stored."""
+        self._is_followed = True
+        return await self._times(Mark)
+
+    async def _times(self, kind: type[E]) -> dict[E, int]:
+        async with self._reading(fresh=True) as table:
+            entries = ((_decoded(key), key) for key in table)
+            return {entry: table.record(key).timestamp for entry, key in entries if isinstance(entry, kind)}
+
+    async def add(self, entry: Entry | Mark) -> None:
+        """Store an entry, unless the entry was stored lately."""
         key = msgspec.json.encode(entry)
         async with self._reading(fresh=True) as table:
             if key in table and self._runtime.clock_ms() - table.record(key).timestamp < _RENEWAL_MS:
                 return
-        await self._topics.send(EncodedRecord(await self._topics.of_bindings(), b"bound", key))
+        await self.put(entry)
 
-    async def remove(self, entries: Iterable[Entry], *, confirms: bool = True) -> None:
+    async def put(self, entry: Entry | Mark) -> None:
+        """Store an entry with the present time."""
+        topic, key = await self._topics.of_bindings(), msgspec.json.encode(entry)
+        await self._topics.send(EncodedRecord(topic, b"bound", key, timestamp_ms=self._runtime.clock_ms()))
+
+    async def remove(self, entries: Iterable[Entry | Mark], *, confirms: bool = True) -> None:
         """Remove entries."""
         for each in entries:
             record = EncodedRecord(await self._topics.of_bindings(), None, msgspec.json.encode(each))
@@ -100,8 +127,10 @@ class StoredBindings:
 
 
 @lru_cache(4096)
-def _decoded(key: bytes) -> Entry | None:
+def _decoded(key: bytes) -> Entry | Mark | None:
     try:
+        if key.startswith(b'{"mark"'):
+            return msgspec.json.decode(key, type=Mark)
         return msgspec.json.decode(key, type=Announcement if key.startswith(b"{") else Binding)
     except msgspec.DecodeError:
         return None

@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import uuid
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import cached_property, lru_cache, partial
 from typing import Any
 
@@ -16,10 +17,14 @@ from amqp.exceptions import NotFound
 from amqp.protocol import queue_declare_ok_t
 from kombu.transport.base import to_rabbitmq_queue_arguments
 
+from kraft.celery import backlog, direct_queues
+from kraft.celery.bindings import Mark
 from kraft.celery.consuming import ConsumingChannel
 from kraft.celery.envelopes import Envelope
+from kraft.celery.expiry import Expiry
 from kraft.celery.publishing import Publication
-from kraft.celery.routing import EXCHANGE_TYPES, Binding, is_generated, is_task_queue
+from kraft.celery.routing import EXCHANGE_TYPES, Binding, is_generated, is_result_queue, is_task_queue
+from kraft.client.errors import SecurityError
 from kraft.sdk.errors import UsageError
 
 _log = logging.getLogger(__name__)
@@ -29,8 +34,8 @@ _NEEDLESS_ARGUMENTS = frozenset({"x-max-priority", "x-queue-type", "x-queue-mode
 
 
 @lru_cache(1024)
-def _warn_once(queue: str, argument: str) -> None:
-    _log.warning("the argument %s of queue %r has no effect on this transport", argument, queue)
+def _warn_once(text: str) -> None:
+    _log.warning("%s", text)
 
 
 class _Declared(Sequence[object]):
@@ -57,24 +62,11 @@ class Channel(ConsumingChannel):
 
     # -- declarations -----------------------------------------------------------------------------
 
-    def exchange_declare(
-        self,
-        exchange: str = "",
-        type: str = "direct",  # noqa: A002
-        passive: bool = False,
-        **_: object,
-    ) -> None:
-        """Note an exchange's type. A passive declaration finds an exchange by its bindings."""
-        client, known = self._client, self._declared.exchanges
-        if not passive:
-            if (kind := type or "direct") not in EXCHANGE_TYPES:
-                raise UsageError(f"Exchange {exchange!r} has the type {kind!r}. Use direct, topic or fanout.")
-            known[exchange] = kind
-        elif exchange and exchange not in known:
-            kinds = {each.exchange: each.kind for each in client.call(client.stored.entries, fresh=True)}
-            if exchange not in kinds:
-                raise NotFound(f"NOT_FOUND - no exchange {exchange!r}")
-            known[exchange] = kinds[exchange]
+    def exchange_declare(self, exchange: str = "", type: str = "direct", **options: object) -> None:  # noqa: A002
+        """Note an exchange's type. A passive declaration keeps the type of a known exchange."""
+        if (kind := type or "direct") not in EXCHANGE_TYPES:
+            raise UsageError(f"Exchange {exchange!r} has the type {kind!r}. Use direct, topic or fanout.")
+        self._declared.exchanges[exchange] = self._kind_of(exchange, kind) if options.get("passive") else kind
 
     def exchange_delete(self, exchange: str, **_: object) -> None:
         """Remove an exchange's bindings of shared queues."""
@@ -104,8 +96,7 @@ class Channel(ConsumingChannel):
         elif (options.get("auto_delete") or options.get("exclusive")) and not is_task_queue(queue):
             client.loop.apply(client.mailboxes.declare, queue)
         else:
-            for argument in sorted((options.get("arguments") or {}).keys() - _NEEDLESS_ARGUMENTS):
-                _warn_once(queue, argument)
+            self._take_arguments(queue, options.get("arguments") or {})
             if is_generated(queue):  # only its topic tells senders that this queue is not private
                 client.call(client.topics.of_queue, queue)
             self._declared.queues.add(queue)
@@ -113,24 +104,42 @@ class Channel(ConsumingChannel):
             return reply if "nowait" in options else queue_declare_ok_t(*reply)  # a `Queue` passes nowait
         return queue_declare_ok_t(queue, size, 0)
 
+    def _take_arguments(self, queue: str, arguments: dict[str, Any]) -> None:
+        client, ms = self._client, 0
+        with suppress(KeyError, TypeError, ValueError):
+            ms = int(arguments["x-expires"])
+        if ms <= 0:
+            client.expiries.pop(queue, None)
+        elif queue not in client.expiries or client.expiries[queue].ms != ms:
+            client.expiries[queue] = Expiry(client.runtime, client.options, client.stored, queue, ms)
+        for argument in sorted(arguments.keys() - _NEEDLESS_ARGUMENTS - {"x-expires"}):
+            _warn_once(f"the argument {argument} of queue {queue!r} has no effect on this transport")
+
     def queue_bind(self, queue: str, exchange: str = "", routing_key: str = "", **_: object) -> None:
         """Bind a queue, for the senders of all processes."""
         if not exchange:
             return
         client = self._client
-        binding = Binding(exchange, self._kind_of(exchange), routing_key or "", queue)
+        binding = Binding(exchange, self._kind_of(exchange, "direct"), routing_key or "", queue)
         if self._mailbox(queue) is not None:
             client.call(client.mailboxes.bind, binding, is_bound=True)
         else:
-            client.call(client.stored.add, binding)
+            self._store(binding)
             self._declared.bindings.add(binding)
 
-    def _kind_of(self, exchange: str) -> str:
-        """The type of an exchange. As on Redis, an exchange that nobody knows is direct."""
+    def _store(self, entry: Binding | Mark) -> None:
+        """Tell other processes of an entry. A process that may only use its queue's topic goes on."""
+        try:
+            self._client.call(self._client.stored.add, entry)
+        except SecurityError as error:
+            _warn_once(f"other processes learn nothing of queue {entry.queue!r}: {error}")
+
+    def _kind_of(self, exchange: str, default: str) -> str:
+        """The type of an exchange, or `default` for an exchange that nobody knows."""
         if (kind := self._declared.exchanges.get(exchange)) is not None:
             return kind
         entries = self._client.call(self._client.stored.entries, fresh=True)
-        return next((each.kind for each in entries if each.exchange == exchange), "direct")
+        return next((each.kind for each in entries if each.exchange == exchange), default)
 
     def queue_unbind(self, queue: str, exchange: str = "", routing_key: str = "", **_: object) -> None:
         """Remove a binding."""
@@ -164,8 +173,8 @@ class Channel(ConsumingChannel):
 
     async def _survey(self, queue: str, *, purges: bool) -> int | None:
         """Count a shared queue's tasks of all priorities; None if the queue has no topic."""
-        from kraft.celery import backlog
-
+        if (expiry := self._client.expiries.get(queue)) is not None:
+            await expiry.apply()
         runtime, options = self._client.runtime, self._client.options
         topics = await backlog.topics_of(runtime, options.queue_topic(queue))
         survey = backlog.purge if purges else backlog.count
@@ -180,6 +189,7 @@ class Channel(ConsumingChannel):
         elif not (if_empty and client.call(self._survey, queue, purges=False)):
             self.queue_purge(queue)
             self._unbind(lambda each: each.queue == queue)
+            client.call(client.stored.remove, [Mark("used", queue)])
             self._declared.queues.discard(queue)
 
     def basic_consume(self, queue: str, *arguments: Any, **keywords: Any) -> str:
@@ -187,12 +197,30 @@ class Channel(ConsumingChannel):
         client = self._client
         if queue in client.mailboxes.expected and queue not in self._declared.queues:
             self.queue_declare(queue, auto_delete=True)
+        self._before_consuming(queue)
         tag = super().basic_consume(queue, *arguments, **keywords)
-        if queue.endswith(".dq2"):
-            from kraft.celery.direct_queues import sweep
-
-            client.in_background(partial(sweep, client.runtime, client.options, client.stored))
+        if (expiry := client.expiries.get(queue)) is not None:
+            client.in_background(partial(expiry.keep, lambda: tag in self._consumers))
+        if direct_queues.is_direct(queue):
+            client.in_background(partial(direct_queues.sweep, client.runtime, client.options, client.stored))
         return tag
+
+    def basic_get(self, queue: str, *arguments: Any, **keywords: Any) -> Any:
+        """Take a queue's next message, or None."""
+        self._before_consuming(queue)
+        return super().basic_get(queue, *arguments, **keywords)
+
+    def _before_consuming(self, queue: str) -> None:
+        client, declared = self._client, self._declared
+        if self._mailbox(queue) is not None or (is_generated(queue) and queue not in declared.queues):
+            return
+        if (expiry := client.expiries.get(queue)) is not None:
+            client.call(expiry.use)
+        if queue not in declared.consumed:
+            if direct_queues.is_direct(queue):
+                client.call(direct_queues.hold, client.runtime, client.options, client.stored, queue)
+            self._store(Mark("prioritized", queue))
+            declared.consumed.add(queue)
 
     # -- publishing -------------------------------------------------------------------------------
 
@@ -217,10 +245,10 @@ class Channel(ConsumingChannel):
         if isinstance(message, str):  # from `celery amqp basic.publish`
             message = self.prepare_message(message, content_type="text/plain", content_encoding="utf-8")
         exchange, key, is_mandatory = exchange or "", routing_key or "", bool(options.get("mandatory"))
-        value, timeout = (
-            message.encode(exchange, key),
-            options.get("timeout") or options.get("confirm_timeout"),
-        )
+        reply_to = str(message.properties.get("reply_to"))
+        is_untold = self._mailbox(reply_to) is not None and is_generated(reply_to)
+        value = message.encode(exchange, key, replies_privately=is_untold and not is_result_queue(reply_to))
+        timeout = options.get("timeout") or options.get("confirm_timeout")
         self._client.publish(
             Publication(message, value, message.schedule, exchange, key, self._declared, is_mandatory),
             timeout,

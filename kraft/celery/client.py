@@ -46,6 +46,7 @@ class SharedClient:
         self.stored = StoredBindings(self.runtime, self.topics)
         self.mailboxes = Mailboxes(self.runtime, self.topics, self.stored, _take_results(options))
         self._publisher = Publisher(self.runtime, options, self.topics, self.stored, self.mailboxes)
+        self.expiries = self._publisher.expiries
         self._chores: set[asyncio.Task[None]] = set()
         self.runtime.on_close(self._end_chores, early=True)
         self.loop = LoopThread(self.runtime)

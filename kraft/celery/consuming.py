@@ -169,7 +169,7 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
         if consumer.mailbox is not None:
             consumer.mailbox.ring = None
             if consumer.mailbox.bindings:  # a reply queue outlasts its consumers
-                _clean_up(client, client.mailboxes.delete, consumer.queue)
+                _clean_up(client, client.mailboxes.release, consumer.queue)
         elif self._intake and consumer.queue not in self._by_queue:
             _clean_up(client, self._intake.unsubscribe, consumer.queue)
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import math
 import sys
+from collections import OrderedDict
 from collections.abc import Mapping
 from datetime import UTC
 from typing import Any, NamedTuple
@@ -21,6 +22,10 @@ _HARMLESS = ("application/x-msgpack", "application/x-yaml")
 _PICKLE = "application/x-python-serialize"
 _OF_PROTOCOL_1 = "kraft_task"
 _LONG_AGO = "2000-01-01T00:00:00+00:00"
+_MOST_REMEMBERED = 10_000
+
+PRIVATE_REPLY_QUEUES = OrderedDict[str, None]()
+"""The latest queues for replies of which a received request has told that they are private."""
 
 
 class Schedule(NamedTuple):
@@ -76,9 +81,9 @@ class Envelope(NamedTuple):
         """Whether the message names a request, and asks for no reply itself."""
         return "correlation_id" in self.properties and not self.properties.get("reply_to")
 
-    def encode(self, exchange: str, routing_key: str) -> bytes:
-        """Make the record's value."""
-        head = {
+    def encode(self, exchange: str, routing_key: str, *, replies_privately: bool = False) -> bytes:
+        """Make the record's value. `replies_privately` tells that `reply_to` names a private queue."""
+        head: dict[str, object] = {
             "exchange": exchange,
             "routing_key": routing_key,
             "content_type": self.content_type,
@@ -86,6 +91,8 @@ class Envelope(NamedTuple):
             "headers": self.headers,
             "properties": self.properties,
         }
+        if replies_privately:
+            head["replies_privately"] = True
         body = self.body.encode() if isinstance(self.body, str) else self.body
         return b"%b\n%b" % (dumps(head).encode(), body or b"")
 
@@ -159,6 +166,11 @@ def decode(value: bytes | None, channel: object, tag: int, *, redelivered: bool)
         info = {"exchange": head["exchange"], "routing_key": head["routing_key"], "redelivered": redelivered}
     except _MALFORMED:
         raise ValueError("the record is not a message of this transport") from None
+    if "replies_privately" in head:
+        PRIVATE_REPLY_QUEUES.pop(reply_to := str(properties.get("reply_to")), None)
+        PRIVATE_REPLY_QUEUES[reply_to] = None
+        if len(PRIVATE_REPLY_QUEUES) > _MOST_REMEMBERED:
+            PRIVATE_REPLY_QUEUES.popitem(last=False)
     if "revoked" in head and (revoked := revoked_here()) is not None:
         revoked.add(str(head["revoked"]))
         if "celery.apps.worker" in sys.modules:  # another program may pass the task on, without the mark

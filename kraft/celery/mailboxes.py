@@ -85,6 +85,8 @@ class Mailbox:
         self.messages = Messages()
         self.bindings: set[Binding] = set()
         self.ring: Callable[[], None] | None = None
+        self.is_released = False
+        """Whether the queue is bound, and its consumer has ended."""
         self._has_overflown = False
 
     @property
@@ -121,7 +123,7 @@ class Mailboxes:
         mailboxes, position, expected = results or ([], None, OrderedDict())
         self.by_name = {each.name: each for each in mailboxes}
         self.expected = expected
-        """The time from which results may have come, for each result queue that is not filled yet."""
+        """The time from which replies may have come, for each reply queue that is not filled yet."""
         self.are_followed = not mailboxes
         """False while `follow` has work."""
         self._runtime, self._topics, self._stored = runtime, topics, stored
@@ -140,8 +142,8 @@ class Mailboxes:
         return Results(mailboxes, position, self.expected) if mailboxes or self.expected else None
 
     def expect(self, name: str) -> None:
-        """Note that a task's result may come for a queue that is declared only later, or never."""
-        if name not in self.by_name and name not in self.expected and is_result_queue(name):
+        """Note that a reply may come for a queue that is declared only later, or never."""
+        if name not in self.by_name and name not in self.expected and is_generated(name):
             self._expect_since(name, self._runtime.clock_ms())
 
     def _expect_since(self, name: str, since_ms: int) -> None:
@@ -156,7 +158,7 @@ class Mailboxes:
             oldest = self.by_name.pop(unused[0].name)
             if is_result_queue(oldest.name):
                 self._expect_since(oldest.name, oldest.since_ms)
-            else:
+            elif oldest.messages or not oldest.is_released:
                 _log.warning("private queue %r is deleted: %d have no consumer", oldest.name, len(unused))
         self.by_name.setdefault(name, Mailbox(name, self.expected.get(name, self._runtime.clock_ms())))
         self.are_followed = False
@@ -166,6 +168,13 @@ class Mailboxes:
         if (mailbox := self.by_name.get(binding.queue)) is not None:
             (mailbox.bindings.add if is_bound else mailbox.bindings.discard)(binding)
         await self.follow()
+
+    async def release(self, name: str) -> None:
+        """Note the end of a bound queue's consumer. As on Redis, only a broadcast's queue ends with it."""
+        if (mailbox := self.by_name.get(name)) is not None:
+            mailbox.is_released = True
+            if not mailbox.is_reached_by_name or all(each.kind == "fanout" for each in mailbox.bindings):
+                await self.delete(name)
 
     async def delete(self, name: str) -> None:
         """Remove a queue with its messages."""

@@ -6,9 +6,11 @@ import logging
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from kraft.celery import direct_queues
 from kraft.celery.audience import Audience
 from kraft.celery.bindings import Announcement, Entry, StoredBindings
-from kraft.celery.envelopes import Envelope, Schedule
+from kraft.celery.envelopes import PRIVATE_REPLY_QUEUES, Envelope, Schedule
+from kraft.celery.expiry import Expiry
 from kraft.celery.mailboxes import Mailboxes, step_headers
 from kraft.celery.options import TransportOptions
 from kraft.celery.revocations import Revocations
@@ -20,12 +22,12 @@ from kraft.celery.routing import (
     is_generated,
     is_remote_control,
     is_result_queue,
-    route_by_name,
 )
 from kraft.celery.topics import Topics
 from kraft.sdk.errors import UsageError
 from kraft.sdk.flows.side_topics import size_of
 from kraft.sdk.outgoing import EncodedRecord
+from kraft.sdk.queues.priority_topics import ensure_priority_topic
 from kraft.sdk.runtime import ClientRuntime
 
 _log = logging.getLogger(__name__)
@@ -67,7 +69,10 @@ class Publisher:
         mailboxes: Mailboxes,
     ) -> None:
         self._options, self._topics, self._stored, self._mailboxes = options, topics, stored, mailboxes
-        self._audience = Audience(runtime, options.namespace)
+        self._runtime = runtime
+        self.expiries: dict[str, Expiry] = {}
+        """The shared queues that this process has declared with `x-expires`."""
+        self._audience = Audience(runtime, options, stored)
         self._revocations = Revocations(runtime, options.namespace, topics)
         self._warned: set[tuple[str, str]] = set()
 
@@ -77,16 +82,25 @@ class Publisher:
         properties = message.envelope.properties
         if not mailboxes.are_followed:  # the message may ask for a reply
             await mailboxes.follow()
-        if isinstance(reply_to := properties.get("reply_to"), str):
+        if (
+            isinstance(reply_to := properties.get("reply_to"), str)
+            and reply_to not in message.declared.queues
+        ):
             mailboxes.expect(reply_to)
         route = await (self._route(message) if message.exchange else self._route_by_name(message))
         task_id, due_ms = message.schedule or ("", 0)
         priority = options.priority(properties.get("priority"))
         for queue in route.queues:
-            record = EncodedRecord(await topics.of_queue(queue), message.value)
             topics.sizes.check_task(len(message.value))
-            if priority:
-                topic = await self._audience.topic_for(record.topic, priority, size_of(record))
+            if direct_queues.is_direct(queue):
+                await direct_queues.hold(self._runtime, options, self._stored, queue)
+            if (expiry := self.expiries.get(queue)) is not None:
+                await expiry.use()
+            record = EncodedRecord(await topics.of_queue(queue), message.value)
+            if priority and await self._audience.reads(queue, priority):
+                topic = await ensure_priority_topic(
+                    self._runtime, record.topic, priority, size=size_of(record)
+                )
                 record = record._replace(topic=topic)
             await topics.send(record, due_ms=due_ms, task_id=task_id, confirms=options.confirm_publish)
         if route.reaches_private:
@@ -111,12 +125,23 @@ class Publisher:
             return Route([], reaches_private=True)
         if message.schedule is not None or queue in message.declared.queues:
             return Route([queue], reaches_private=False)
-        if (is_reply := message.envelope.is_reply) and is_result_queue(queue):
+        is_reply = message.envelope.is_reply
+        if queue in PRIVATE_REPLY_QUEUES or (is_reply and is_result_queue(queue)):
             return Route([], reaches_private=True)
         has_topic = await self._topics.exists(self._options.queue_topic(queue))
-        entries = [] if is_generated(queue) else await self._stored.entries(fresh=not has_topic)
-        is_announced = any(isinstance(each, Announcement) and each.queue == queue for each in entries)
-        return route_by_name(queue, is_reply=is_reply, has_topic=has_topic, is_announced=is_announced)
+        if not is_generated(queue):
+            entries = await self._stored.entries(fresh=not has_topic)
+            if any(isinstance(each, Announcement) and each.queue == queue for each in entries):
+                return Route([queue] if has_topic else [], reaches_private=True)
+        elif is_reply and not has_topic:  # a topic for each late reply would flood the cluster
+            problem = f"Queue {queue!r} is not known"
+            if message.is_mandatory:
+                raise UsageError(f"{problem}, so the reply was not sent. Declare that queue first.")
+            advice = "Declare the queue before the request, and name the queue in reply_to."
+            self._warn("", "", f"{problem}, so replies to such queues may be lost. {advice}")
+            return Route([], reaches_private=True)
+        # The topic keeps the message, as Redis would. A private queue that is not announced gets a copy.
+        return Route([queue], reaches_private=is_reply or is_generated(queue))
 
     async def _route(self, message: Publication) -> Route:
         """Route a message of a named exchange."""
@@ -131,7 +156,9 @@ class Publisher:
         exchange, options = message.exchange, self._options
         problem = f"No queue is bound to exchange {exchange!r} with the key {message.key!r}"
         if options.deadletter_queue:
-            self._warn(message, f"{problem}, so its messages go to queue {options.deadletter_queue!r}.")
+            self._warn(
+                exchange, message.key, f"{problem}, so its messages go to queue {options.deadletter_queue!r}."
+            )
             return Route([options.deadletter_queue], route.reaches_private)
         may_be_heard = route.reaches_private or (
             exchange not in message.declared.exchanges
@@ -142,14 +169,14 @@ class Publisher:
             raise UsageError(
                 f"{problem}, so the message was not sent. Pass queue=, or declare that queue and its binding."
             )
-        self._warn(message, f"{problem}, so its messages may be lost. Declare the queue first.")
+        self._warn(exchange, message.key, f"{problem}, so its messages may be lost. Declare the queue first.")
         return Route([], reaches_private=True)
 
-    def _warn(self, message: Publication, text: str) -> None:
-        if (message.exchange, message.key) not in self._warned:
+    def _warn(self, exchange: str, key: str, text: str) -> None:
+        if (exchange, key) not in self._warned:
             if len(self._warned) >= _MOST_WARNED:
                 self._warned.clear()
-            self._warned.add((message.exchange, message.key))
+            self._warned.add((exchange, key))
             _log.warning("%s", text)
 
 

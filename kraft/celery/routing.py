@@ -48,18 +48,7 @@ class Declarations:
         self.exchanges: dict[str, str] = {}
         self.queues: set[str] = set()
         self.bindings: set[Binding] = set()
-
-
-def route_by_name(queue: str, *, is_reply: bool, has_topic: bool, is_announced: bool) -> Route:
-    """Route a message that is no task to a queue that the sender has not declared.
-
-    A queue that nobody knows keeps the message in a new topic, as Redis would. Where a private queue may be
-    meant as well, both get the message.
-    """
-    may_be_private = is_announced or is_generated(queue)
-    is_surely_private = is_announced or (is_reply and may_be_private)
-    # A process of version 0.5.0 does not announce the queue for its replies.
-    return Route([queue] if has_topic or not is_surely_private else [], may_be_private or is_reply)
+        self.consumed: set[str] = set()
 
 
 def is_generated(queue: str) -> bool:

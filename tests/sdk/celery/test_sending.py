@@ -7,8 +7,10 @@ import os
 import time
 import uuid
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -23,8 +25,13 @@ import kraft
 import kraft.sync
 from kraft.celery import audience, direct_queues, mailboxes
 from kraft.celery.envelopes import decode
+from kraft.client.admin import Admin
+from kraft.client.sharing.deliveries import Outcome
+from kraft.client.sharing.member import ShareMember, ShareOptions
 from kraft.sdk.flows.delay_format import wrapped
 from kraft.sdk.outgoing import EncodedRecord
+from kraft.sdk.queues import priority_topics
+from kraft.sdk.queues.group_settings import configure_group
 from tests.sdk.celery.sites import Site
 from tests.waiting import PATIENCE, eventually
 
@@ -189,6 +196,39 @@ def test_a_reply_reaches_a_bound_private_queue_and_a_durable_queue(space: Namesp
     assert eventually(bound.get).payload == space.stored(durable.name)[0].payload == "reply"
 
 
+def test_a_reply_for_a_queue_that_nobody_knows_warns_and_waits_for_the_requester(
+    space: Namespace, caplog: pytest.LogCaptureFixture
+) -> None:
+    client, producer = space.connect(), space.connect().Producer()
+    early, late = (Queue(str(uuid.uuid4()), exclusive=True)(client.default_channel) for _ in range(2))
+    early.declare()
+    for warnings, queue in enumerate((early, late)):
+        client.Producer().publish("request", "requests", reply_to=queue.name, correlation_id="1")
+        producer.publish("reply", space.stored("requests")[-1].properties["reply_to"], correlation_id="1")
+        assert len(messages_of(caplog, "may be lost")) == warnings
+    producer.publish("marker", early.name, correlation_id="1")
+    assert [eventually(early.get).payload for _ in range(2)] == ["reply", "marker"]
+    late.declare()
+    assert eventually(late.get).payload == "reply"
+    with pytest.raises(kraft.UsageError, match="is not known"):
+        producer.publish("reply", str(uuid.uuid4()), correlation_id="1", mandatory=True)
+
+
+def test_a_bound_private_queue_keeps_its_messages_between_two_consumers(space: Namespace) -> None:
+    connection, queue = space.connect(), Queue("mine", Exchange("e"), "key", auto_delete=True)
+    with connection.Consumer([queue]):
+        pass
+    space.connect().Producer().publish("between", "key", exchange="e")
+    with connection.SimpleQueue(queue) as again:
+        assert again.get(timeout=PATIENCE).payload == "between"
+
+
+def test_a_passive_exchange_needs_no_earlier_declaration(space: Namespace) -> None:
+    queue = Queue("videos", Exchange("media", "topic", passive=True), "video.#")
+    space.connect().Producer().publish("m", "video.cut", exchange="media", declare=[queue])
+    assert len(space.stored("videos")) == 1
+
+
 def test_no_message_misses_all_queues_in_silence(space: Namespace, caplog: pytest.LogCaptureFixture) -> None:
     app, producer = space.app(), space.connect().Producer()
     with pytest.raises(kraft.UsageError, match="No queue is bound"):
@@ -260,6 +300,49 @@ def test_only_empty_direct_queues_of_former_workers_are_deleted(
         ]
 
 
+def test_a_task_outlasts_the_deletion_of_its_direct_queue(
+    space: Namespace, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client, producer = space.connect().connect().shared, space.connect().Producer()
+    client.call(client.topics.of_queue, "gone.dq2")
+    bindings = space.k.topic(client.call(client.topics.of_bindings), key=bytes)
+    bindings.send(b"bound", key=b'["C.dq2","direct","gone","gone.dq2"]', timestamp=1)
+    delete, sends = Admin.delete_topic, []
+
+    async def delete_during_a_send(admin: Admin, name: str) -> None:
+        sends.append(pool.submit(producer.publish, "m", "gone.dq2", headers={"task": "t"}))
+        eventually(lambda: sends[0].done() or bindings.values().count(b"bound") > 2)  # the sender's record
+        await delete(admin, name)
+
+    monkeypatch.setattr(Admin, "delete_topic", delete_during_a_send)
+    sweep = partial(client.call, direct_queues.sweep, client.runtime, client.options, client.stored)
+    with ThreadPoolExecutor() as pool:
+        eventually(lambda: sweep() or sends)
+    assert [each.result() for each in sends] == [None]
+    assert f"{space.name}.gone.dq2" in topics_of(producer.connection)
+    assert len(space.stored("gone.dq2")) == 1
+
+
+def test_an_unused_queue_expires(space: Namespace, caplog: pytest.LogCaptureFixture) -> None:
+    def later(minutes: int) -> Any:
+        connection = space.connect()
+        connection.connect().shared.runtime.clock_ms = lambda: int((time.time() + minutes * 60) * 1000)
+        return connection.SimpleQueue(Queue("jobs", Exchange("jobs"), "jobs", expires=600))
+
+    later(0).put("first", priority=3)
+    later(9).put("second")
+    assert later(18).qsize() == 2
+    space.connect().Producer().publish("delayed", "jobs", headers={"task": "t", "eta": "2999-01-01T00:00:00"})
+    later(30).put("third")
+    assert len(messages_of(caplog, "2 messages of queue 'jobs' have expired")) == 1
+    with later(39) as jobs:
+        message = jobs.get(timeout=PATIENCE)
+        assert message.payload == "third"
+        assert later(55).qsize() == 1  # a queue with a consumer is in use
+        message.ack()
+    assert len(space.delayed("jobs")) == 1
+
+
 # -- sizes ----------------------------------------------------------------------------------------
 
 
@@ -322,23 +405,53 @@ def test_a_private_queue_hands_out_urgent_messages_first(space: Namespace) -> No
 def test_a_worker_that_reads_no_priority_topic_gets_each_task(
     space: Namespace, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    from kraft.client.sharing.member import ShareMember, ShareOptions
+    monkeypatch.setattr(audience, "_DISCOVERY", 10 * PATIENCE)
+    monkeypatch.setattr(audience, "_TIMEOUT", PATIENCE)
+    client, taken = space.connect().connect().shared, []
 
-    monkeypatch.setattr(audience, "_DISCOVERY", 0.1)
-    client = space.connect().connect().shared
-
-    async def join() -> None:
-        member = ShareMember(client.runtime.cluster, ShareOptions(space.name), *[lambda *_: None] * 3)
-        member.subscribe([await client.topics.of_queue("celery")])
-        client.runtime.on_close(lambda: member.close(PATIENCE), early=True)
+    async def join() -> ShareMember:
+        topic, options = await client.topics.of_queue("celery"), ShareOptions(space.name)
+        await configure_group(client.runtime, topic, space.name, {}, 1)
+        member = ShareMember(client.runtime.cluster, options, taken.extend, *[lambda *_: None] * 2)
+        member.subscribe([topic])
+        member.limit = 2
         await member.start()
+        return member
 
-    client.call(join)
+    member, app = client.call(join), space.app()
+    try:
+        for priority in (3, 9):
+            app.send_task("t", priority=priority, timeout=PATIENCE, retry=False)
+        assert len(messages_of(caplog, "lose their priority")) == 1
+        eventually(lambda: len(taken) == 2)
+        client.loop.apply(member.settle, taken[0], Outcome.ACCEPT)
+    finally:
+        client.call(member.close, PATIENCE)
+    space.app().send_task("t", priority=9)  # while that worker restarts
+    assert len(space.stored()) == 3
+
+    with space.connect().SimpleQueue("celery") as upgraded:
+        upgraded.consumer.consume()
+    space.app().send_task("t", priority=9)
+    assert len(space.stored("celery.priority-minus-9")) == 1
+
+
+def test_a_sender_does_not_wait_until_a_worker_finds_a_priority(
+    space: Namespace, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(priority_topics, "_LOOKUP_INTERVAL", 10 * PATIENCE)
+    monkeypatch.setattr(audience, "_DISCOVERY", 10 * PATIENCE)
+    monkeypatch.setattr(audience, "_RECHECK", 0)
+    monkeypatch.setattr(audience, "_TIMEOUT", PATIENCE)
     app = space.app()
-    for priority in (3, 9):
-        app.send_task("t", priority=priority)
-    assert len(space.stored()) == 2
-    assert len(messages_of(caplog, "lose their priority")) == 1
+    with space.connect().SimpleQueue("celery") as tasks:
+        tasks.consumer.consume()
+        app.send_task("t", priority=9, timeout=PATIENCE, retry=False)
+        assert not messages_of(caplog, "lose their priority")
+        monkeypatch.setattr(audience, "_DISCOVERY", 0)  # as after a return to older workers
+        app.send_task("t", priority=9)
+    assert len(space.stored()) == len(space.stored("celery.priority-minus-9")) == 1
+    assert messages_of(caplog, "lose their priority")
 
 
 # -- results --------------------------------------------------------------------------------------
