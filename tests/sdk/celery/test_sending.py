@@ -477,7 +477,8 @@ def test_results_outlast_their_connections(space: Namespace) -> None:
     assert awaited.get(PATIENCE) == "done"
     app.backend.result_consumer.stop()
     finish(interrupted)
-    app.backend.result_consumer._reconnect()
+    consumer = app.backend.result_consumer
+    getattr(consumer, "_reconnect", partial(consumer.start, interrupted.id))()  # Celery 5.5 only starts anew
     assert interrupted.get(PATIENCE) == "done"
 
 
