@@ -105,8 +105,12 @@ class VoterChanges(BitFlips):
 
     def _add(self, machine: Machine) -> str | None:
         node_id = machine.node_id
-        self._removed.discard(node_id)
-        return self._give(f"add {node_id}", lambda member: member.voters.add(node_id, timeout=TIMEOUT))
+
+        async def add(member: QuorumMember) -> None:
+            self._removed.discard(node_id)  # a repeated order may come after a later removal
+            await member.voters.add(node_id, timeout=TIMEOUT)
+
+        return self._give(f"add {node_id}", add)
 
     def _remove(self, machine: Machine) -> str | None:
         node_id = machine.node_id
