@@ -28,9 +28,8 @@ class LogSlice(NamedTuple):
 
     def bytes(self) -> bytes:
         """Read the slice. Reports a short file, and raises KafkaError(CORRUPT_MESSAGE); StorageError."""
-        data = self.file.read_at(self.position, self.size)
+        data = self.present()
         if len(data) < self.size:
-            self._report_damage()
             raise self._damaged()
         return data
 

@@ -123,7 +123,7 @@ async def scene(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
 
         count("fetch", fetch.FetchHandler, "__call__")
         count("read", LocalReplica, "read")
-        count("file", LogSlice, "bytes")
+        count("file", LogSlice, "present")
         count("encode", fetch, "encode_fetch_response")
         count("encode", fetch_coalescing, "encode_fetch_response")
         monkeypatch.setattr(fetch, "MAX_RESULT_AGE", math.inf)  # a stalled machine must not add a read
