@@ -6,8 +6,7 @@ broker was unregistered. The second broker has lost one log, and has an outdated
 `secured_sample` adds two single nodes, `managed_sample` a node made by `--init`, and `queue_sample` a node
 with a queue. `expected.json` also names the version that wrote the sample.
 
-These commits wrote the samples of formats 1 to 8: 20c9c22, a9d6281, 3d6b54e, ed6b6df, 412f6ce, 692f4a10,
-55a09923 and 6d5a4c9a. e6c464d wrote `copy-journal-1.jsonl`.
+CONTRIBUTING.md names the commit that wrote each sample.
 """
 
 from __future__ import annotations
