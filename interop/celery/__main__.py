@@ -18,7 +18,7 @@ def judge(runner: Runner, ours: str, redis: str, selection: str) -> bool:
     found = verdicts(
         first.failed,
         known_differences(runner.suite.name),
-        failing_on_redis=lambda tests: runner.run(redis, tests).failed,
+        failing_on_redis=lambda tests: runner.run(redis, tests).not_passed,
         failing_again=lambda tests: runner.run(ours, tests).failed,
     )
     print(f"\n{runner.suite.name}: {len(first.ran)} tests, of which {len(first.failed)} failed")

@@ -43,6 +43,8 @@ class Outcomes(NamedTuple):
 
     ran: set[str]
     failed: set[str]
+    not_passed: set[str]
+    """The failed tests, and those whose failure the suite expects with this broker."""
 
 
 class Runner:
@@ -82,8 +84,12 @@ class Runner:
         if status not in (0, 1):
             sys.exit(f"pytest has not finished the tests of {self.suite.name}: exit status {status}")
         reports = [json.loads(line) for line in outcomes.read_text().splitlines()]
-        named = [(test.removeprefix("t/integration/"), has_failed) for test, has_failed in reports]
-        return Outcomes({test for test, _ in named}, {test for test, has_failed in named if has_failed})
+        named = [(test.removeprefix("t/integration/"), outcome) for test, outcome in reports]
+        return Outcomes(
+            {test for test, _ in named},
+            {test for test, outcome in named if outcome == "failed"},
+            {test for test, outcome in named if outcome in ("failed", "xfailed")},
+        )
 
 
 @contextlib.contextmanager
