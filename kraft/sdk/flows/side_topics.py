@@ -28,6 +28,8 @@ _log = logging.getLogger(__name__)
 
 _CHECK_INTERVAL = 0.5
 """Seconds between checks whether a write waits for a deleted topic."""
+_FITTING_WAIT = 2.0
+"""Seconds for which a task waits for room in its dead letter topic."""
 _SMALL = 2048
 """Bytes of a record that is assumed to fit, so that most clients never ask for a limit."""
 _WRAPPING = BATCH_OVERHEAD + 256
@@ -113,6 +115,11 @@ class SideTopics:
             if each.topic in self._served:
                 served, extra_bytes = self._served[each.topic]
                 await self.fit(each.topic, served, size_of(each), extra_bytes=extra_bytes)
+
+    async def await_fitting(self, name: str) -> None:
+        """Wait a short time for the end of the topic's `fit_soon`, if one is under way."""
+        if (fitting := self._fittings.get(name)) is not None:
+            await asyncio.wait([fitting], timeout=_FITTING_WAIT)
 
     def fit_soon(self, name: str, served: str, size: int, *, extra_bytes: int = 0) -> None:
         """Run `fit` in the background, unless that is under way."""

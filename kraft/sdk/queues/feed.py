@@ -23,6 +23,7 @@ from kraft.sdk.closing import cleanup_timeout, close_timeout
 from kraft.sdk.errors import DeserializationError, UnreachableError, UsageError, explain, explained
 from kraft.sdk.flows.failure_policy import doubled
 from kraft.sdk.flows.relay import DelayRelays
+from kraft.sdk.flows.side_topics import SideTopics
 from kraft.sdk.flows.waiting_records import await_due
 from kraft.sdk.health import ReaderHealth, ReaderState, Vitals
 from kraft.sdk.queues.dead_letter_room import make_room
@@ -262,6 +263,8 @@ class TaskFeed(Generic[K, V]):
                     await self.changed.wait()
                     continue
                 count = min(most, len(self._arrived))
+                if self.group.dead_letter is not None:  # Apache Kafka omits a value that does not fit
+                    await self.runtime.part(SideTopics).await_fitting(self.group.dead_letter)
                 await self._fetch_schemas(list(islice(self._arrived, count)))
                 taken = [self._arrived.popleft() for _ in range(min(count, len(self._arrived)))]
                 tasks = [task for task in map(self._task_of, taken) if task is not None]
