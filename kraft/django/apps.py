@@ -1,5 +1,7 @@
 """The entry of `INSTALLED_APPS`."""
 
+from importlib import import_module
+
 from django.apps import AppConfig
 
 
@@ -9,3 +11,7 @@ class KraftConfig(AppConfig):  # type: ignore[misc]
     name = "kraft.django"
     label = "kraft"
     verbose_name = "Tasks"
+
+    def ready(self) -> None:
+        """Register the checks of the backends, also in a process that imports no task."""
+        import_module("kraft.django.framework")

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import logging
+import time
 import uuid
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, NamedTuple
+from dataclasses import dataclass
+from typing import Any
 
 from django.apps import apps
 from django.core import checks
@@ -15,6 +17,7 @@ from django.db import transaction
 from django.utils import timezone
 
 from kafkawire.errors import KafkaError
+from kraft.django.errors import TaskCancelledError
 from kraft.django.framework import (
     BaseTaskBackend,
     InvalidTask,
@@ -22,16 +25,33 @@ from kraft.django.framework import (
     signals,
 )
 from kraft.django.options import BackendOptions, checked_options, queue_problem
+from kraft.sdk.errors import UnreachableError
 from kraft.sdk.runtime import RENEWING, ClientRuntime
 from kraft.sync.loop_thread import LoopSource
 
 _log = logging.getLogger(__name__)
 
+_OUTAGE = 10.0
+"""Seconds for which no commit waits for a cluster that has not answered. A commit may have many tasks."""
 
-class _Client(NamedTuple):
+
+@dataclass
+class _Client:
     given: Mapping[str, Any]
     options: BackendOptions
     loops: LoopSource
+    away_until: float = 0.0
+
+    def write(self, writing: Callable[..., Awaitable[None]], row: Any) -> None:
+        """Call `send` or `withdraw`; raises KafkaError or TimeoutError."""
+        if time.monotonic() < self.away_until:
+            raise UnreachableError("The cluster has not answered for an earlier task.")
+        loop = self.loops.current()
+        try:
+            loop.call(writing, loop.runtime, self.options, row)
+        except (UnreachableError, TimeoutError):
+            self.away_until = time.monotonic() + _OUTAGE
+            raise
 
 
 _CLIENTS: dict[str, _Client] = {}
@@ -48,6 +68,10 @@ class KraftBackend(BaseTaskBackend):  # type: ignore[misc]
     supports_async_task = True
     supports_get_result = True
     supports_priority = True
+
+    def __init__(self, alias: str, params: Mapping[str, Any]) -> None:
+        super().__init__(alias, params)
+        self._given_queues = params.get("QUEUES")
 
     @property
     def checked_options(self) -> BackendOptions:
@@ -73,6 +97,9 @@ class KraftBackend(BaseTaskBackend):  # type: ignore[misc]
             self._client()
         except ImproperlyConfigured as error:
             yield checks.Error(str(error), id="kraft.E002")
+        if isinstance(self._given_queues, str):  # Django makes a queue of each letter
+            yield checks.Error(f"QUEUES is a string. Write {[self._given_queues]}.", id="kraft.E003")
+            return
         for problem in filter(None, map(queue_problem, sorted(self.queues))):
             yield checks.Error(problem, id="kraft.E003")
 
@@ -112,27 +139,56 @@ class KraftBackend(BaseTaskBackend):  # type: ignore[misc]
 
     def _send(self, row: Any, result: Any) -> None:
         """The task is committed and will run, so an exception would mislead the caller."""
-        from kraft.django.models import stored_tasks
-        from kraft.django.sending import send
+        from kraft.django.sending import end_sending, send
 
         signals.task_enqueued.send_robust(type(self), task_result=result)
-        client, send_at = self._client(), None
-        loop = client.loops.current()
+        send_at = None
         try:
-            loop.call(send, loop.runtime, client.options, row)
+            self._client().write(send, row)
         except (KafkaError, TimeoutError) as error:
             _log.warning("task %s is stored but not sent, so a worker will send the task: %r", row, error)
             send_at = timezone.now()
-        stored_tasks().filter(pk=row.pk, send_at__isnull=False).update(send_at=send_at)
+        end_sending([row], send_at)
 
     def get_result(self, result_id: str) -> Any:
         """The task's current state; raises TaskResultDoesNotExist."""
-        from kraft.django.models import stored_tasks
         from kraft.django.results import result_of
+
+        return result_of(self._row(result_id))
+
+    def cancel(self, result_id: str) -> bool:
+        """Fail a task that is READY, in the current transaction. Returns False for any other task.
+
+        Raises TaskResultDoesNotExist.
+        """
+        from kraft.django.models import FAILED, READY, stored_tasks
+        from kraft.django.results import stored_error
+
+        row, rows = self._row(result_id), stored_tasks()
+        error = TaskCancelledError("The task was cancelled before its start.")
+        row.status, row.finished_at, row.errors = FAILED, timezone.now(), [*row.errors, stored_error(error)]
+        ready = rows.filter(pk=row.pk, status=READY)
+        if not ready.update(status=FAILED, finished_at=row.finished_at, errors=row.errors, send_at=None):
+            return False
+        transaction.on_commit(lambda: self._withdraw(row, error), using=rows.db, robust=True)
+        return True
+
+    def _withdraw(self, row: Any, error: Exception) -> None:
+        """A record that stays is harmless, because no record starts a finished task."""
+        from kraft.django.results import announce_failure
+        from kraft.django.sending import withdraw
+
+        announce_failure(row, error)
+        if row.run_after is not None:
+            with suppress(KafkaError, TimeoutError):
+                self._client().write(withdraw, row)
+
+    def _row(self, result_id: str) -> Any:
+        from kraft.django.models import stored_tasks
 
         row = None
         with suppress(ValueError):
             row = stored_tasks().filter(pk=uuid.UUID(str(result_id)), backend=self.alias).first()
         if row is None:
             raise TaskResultDoesNotExist(result_id)
-        return result_of(row)
+        return row

@@ -4,6 +4,7 @@ import django
 from django.conf import settings
 
 if django.VERSION < (6, 0) or "django_tasks" in settings.INSTALLED_APPS:
+    from django_tasks import checks as _checks  # noqa: F401 - else only the backport's app registers them
     from django_tasks import signals, task_backends
     from django_tasks.backends.base import BaseTaskBackend
     from django_tasks.base import Task, TaskContext, TaskError, TaskResult, TaskResultStatus

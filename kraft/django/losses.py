@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Collection
-from contextlib import closing, suppress
+from contextlib import closing
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
 from uuid import UUID
@@ -24,10 +24,9 @@ from kafkawire.protocol.share_groups.describe_share_group_offsets import Describ
 from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, OffsetLookup, TopicPartition
 from kraft.client.coordinators import Coordinator, CoordinatorType
 from kraft.django.errors import TaskLostError
-from kraft.django.framework import InvalidTask, signals, task_backends
-from kraft.django.models import FAILED, READY, RUNNING, StoredTask, stored_tasks
+from kraft.django.models import FAILED, READY, RUNNING, stored_tasks
 from kraft.django.options import BackendOptions
-from kraft.django.results import result_of, stored_error
+from kraft.django.results import announce_failure, stored_error
 from kraft.django.sending import ensure_topic
 from kraft.sdk.flows.delay_format import delay_topic, with_delay_topics
 from kraft.sdk.flows.side_feeds import next_records, side_feed
@@ -51,6 +50,7 @@ _LOST = (
 class _Suspect(NamedTuple):
     id: UUID
     attempts: int
+    ticket: UUID | None
     run_after: object
 
 
@@ -70,16 +70,6 @@ def due_tasks(alias: str) -> Any:
     """The unfinished rows whose records should be in their queues."""
     is_due = Q(run_after__isnull=True) | Q(run_after__lte=timezone.now())
     return stored_tasks().filter(is_due, backend=alias, status__in=(READY, RUNNING), send_at__isnull=True)
-
-
-def _announce(row: StoredTask) -> None:
-    """Django's receivers look for a failed task's exception in `sys.exc_info()`."""
-    with suppress(ImportError, InvalidTask):  # an unknown task has no TaskResult
-        result = result_of(row)
-        try:
-            raise TaskLostError(_LOST)  # noqa: TRY301
-        except TaskLostError:
-            signals.task_finished.send_robust(type(task_backends[row.backend]), task_result=result)
 
 
 class LossCheck:
@@ -117,13 +107,13 @@ class LossCheck:
     def _fail(self, suspects: Collection[_Suspect]) -> None:
         alias, error = self._options.alias, stored_error(TaskLostError(_LOST))
         for each in suspects:
-            unchanged = due_tasks(alias).filter(pk=each.id, attempts=each.attempts)
+            unchanged = due_tasks(alias).filter(pk=each.id, attempts=each.attempts, ticket=each.ticket)
             if (row := unchanged.first()) is None:
                 continue
             row.status, row.finished_at, row.errors = FAILED, timezone.now(), [*row.errors, error]
             if unchanged.update(status=FAILED, finished_at=row.finished_at, errors=row.errors, is_lost=True):
                 _log.warning("task %s has left its queue without an outcome, and is marked as failed", row)
-                _announce(row)
+                announce_failure(row, TaskLostError(_LOST))
 
     async def _offsets(self, topic: str, which: int, *, committed_only: bool = False) -> dict[int, int]:
         cluster, count = self._runtime.cluster, await self._runtime.partition_count(topic)

@@ -35,7 +35,12 @@ class StoredTask(models.Model):  # type: ignore[misc]
     send_at = models.DateTimeField(null=True, db_index=True)
     """When a worker sends the task's record in the sender's place. Null once the cluster has a record."""
     ticket = models.UUIDField(null=True)
-    """The ticket of the record that has started the task. A task that was sent twice has two tickets."""
+    """The ticket of the record that has started the task. A task that was sent twice has two tickets.
+
+    A postponement stores a ticket that no record has.
+    """
+    postponed_at = models.DateTimeField(null=True)
+    """When a worker first could not import the task. Null again after the task's start."""
     attempts = models.PositiveIntegerField(default=0)
     """The length of `worker_ids`. An update with this condition fails if the task has started meanwhile."""
     is_lost = models.BooleanField(default=False)

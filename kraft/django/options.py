@@ -34,6 +34,7 @@ class BackendOptions(NamedTuple):
     replicas: int | None
     topic_config: Mapping[str, str | float | bool]
     send_timeout: float
+    import_timeout: float
 
     def topic(self, queue: str) -> str:
         """The topic of a queue's tasks with priority 0."""
@@ -51,14 +52,16 @@ def checked_options(alias: str, options: Mapping[str, Any]) -> BackendOptions:
     for word, count in (("partitions", partitions), ("replicas", replicas)):
         if count is not None and (type(count) is not int or count < 1):
             raise SettingsError(f"{word}={count!r} is wrong. Pass an int from 1.")
-    config, timeout = (
-        dict(given.pop("topic_config", {})),
-        seconds("send_timeout", given.pop("send_timeout", 5)),
-    )
+    if not isinstance(config := given.pop("topic_config", {}), Mapping):
+        raise SettingsError(f"topic_config={config!r} is wrong. Pass a dict.")
+    sending = seconds("send_timeout", given.pop("send_timeout", 5))
+    importing = seconds("import_timeout", given.pop("import_timeout", 3600))
+    if "kraft://" in str(given.get("bootstrap_servers")):
+        raise SettingsError('bootstrap_servers is a URL for Celery. Write addresses like "a:9092,b:9092".')
     file = given.pop("settings_file", None)
     settings = _DEFAULTS | parse_settings(Path(file) if file else {}, given)
     queue_settings(settings, "", namespace, group)  # checks the values
-    return BackendOptions(alias, settings, namespace, group, partitions, replicas, config, timeout)
+    return BackendOptions(alias, settings, namespace, group, partitions, replicas, config, sending, importing)
 
 
 def queue_problem(queue: str) -> str | None:

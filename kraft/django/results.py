@@ -3,12 +3,22 @@
 from __future__ import annotations
 
 import json
+from contextlib import suppress
 from traceback import format_exception
 from typing import Any
 
 from django.utils.module_loading import import_string
 
-from kraft.django.framework import Task, TaskError, TaskResult, TaskResultStatus, normalize_json
+from kraft.django.framework import (
+    InvalidTask,
+    Task,
+    TaskError,
+    TaskResult,
+    TaskResultStatus,
+    normalize_json,
+    signals,
+    task_backends,
+)
 from kraft.django.models import StoredTask
 
 _LONGEST_JSON = 10_000_000
@@ -45,6 +55,16 @@ def result_of(row: StoredTask) -> Any:
     )
     object.__setattr__(result, "_return_value", row.return_value)  # as Django's own backends do
     return result
+
+
+def announce_failure(row: StoredTask, error: Exception) -> None:
+    """Send `task_finished`. Django's receivers look for a failed task's exception in `sys.exc_info()`."""
+    with suppress(ImportError, InvalidTask):  # an unknown task has no TaskResult
+        result = result_of(row)
+        try:
+            raise error
+        except type(error):
+            signals.task_finished.send_robust(type(task_backends[row.backend]), task_result=result)
 
 
 def stored_value(value: object) -> Any:

@@ -4,15 +4,25 @@ from __future__ import annotations
 
 import logging
 import threading
+import uuid
 from collections.abc import Callable
+from datetime import timedelta
 from typing import Any, TypeVar
 
-from django.db import DataError, InterfaceError, OperationalError, close_old_connections, connections
+from django.db import (
+    DataError,
+    InterfaceError,
+    InternalError,
+    OperationalError,
+    close_old_connections,
+    connections,
+)
 from django.db.models import Q
 from django.utils import timezone
 
-from kraft.django.framework import TaskContext, signals, task_backends
+from kraft.django.framework import InvalidTask, TaskContext, signals, task_backends
 from kraft.django.models import FAILED, READY, RUNNING, SUCCESSFUL, StoredTask, stored_tasks
+from kraft.django.options import BackendOptions
 from kraft.django.results import result_of, stored_error, stored_value
 from kraft.django.sending import Ticket
 from kraft.sdk.flows.failure_policy import doubled
@@ -38,8 +48,10 @@ def may_start(row: StoredTask, ticket: Ticket) -> bool:
 class TaskRunner:
     """The handler of a worker's queue. An exception of `run` costs the record an attempt."""
 
-    def __init__(self, alias: str, worker_id: str) -> None:
-        self._alias = alias
+    def __init__(self, options: BackendOptions, worker_id: str, check_interval: float) -> None:
+        self._alias = options.alias
+        self._import_timeout = timedelta(seconds=options.import_timeout)
+        self._shortest_pause = timedelta(seconds=min(check_interval, options.import_timeout))
         self._worker_id = worker_id
         self.is_stopping = threading.Event()
         """Ends the waits for the database before a task's start."""
@@ -61,11 +73,16 @@ class TaskRunner:
                 return None
             if not may_start(row, ticket):
                 return None
-            result_of(row)  # a worker that lacks the task leaves the task to other workers
+            try:
+                result_of(row)
+            except (ImportError, InvalidTask) as error:
+                if self._postpone(row, error):
+                    return None
+                continue
             now = timezone.now()
             if _change(
                 row,
-                Q(status=row.status, attempts=row.attempts, is_lost=row.is_lost),
+                _as_read(row),
                 status=RUNNING,
                 started_at=row.started_at or now,
                 last_attempted_at=now,
@@ -74,12 +91,28 @@ class TaskRunner:
                 attempts=row.attempts + 1,
                 ticket=ticket.ticket,
                 send_at=None,
+                postponed_at=None,
                 is_lost=False,
             ):
                 return row  # type: ignore[no-any-return]
         _log.warning("task %s %s is not in the database of backend %r", ticket.task, ticket.id, self._alias)
         record.reject()
         return None
+
+    def _postpone(self, row: StoredTask, error: Exception) -> bool:
+        """Have a task that this worker lacks sent again later. Raises `error` after `import_timeout`.
+
+        A task that waits in this way holds no slot and no lock. Returns False if the row has changed.
+        """
+        now = timezone.now()
+        since = row.postponed_at or now
+        if row.is_lost or now - since >= self._import_timeout:
+            raise error
+        send_at = now + max(self._shortest_pause, (now - since) / 10)
+        _log.warning("the worker cannot import task %s, which will be sent again: %r", row, error)
+        return _change(
+            row, _as_read(row), status=READY, postponed_at=since, send_at=send_at, ticket=uuid.uuid4()
+        )
 
     def _call(self, row: StoredTask) -> None:
         result = result_of(row)
@@ -102,7 +135,7 @@ class TaskRunner:
     def _finish(self, row: StoredTask, **outcome: object) -> None:
         """Store the outcome, unless another attempt has stored its outcome first."""
         close_old_connections()  # the task may have left its connection broken, or without autocommit
-        unfinished, now = Q(status=RUNNING) | Q(is_lost=True), timezone.now()
+        unfinished, now = Q(status__in=(READY, RUNNING)) | Q(is_lost=True), timezone.now()
         never = threading.Event()  # the worker's drain timeout ends this wait
         if self._patiently(
             lambda: _change(row, unfinished, finished_at=now, is_lost=False, **outcome), never
@@ -115,12 +148,18 @@ class TaskRunner:
         while True:
             try:
                 return statements()
-            except (OperationalError, InterfaceError) as error:
+            # PostgreSQL's refusal to write, as during a failover, is an InternalError.
+            except (OperationalError, InterfaceError, InternalError) as error:
                 tries += 1
                 _log.warning("the worker waits for the database: %s", error)
                 connections.close_all()
                 if give_up.wait(min(doubled(_FIRST_PAUSE, tries), _LONGEST_PAUSE)):
                     raise
+
+
+def _as_read(row: StoredTask) -> Any:
+    """The condition that the task has neither started nor ended since its row was read."""
+    return Q(status=row.status, attempts=row.attempts, is_lost=row.is_lost)
 
 
 def _change(row: StoredTask, condition: Any, **fields: object) -> bool:

@@ -5,15 +5,17 @@ from __future__ import annotations
 import asyncio
 import math
 import uuid
+from collections.abc import Sequence
 from datetime import datetime, timedelta
 
 import msgspec
 from django.utils import timezone
 
-from kraft.django.models import StoredTask
+from kraft.client.sharing.priorities import priority_topic
+from kraft.django.models import StoredTask, stored_tasks
 from kraft.django.options import BackendOptions, sdk_priority
 from kraft.sdk.errors import explained
-from kraft.sdk.flows.delay_format import wrapped
+from kraft.sdk.flows.delay_format import tombstone, with_delay_topics, wrapped
 from kraft.sdk.flows.delays import ensure_delay_topic
 from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.queues.priority_topics import ensure_priority_topic
@@ -33,6 +35,13 @@ def after_sending(options: BackendOptions) -> datetime:
     """The time at which a sending that begins now has ended, unless its process has died."""
     moment: datetime = timezone.now() + timedelta(seconds=options.send_timeout + 10)
     return moment
+
+
+def end_sending(rows: Sequence[StoredTask], send_at: datetime | None) -> None:
+    """Replace the common `send_at` of the rows, unless a worker has started or postponed a task meanwhile."""
+    if rows:
+        unchanged = stored_tasks().filter(pk__in=[each.pk for each in rows], send_at=rows[0].send_at)
+        unchanged.update(send_at=send_at)
 
 
 async def ensure_topic(runtime: ClientRuntime, options: BackendOptions, queue: str, priority: int = 0) -> str:
@@ -64,3 +73,12 @@ async def send(runtime: ClientRuntime, options: BackendOptions, row: StoredTask)
             await ensure_delay_topic(runtime, topic)
             record = wrapped(record, key, due_ms)  # `kraft queues` cancels a task by this key
         await runtime.sender.send(record)
+
+
+async def withdraw(runtime: ClientRuntime, options: BackendOptions, row: StoredTask) -> None:
+    """Remove the row's record from the delay topic; raises KafkaError or TimeoutError."""
+    topic = priority_topic(options.topic(row.queue_name), sdk_priority(row.priority))
+    async with asyncio.timeout(options.send_timeout):
+        runtime.check()
+        if await with_delay_topics(runtime, [topic]):
+            await runtime.sender.send(tombstone(topic, str(row.id).encode()))

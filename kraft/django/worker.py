@@ -18,7 +18,7 @@ from kraft.django.losses import LossCheck, due_tasks, in_database
 from kraft.django.models import READY, StoredTask, stored_tasks
 from kraft.django.options import BackendOptions
 from kraft.django.running import TaskRunner
-from kraft.django.sending import Ticket, after_sending, ensure_topic, send
+from kraft.django.sending import Ticket, after_sending, end_sending, ensure_topic, send
 from kraft.sdk.client import Client
 from kraft.sdk.queues.feed import cancel
 from kraft.sdk.queues.options import QueueOptions
@@ -49,7 +49,7 @@ class Worker:
         self._backend = backend
         self._options = options
         self._runtime = ClientRuntime(backend.settings)
-        self._runner = TaskRunner(backend.alias, self.id)
+        self._runner = TaskRunner(backend, self.id, options.check_interval)
         self._checks: dict[tuple[str, int], asyncio.Task[None]] = {}
 
     async def run(self) -> None:
@@ -95,8 +95,8 @@ class Worker:
         while rows := await in_database(self._take_unsent):
             sendings = (send(self._runtime, self._backend, each) for each in rows)
             failures = await asyncio.gather(*sendings, return_exceptions=True)
-            sent = [row.pk for row, failure in zip(rows, failures, strict=True) if failure is None]
-            await in_database(partial(stored_tasks().filter(pk__in=sent).update, send_at=None))
+            sent = [row for row, failure in zip(rows, failures, strict=True) if failure is None]
+            await in_database(partial(end_sending, sent, None))
             if failure := next(filter(None, failures), None):
                 raise failure
             _log.info("worker %s has sent %d tasks in place of their senders", self.id, len(sent))
@@ -110,7 +110,10 @@ class Worker:
             send_at__lte=timezone.now(),
         )
         rows = unsent.order_by("send_at").only("task_path", "queue_name", "priority", "run_after")[:_BATCH]
-        return [row for row in rows if unsent.filter(pk=row.pk).update(send_at=after_sending(self._backend))]
+        until = after_sending(self._backend)
+        for row in rows:
+            row.send_at = until
+        return [row for row in rows if unsent.filter(pk=row.pk).update(send_at=until)]
 
     async def _start_checks(self) -> None:
         """Each queue and priority has a check of its own, so that a backlog holds up no other check."""

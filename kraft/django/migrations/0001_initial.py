@@ -32,6 +32,7 @@ class Migration(migrations.Migration):  # type: ignore[misc]
                 ("worker_ids", models.JSONField(default=list)),
                 ("send_at", models.DateTimeField(db_index=True, null=True)),
                 ("ticket", models.UUIDField(null=True)),
+                ("postponed_at", models.DateTimeField(null=True)),
                 ("attempts", models.PositiveIntegerField(default=0)),
                 ("is_lost", models.BooleanField(default=False)),
             ],

@@ -6,6 +6,7 @@ import asyncio
 import io
 import socket
 import subprocess
+import threading
 import uuid
 from collections.abc import Iterator
 from datetime import timedelta
@@ -14,12 +15,13 @@ from typing import Any
 
 import pytest
 from django.core.management import CommandError, call_command
-from django.db import connection, transaction
+from django.core.management.base import SystemCheckError
+from django.db import InternalError, connection, transaction
 from django.test import override_settings
 from django.utils import timezone
 
 import kraft.sync
-from kraft.django.errors import TaskLostError
+from kraft.django.errors import TaskCancelledError, TaskLostError
 from kraft.django.options import sdk_priority
 from tests.sdk.django.projects import NAMESPACE, Project
 from tests.waiting import PATIENCE, eventually
@@ -105,15 +107,18 @@ def test_a_task_is_sent_only_by_the_commit(project: Project, k: kraft.sync.Clien
 
 
 def test_a_worker_sends_the_task_of_a_sender_without_a_cluster(
-    project: Project, caplog: pytest.LogCaptureFixture
+    project: Project, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("kraft.django.backend._OUTAGE", 3600)
     with socket.socket() as refusing:
         refusing.bind(("127.0.0.1", 0))
         address = f"127.0.0.1:{refusing.getsockname()[1]}"
         with override_settings(TASKS=project.backends(bootstrap_servers=address, send_timeout=0.05)):
-            result = project.tasks.divide.enqueue(1, by=1)
-    assert f"{result.id} is stored but not sent" in caplog.text
-    assert project.reach(result).status == "SUCCESSFUL"
+            results = [project.tasks.divide.enqueue(1, by=1) for _ in range(3)]
+    assert caplog.text.count("has not answered for an earlier task") == 2
+    for result in results:
+        assert f"{result.id} is stored but not sent" in caplog.text
+        assert project.reach(result).status == "SUCCESSFUL"
 
 
 def test_a_second_record_runs_neither_a_running_nor_a_finished_task(
@@ -155,11 +160,61 @@ def test_a_delayed_task_waits_and_a_cancelled_task_fails(project: Project, k: kr
     project.rows.filter(pk=late.id).delete()
 
 
-def test_a_dead_letter_fails_and_its_replay_runs(project: Project, k: kraft.sync.Client) -> None:
+def test_the_backend_cancels_only_a_ready_task(project: Project, k: kraft.sync.Client) -> None:
+    divide = project.tasks.divide
+    cancel = divide.get_backend().cancel
+    late = divide.using(run_after=timezone.now() + timedelta(days=7)).enqueue(1, by=1)
+    with transaction.atomic():
+        due = divide.enqueue(1, by=1)
+        assert [cancel(each.id) for each in (due, late, late)] == [True, True, False]
+    assert records_of(k, f"kraft-delayed.{TOPIC}", late)[-1].raw_value is None
+    await_a_check(project)
+    for each in map(project.reach, (due, late)):
+        assert (each.attempts, [it.exception_class for it in each.errors]) == (0, [TaskCancelledError])
+        assert project.signals(each)[-1].startswith("FAILED KraftBackend TaskCancelledError")
+    with project.closed_gate():
+        running = project.reach(project.tasks.hold.enqueue(), "RUNNING")
+        assert not cancel(running.id)
+    assert project.reach(running).status == "SUCCESSFUL"
+
+
+def test_a_task_outlasts_a_deployment(project: Project, k: kraft.sync.Client) -> None:
     with transaction.atomic():
         result = project.tasks.divide.enqueue(1, by=1)
         row = project.rows.filter(pk=result.id)
         row.update(task_path="tests.sdk.django.tasks.not_deployed")
+    eventually(lambda: len(records_of(k, TOPIC, result)) > 3 or row.get().status == "FAILED")
+    row.update(task_path=project.tasks.divide.module_path)
+    assert (project.reach(result).status, result.attempts, result.errors) == ("SUCCESSFUL", 1, [])
+
+
+def test_a_slow_sender_leaves_a_postponement_alone(project: Project) -> None:
+    result = project.tasks.divide.using(queue_name="unserved").enqueue(1, by=1)
+    row, later = project.rows.get(pk=result.id), timezone.now() + timedelta(days=1)
+    row.send_at = timezone.now()
+    project.rows.filter(pk=row.pk).update(send_at=later)
+    import_module("kraft.django.sending").end_sending([row], None)
+    assert project.rows.get(pk=row.pk).send_at == later
+
+
+def test_a_database_that_takes_no_writes_is_waited_for(project: Project) -> None:
+    options = project.tasks.divide.get_backend().checked_options
+    runner = import_module("kraft.django.running").TaskRunner(options, "worker", 1)
+    refusals = [InternalError("cannot execute UPDATE in a read-only transaction")]
+
+    def statement() -> str:
+        if refusals:
+            raise refusals.pop()
+        return "stored"
+
+    assert runner._patiently(statement, threading.Event()) == "stored"
+
+
+def test_a_dead_letter_fails_and_its_replay_runs(project: Project, k: kraft.sync.Client) -> None:
+    with transaction.atomic():
+        result = project.tasks.divide.enqueue(1, by=1)
+        row = project.rows.filter(pk=result.id)
+        row.update(task_path="tests.sdk.django.tasks.gone", postponed_at=timezone.now() - timedelta(hours=1))
     eventually(lambda: row.get().status == "FAILED")
     row.update(task_path=project.tasks.divide.module_path)
     (letter,) = eventually(lambda: records_of(k, f"dlq.{NAMESPACE}", result))
@@ -263,20 +318,26 @@ def test_a_task_that_could_not_run_is_refused(project: Project, framework: Any) 
 
 
 @pytest.mark.parametrize(
-    ("options", "queue", "words"),
+    ("options", "queues", "words"),
     [
-        ({"visibility_timeout": 1}, "default", "visibility_timeout"),
-        ({"namespace": "a.b"}, "default", "namespace 'a.b' is wrong"),
-        ({"replicas": 0}, "default", "replicas=0 is wrong"),
-        ({}, "with space", "'with space' is wrong"),
-        ({}, "mail.priority-plus-1", "the topic of a priority"),
+        ({"visibility_timeout": 1}, ["default"], "visibility_timeout"),
+        ({"namespace": "a.b"}, ["default"], "namespace 'a.b' is wrong"),
+        ({"replicas": 0}, ["default"], "replicas=0 is wrong"),
+        ({"send_timeout": "5"}, ["default"], "send_timeout='5' is wrong"),
+        ({"topic_config": "x"}, ["default"], "topic_config='x' is wrong"),
+        ({"bootstrap_servers": "kraft://localhost:9092"}, ["default"], "a URL for Celery"),
+        ({}, "mail", "QUEUES is a string"),
+        ({}, ["with space"], "'with space' is wrong"),
+        ({}, ["mail.priority-plus-1"], "the topic of a priority"),
     ],
 )
-def test_the_check_names_a_wrong_setting(project: Project, options: dict, queue: str, words: str) -> None:
+def test_the_check_names_a_wrong_setting(project: Project, options: dict, queues: object, words: str) -> None:
     backends = project.backends(**options)
-    backends["default"]["QUEUES"] = [queue]
+    backends["default"]["QUEUES"] = queues
     with override_settings(TASKS=backends):
         (finding,) = project.tasks.divide.get_backend().check()
+        with pytest.raises(SystemCheckError, match=words):
+            call_command("check")
     assert words in finding.msg
 
 
