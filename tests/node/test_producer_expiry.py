@@ -17,7 +17,9 @@ from tests.own_nodes import OwnNodes
 from tests.waiting import PATIENCE, until
 
 OLD_MS = 1_700_000_000_000
-DAY_MS = 86_400_000
+EXPIRATION_MS = 59_000
+"""Less than a jump of the clock, by which a broker expires nothing."""
+SETTINGS = {"producer.id.expiration.check.interval.ms": "20", "producer.id.expiration.ms": str(EXPIRATION_MS)}
 
 
 async def producers(client: ClusterClient) -> list[Any]:
@@ -30,7 +32,7 @@ async def producers(client: ClusterClient) -> list[Any]:
 async def test_producers_expire_by_their_own_check_interval(tmp_path: Path) -> None:
     plan = plan_cluster(1, 1, tmp_path)
     async with AsyncExitStack() as stack:
-        nodes = OwnNodes(plan, stack, tmp_path, {"producer.id.expiration.check.interval.ms": "20"})
+        nodes = OwnNodes(plan, stack, tmp_path, SETTINGS)
         await nodes.start(plan.nodes)
         client = await stack.enter_async_context(ClusterClient(plan.bootstrap))
         await Admin(client).create_topic("t", partitions=1)
@@ -43,5 +45,5 @@ async def test_producers_expire_by_their_own_check_interval(tmp_path: Path) -> N
         )
         found = await producers(client)
         assert [each.last_timestamp for each in found] == [OLD_MS]
-        nodes.disks[1].clock.wall_ahead_ms += DAY_MS
+        nodes.disks[1].clock.wall_ahead_ms += EXPIRATION_MS
         await until(lambda: producers(client), lambda found: not found)
