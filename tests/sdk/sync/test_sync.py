@@ -20,10 +20,12 @@ Numbers = kraft.sync.Topic[int, int]
 
 @pytest.fixture
 def k(bootstrap: str) -> Iterator[kraft.sync.Client]:
+    of_other_tests = set(threading.enumerate())
     with kraft.sync.connect(bootstrap, fetch_max_wait_ms=20) as client:
         yield client
-    assert "kraft-client" not in [each.name for each in threading.enumerate()]
-    for worker in [each for each in threading.enumerate() if each.name == "kraft-worker"]:
+    left = set(threading.enumerate()) - of_other_tests
+    assert "kraft-client" not in [each.name for each in left]
+    for worker in [each for each in left if each.name == "kraft-worker"]:
         worker.join(30)
         assert not worker.is_alive()
 
