@@ -5,6 +5,7 @@ Unknown fields are ignored, so a later release may add fields that have a defaul
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final, Generic, TypeVar
 
 import msgspec
@@ -26,9 +27,9 @@ class Nothing(msgspec.Struct, frozen=True):
 class PrivateCall(msgspec.Struct, Generic[A, R], frozen=True):
     """A call, and the operation on the cluster that the caller needs.
 
-    The argument of a call that `changes` something goes to the audit log, and must hold no secret. A call may
-    arrive twice, since brokers send it again after a lost reply. A call that `is_on_groups` needs the
-    operation on each of its groups instead, which its handler checks.
+    The argument of a call that `changes` something goes to the audit log; `audited` removes its secrets. A
+    call may arrive twice, since brokers send it again after a lost reply. A call that `is_on_groups` needs
+    the operation on each of its groups instead, which its handler checks.
     """
 
     name: str
@@ -37,6 +38,7 @@ class PrivateCall(msgspec.Struct, Generic[A, R], frozen=True):
     needs: AclOperation
     changes: bool
     is_on_groups: bool = False
+    audited: Callable[[A], A] | None = None
 
     def decode_argument(self, data: bytes) -> A:
         """Raises KafkaError(INVALID_REQUEST)."""

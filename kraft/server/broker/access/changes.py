@@ -119,7 +119,8 @@ def private_call(message: PrivateCallRequest) -> Iterator[str]:
         except KafkaError:
             yield f"{call.name} with an invalid argument"
         else:
-            yield f"{call.name} {msgspec.json.encode(argument).decode()}"
+            shown = argument if call.audited is None else call.audited(argument)
+            yield f"{call.name} {msgspec.json.encode(shown).decode()}"
 
 
 def added_voter(message: AddRaftVoterRequest) -> Iterator[str]:
