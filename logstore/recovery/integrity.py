@@ -1,8 +1,8 @@
 """Verifies a log's batches, and tracks which segments are corrupt.
 
 The disk may change a batch at any time, so every read verifies what it returns. Only *fresh* batches are
-trusted: those that were just verified and appended to the active segment. A reader that fails on a fresh
-batch, such as a follower, reads again, and that read finds the damage. A background scan verifies the rest:
+trusted: those that were just verified and appended to the active segment. A follower that refuses a fresh
+batch asks for the batch again, and that read verifies. A background scan verifies the rest:
 batches of an earlier process, and each file whose reader has called `SegmentFile.report_damage`.
 
 The checksum does not cover a batch's base offset and leader epoch. These must fit the neighbouring batches,
@@ -30,7 +30,7 @@ from logstore.recovery.epoch_evidence import (
     observe_in_steps,
 )
 from logstore.recovery.removed_files import restore_file
-from logstore.recovery.salvage import find_valid_batch
+from logstore.recovery.salvage import find_anchored_batch
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.scan import extend_run, scan_headers, scan_valid
 from logstore.segments.segment import Segment
@@ -107,6 +107,10 @@ class Integrity:
         self.fresh_from = max(self.fresh_from, self._end_when_aged)
         self._end_when_aged = self.content.end_offset
 
+    def end_freshness(self) -> None:
+        """Have reads verify all batches so far, because a reader may have refused one."""
+        self._distrust(self.content.segments.active)
+
     def is_fresh(self, offset: int) -> bool:
         """Whether a read at `offset` is served without verification."""
         return offset >= self.fresh_from and offset >= self.content.segments.active.base_offset
@@ -137,7 +141,7 @@ class Integrity:
     def mark_all_unverified(self) -> None:
         """Mark the whole log as unverified."""
         self._mark_unverified(self.content.segments.all)
-        self._distrust(self.content.segments.active)
+        self.end_freshness()
 
     def retry_failed_reads(self) -> None:
         """Have the damaged segments verified again if reads have failed. A whole segment is then intact."""
@@ -501,19 +505,10 @@ class Integrity:
         """
         segments = self.content.segments
         segment = segments.all[segments.holding(offset)]
-        file, start = segment.file, segment.indexes.offsets.floor(offset).position
-        end = min(segment.size, start + MAX_VERIFIED_BYTES)
-
-        def first_from(position: int, after: int) -> tuple[int, BatchHeader] | None:
-            at = find_valid_batch(file, position - 1, end, after=after, limit=segment.next_offset)
-            return None if at is None else next(scan_valid(file, at, end), None)
-
-        if (found := first_from(start, offset)) is not None:
-            position, header = found
-            successor = first_from(position + header.size, segment.base_offset)
-            is_in_order = successor is None or successor[1].base_offset >= header.next_offset
-            if header.base_offset == offset and is_in_order and self.has_known_epoch(header):
-                return LogSlice(file, position, header.size, header.next_offset)
+        position = find_anchored_batch(segment, offset)
+        found = None if position is None else next(scan_valid(segment.file, position, segment.size), None)
+        if found is not None and self.has_known_epoch(header := found[1]):
+            return LogSlice(segment.file, found[0], header.size, header.next_offset)
         raise _damaged(offset)
 
     def aborted(self, start: int, end: int) -> list[AbortedTransaction]:

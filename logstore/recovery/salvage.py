@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from struct import Struct
+
 from kafkawire.errors import KafkaError
-from kafkawire.records import BATCH_OVERHEAD, MAGIC, read_header
+from kafkawire.records import BATCH_OVERHEAD, LOG_OVERHEAD, MAGIC, read_header
 from logstore.disk.storage import File
 from logstore.segments.scan import scan_valid
 from logstore.segments.segment import Segment
@@ -11,6 +14,56 @@ from logstore.segments.segment import Segment
 _CHUNK = 1024 * 1024
 _MAGIC_AT = 16
 _MAGIC = bytes((MAGIC,))
+_FRAME = Struct(">qi11xi")
+"""Base offset, length and last offset delta."""
+MAX_SEARCHED_BYTES = 4 << 20
+MAX_CANDIDATES = 8
+MAX_RUN = 1024
+"""Limits of `find_anchored_batch`, which runs on the event loop."""
+
+
+def find_anchored_batch(segment: Segment, offset: int) -> int | None:
+    """The position of the batch that begins at `offset`, or None. The caller verifies the checksum.
+
+    A checksum does not cover the offset, and a record's value may hold a whole batch. So a run of adjoining
+    batches must connect the batch with an index entry, or with an end of the segment. Raises StorageError,
+    KafkaError.
+    """
+    file, index = segment.file, segment.indexes.offsets
+    before, after = index.floor(offset), index.after(offset)
+    for position, _, base_offset, next_offset in _run_from(file, before.position):
+        anchor = next_offset if position else base_offset
+        if position == before.position and anchor != before.last_offset + 1:
+            break
+        if base_offset == offset:
+            return position
+        if next_offset > offset:
+            break
+    last = segment.size if after is None else after.position
+    data = file.read_at(before.position, min(last - before.position + _FRAME.size, MAX_SEARCHED_BYTES))
+    at = len(data)
+    for _ in range(MAX_CANDIDATES):
+        if (at := data.rfind(offset.to_bytes(8), 0, at + 7)) < 0:
+            break
+        for position, end, _, next_offset in _run_from(file, before.position + at):
+            is_last = (next_offset, end) == (segment.next_offset, segment.size)
+            if is_last or (next_offset - 1, position) == after:
+                return before.position + at
+    return None
+
+
+def _run_from(file: File, position: int) -> Iterator[tuple[int, int, int, int]]:
+    """Start, end, base offset and next offset of each batch, while the batches adjoin."""
+    expected = None
+    for _ in range(MAX_RUN):
+        if len(frame := file.read_at(position, _FRAME.size)) < _FRAME.size:
+            return
+        base_offset, length, delta = _FRAME.unpack(frame)
+        if expected not in (None, base_offset) or LOG_OVERHEAD + length < BATCH_OVERHEAD or delta < 0:
+            return
+        end, expected = position + LOG_OVERHEAD + length, base_offset + delta + 1
+        yield position, end, base_offset, expected
+        position = end
 
 
 def find_valid_batch(file: File, position: int, end: int, *, after: int, limit: int) -> int | None:
@@ -29,7 +82,7 @@ def find_valid_batch(file: File, position: int, end: int, *, after: int, limit: 
                 if found is not None:
                     return found[0]
             at = data.find(_MAGIC, at + 1)
-        start += max(1, len(data) - BATCH_OVERHEAD + 1)
+        start += _CHUNK - BATCH_OVERHEAD + 1  # also after a short or failed read
     return None
 
 

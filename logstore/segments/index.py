@@ -65,6 +65,11 @@ class OffsetIndex:
         """The last entry of a batch that ends at or before `offset`."""
         return self._entry(bisect_right(self._offsets, offset - self._base))
 
+    def after(self, offset: int) -> IndexEntry | None:
+        """The entry that follows `floor`."""
+        number = bisect_right(self._offsets, offset - self._base)
+        return self._entry(number + 1) if number < len(self._offsets) else None
+
     def floor_position(self, position: int) -> IndexEntry:
         """The last entry of a batch that starts at or before `position`."""
         return self._entry(bisect_right(self._positions, position))

@@ -30,7 +30,9 @@ def flip(path: Path) -> None:
 
 
 async def findings(cluster: SmallCluster) -> list[dict[str, Any]]:
-    report = json.loads((await cluster.kraft("doctor --observe 0 --output json", status=None)).stdout)
+    output = await cluster.kraft("doctor --observe 0 --output json", status=None)
+    assert output.stdout, (output.stderr, cluster.tracebacks())
+    report = json.loads(output.stdout)
     return [each for each in report["findings"] if each["rule"].endswith("-damaged")]
 
 

@@ -101,7 +101,9 @@ def test_a_corrupt_batch_is_not_copied(serving: Fixture) -> None:
 def test_a_batch_with_a_higher_offset_is_not_copied_in_place_of_its_successor(serving: Fixture) -> None:
     serving.storage.flip_bit(f"data/t-0/{0:020d}.log", 8 * 7 + 7)  # 0 becomes 1
     with pytest.raises(KafkaError):
-        serving.log.integrity.salvage(1)
+        serving.log.integrity.salvage(0)
+    found = serving.log.integrity.salvage(1)
+    assert found.position == found.size
 
 
 def test_a_batch_that_claims_to_go_on_past_the_end_is_not_passed_over(serving: Fixture) -> None:
