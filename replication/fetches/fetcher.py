@@ -423,6 +423,7 @@ class ReplicaFetcher:
             return
         except (KafkaError, OffsetsOutOfOrder):
             # The batches are corrupt or do not continue the log. Only this partition retries.
+            # The retry is the report: the leader verifies the batches that it sends again.
             self._give_up(partition.key)
             self._retry_later(partition.key, now)
             return

@@ -185,6 +185,8 @@ class ReplicaSession:
         known.asked = asked
         progress = known.progress = known.role.followers[self.replica_id]
         if not goes_on:
+            if asked.offset < progress.sent_offset or (known.in_flight and asked.offset == known.offset):
+                partition.log.integrity.end_freshness()  # a repeated fetch reports a failed checksum
             known.offset, known.in_flight, progress.sent_offset = asked.offset, False, -1
             if self._is_stream:  # the follower ignores the replies in flight
                 known.sent_high_watermark = known.sent_log_start = -1

@@ -15,6 +15,7 @@ from metadata.records import FeatureLevelRecord
 from metadata.replay import replay
 from replication.damaged_replicas import followers_without
 from replication.fetches.fetch_messages import ReplicaHealth
+from replication.fetches.fetcher import FIRST_RETRY_AFTER
 
 MakeBench = Callable[..., Any]
 WHOLE = [(offset, 0) for offset in range(4)]
@@ -115,12 +116,11 @@ def test_the_fetches_of_a_follower_that_refuses_a_fresh_batch_show_the_leader_it
     rot(bench, 1, len(WHOLE), is_noticed=False)
     integrity = bench.partition(1).log.integrity
     found = []
-    for _ in range(3):
+    for _ in range(2):
         bench.fetch(2, 1)
         found.append(bool(integrity.damaged))
-        bench.now += 1.0
-        integrity.age()
-    assert (found, bench.partition(2).log.end_offset) == ([False, False, True], len(WHOLE))
+        bench.now += 2 * FIRST_RETRY_AFTER
+    assert (found, bench.partition(2).log.end_offset) == ([False, True], len(WHOLE))
 
 
 def test_the_successor_is_intact(make_bench: MakeBench) -> None:

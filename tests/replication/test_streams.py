@@ -23,6 +23,7 @@ from replication.fetches.fetch_messages import (
 from replication.fetches.fetcher import FIRST_RETRY_AFTER
 from replication.fetches.streams import REPLY_BYTES, SPACING, ReplyStream
 from tests.replication.conftest import LAG, Bench
+from tests.replication.test_damaged_replicas import rot
 
 LEADER, FOLLOWER = 1, 2
 WAIT = 0.5
@@ -92,6 +93,21 @@ class Line:
     @property
     def copied(self) -> list[int]:
         return [offset for offset, _ in self.bench.log_of(FOLLOWER)]
+
+
+@pytest.mark.parametrize("is_rotten", [True, False])
+def test_a_refused_batch_ends_the_leaders_trust_in_its_fresh_batches(is_rotten: bool) -> None:
+    line = Line()
+    line.bench.produce(LEADER)
+    if is_rotten:
+        rot(line.bench, LEADER, 0, is_noticed=False)
+    line.reply()
+    line.round_trip(2)
+    line.bench.now += 2 * FIRST_RETRY_AFTER
+    line.reply()
+    line.round_trip(2)
+    integrity = line.bench.partition(LEADER).log.integrity
+    assert (bool(integrity.damaged), integrity.is_fresh(0)) == (is_rotten, not is_rotten)
 
 
 def test_replies_run_ahead_and_only_fetches_commit() -> None:
