@@ -148,6 +148,36 @@ async def test_a_jump_counts_only_once_it_has_lasted_and_the_other_nodes_agree(
     assert len(logged(caplog, "node.clock_ahead")) == 1
 
 
+@pytest.mark.parametrize("witness", ["never answers", "falls silent", "falls silent after the start"])
+async def test_silence_ends_no_doubt(witness: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    server, at_start = NodeServer(0, "c", b"0" * 32), witness.endswith("start")
+    members = [Address(HOST, await server.start(HOST, reserve_port()))]
+    clock, questions, date_ms = ShiftedClock(YEAR * at_start), [], clock_check._date_ms
+    monkeypatch.setattr(clock_check, "_date_ms", lambda *asked: questions.append(None) or date_ms(*asked))
+    check = ClockCheck(members, None, clock)
+    clock.wall_ahead_ms = YEAR
+
+    async def holds_for_some_rounds() -> bool:
+        questions.clear()
+
+        def is_decided() -> bool:
+            clock.ahead += SETTLING * (not questions)
+            return len(questions) > 2 or not check.expiry.is_held
+
+        await until(is_decided)
+        return check.expiry.is_held
+
+    if witness == "never answers":
+        await server.close()
+    async with background.running(check.run() if at_start else check.follow_jumps(lambda: members)):
+        await until(lambda: check.expiry.is_held)
+        assert await holds_for_some_rounds()
+        await server.close()
+        assert await holds_for_some_rounds()
+        clock.wall_ahead_ms = 0
+        await until(lambda: not check.expiry.is_held)
+
+
 async def test_a_node_that_starts_hours_ahead_expires_by_the_date_of_the_others(
     others: list[Address],
 ) -> None:

@@ -3,6 +3,7 @@
 A clock that is years ahead would let a leader delete all records as expired, and its followers would follow.
 Each HTTP response has its sender's date, so the check works with any release and needs no valid certificate.
 A clock that jumps ahead under a running node is checked likewise, with the monotonic clock as first witness.
+Silence ends no doubt: a node that has ceased to answer counts with its last answer.
 """
 
 from __future__ import annotations
@@ -69,6 +70,7 @@ class ClockCheck:
         self._clock = clock
         self._settled_at = clock.monotonic() + SETTLING
         self._is_contradicted = False
+        self._answers: dict[Address, int] = {}
         self._events = Events("node")
 
     async def wait_while_outvoted(self) -> None:
@@ -79,7 +81,8 @@ class ClockCheck:
         leads: list[int] = []
         is_logged = False
         while self._written_ms is None or abs(self._clock.wall_ms() - self._written_ms) > TOLERANCE_MS:
-            leads = await self._leads(self._others)
+            self._answers.clear()  # a node that is off keeps no other node from starting
+            leads = await self._leads(self._others, self._answers)
             if (lead := contradicting_lead(leads, by_majority=True)) is None:
                 break
             if not is_logged:
@@ -97,7 +100,7 @@ class ClockCheck:
     async def run(self) -> None:
         """Go on until no doubt is left. After a power cut, the other nodes may answer only later."""
         while True:
-            leads = await self._leads(self._others)
+            leads = await self._leads(self._others, self._answers)
             self._judge(leads)
             if self.expiry.limit_ms is None and (leads or not self._others or self._is_settled):
                 return
@@ -106,14 +109,15 @@ class ClockCheck:
     async def follow_jumps(self, members: Callable[[], Collection[Address]]) -> None:
         """Accept a jump that has lasted SETTLING seconds, unless half of the nodes have kept the old date.
 
-        `members` returns the other machines of the cluster. Runs until cancelled.
+        `members` returns the other machines of the cluster, of which one must answer. Runs until cancelled.
         """
         known_ms, settled_at = 0, 0.0
+        answers: dict[Address, int] = {}
         while True:
             await asyncio.sleep(JUMP_INTERVAL)
             jump_ms, now = self.expiry.jump_ms(), self._clock.monotonic()
             if jump_ms > known_ms + MAX_STEP_MS:
-                known_ms, settled_at = jump_ms, now + SETTLING
+                known_ms, settled_at, answers = jump_ms, now + SETTLING, {}
                 reason = (
                     f"this machine's clock is {jump_ms / 1000:,.0f} s ahead of the date that the node trusts"
                 )
@@ -121,7 +125,10 @@ class ClockCheck:
             elif not jump_ms:
                 known_ms = 0
             elif now >= settled_at:
-                leads = await self._leads(sorted(members())[:MAX_ASKED])
+                asked = sorted(members())[:MAX_ASKED]
+                leads = await self._leads(asked, answers)
+                if asked and not leads:
+                    continue
                 if (contradicting_lead(leads, by_majority=False, tolerance_ms=jump_ms // 2) or 0) <= 0:
                     self.expiry.accept(jump_ms)
                     known_ms = 0
@@ -156,14 +163,19 @@ class ClockCheck:
         self._is_contradicted = of_nodes > 0
         self._disregard_small_lead(leads)
 
-    async def _leads(self, others: Collection[Address]) -> list[int]:
+    async def _leads(self, others: Collection[Address], answers: dict[Address, int]) -> list[int]:
+        """This clock's lead over each node. `answers` keeps their last dates, less the monotonic time."""
         if not others:
             return []
         connector = aiohttp.TCPConnector(resolver=SharedLookupResolver(), force_close=True)
         timeout = aiohttp.ClientTimeout(ANSWER_TIMEOUT)
         async with aiohttp.ClientSession(connector=connector, timeout=timeout) as http:
             dates = await asyncio.gather(*(_date_ms(http, each) for each in others))
-        return [self._clock.wall_ms() - each for each in dates if each is not None]
+        steady_ms = round(self._clock.monotonic() * 1000)
+        answers |= {
+            each: date - steady_ms for each, date in zip(others, dates, strict=True) if date is not None
+        }
+        return [self._clock.wall_ms() - steady_ms - answers[each] for each in others if each in answers]
 
 
 async def _date_ms(http: aiohttp.ClientSession, address: Address) -> int | None:
