@@ -85,6 +85,32 @@ async def test_a_coordinator_rejects_nothing_while_it_may_have_a_successor(sim: 
             assert await rejects(), "without a controller there is no successor"
 
 
+@simulated(histories=1, faults=set(), duration=0, controllers=1, config=CONFIG)
+async def test_a_coordinator_without_its_lease_misses_no_deleted_topic(sim: ApplicationHistory) -> None:
+    async with kraft.connect("localhost:9092") as client:
+        topic = client.topic("t", value=int)
+        await topic.create(partitions=1)
+        await topic.send(1)
+        async with topic.read(group="g") as records:
+            await anext(records)
+            await records.commit()
+    process = sim._machines[sim.image.topics.by_name[CONSUMER_OFFSETS].partitions[0].leader].process
+    broker, runtime = process.broker, process.broker.groups.runtime
+    assert list(runtime.shard(0).offsets.of("g"))
+    lease = broker._liveness.lease
+    applied_offset, lease._applied_offset = lease._applied_offset, lambda: 0  # always behind the controller
+    await sim.elapse(2 * SESSION)
+    shares = broker.context.shares._coordinator.runtime
+    now = runtime._context.clock.monotonic()
+    async with ClusterClient("localhost:9092") as cluster:
+        await Admin(cluster).delete_topic("t")
+    await sim.elapse(SESSION)
+    lapsed = [each._context.is_isolated(now) for each in (runtime, shares)]
+    lease._applied_offset = applied_offset
+    await sim.elapse(SESSION)
+    assert (lapsed, list(runtime.shard(0).offsets.of("g"))) == ([True, True], [])
+
+
 @simulated(histories=1, faults=set(), duration=0, brokers=1, controllers=1, config=CONFIG)
 async def test_a_jump_of_the_clock_expires_no_offset_and_no_transactional_id(sim: ApplicationHistory) -> None:
     async with kraft.connect("localhost:9092") as client:

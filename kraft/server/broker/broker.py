@@ -246,6 +246,7 @@ class _Coordination(msgspec.Struct, frozen=True):
     producer_ids: ProducerIds
     growth: InternalTopicGrowth
     internal_topics: InternalTopics
+    lease: CoordinatorLease
 
 
 def _coordination(
@@ -280,7 +281,7 @@ def _coordination(
     )
     growth = InternalTopicGrowth(node_id, base.configuration, base.metadata, base.controller)
     topics = InternalTopics(base.configuration, base.metadata, base.controller)
-    return _Coordination(groups, Transactions(context), producer_ids, growth, topics)
+    return _Coordination(groups, Transactions(context), producer_ids, growth, topics, lease)
 
 
 def _shares(
@@ -306,6 +307,7 @@ def _shares(
         peer=base.broker_links.peer,
         sync=durability.sync,
         on_failure=base.on_failure,
+        is_isolated=coordination.lease.has_lapsed,
     )
     return Shares(context)
 

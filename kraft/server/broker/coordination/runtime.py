@@ -202,6 +202,18 @@ class CoordinatorRuntime(Generic[S]):
         self._schedule_tick(host)
         return future
 
+    def notify(self, index: int, note: Callable[[S], None]) -> bool:
+        """Tell a shard of an event, also on an isolated broker: nobody repeats an event.
+
+        Returns False if the shard is not loaded.
+        """
+        host = self._host(index)
+        if isinstance(host, KafkaError):
+            return False
+        note(host.shard)
+        self._schedule_tick(host)
+        return True
+
     def peek(self, index: int, read: Callable[[S, C, float], R], command: C) -> R | asyncio.Future[R]:
         """A cheap `observe` for frequent requests: `read(shard, command, now)`.
 

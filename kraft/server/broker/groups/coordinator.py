@@ -172,12 +172,8 @@ class GroupCoordinator(Part):
         topics = {topic.name for topic in delta.deleted_topics}
         if not topics:
             return
-
-        def forget(shard: GroupShard, *_: Any) -> None:
-            shard.topics_deleted(topics)
-
         for index in self.runtime.indices():
-            if _is_loading(self.runtime.observe(index, forget)):
+            if not self.runtime.notify(index, lambda shard: shard.topics_deleted(topics)):
                 self._deleted_meanwhile.setdefault(index, set()).update(topics)
 
     def loaded(self, index: int, shard: GroupShard) -> None:
@@ -194,8 +190,3 @@ class GroupCoordinator(Part):
         del index
         if isinstance(reply, str):
             self._on_pending_states(reply)
-
-
-def _is_loading(observed: asyncio.Future[None]) -> bool:
-    error = observed.exception() if observed.done() else None
-    return isinstance(error, KafkaError) and error.code is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS

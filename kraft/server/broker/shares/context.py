@@ -42,3 +42,5 @@ class ShareContext(msgspec.Struct, frozen=True):
     """Writes logs to their disks."""
     on_failure: Callable[[BaseException], None]
     """Gets a failed disk operation or task. Stops the node, unless only one log directory is lost."""
+    is_isolated: Callable[[float], bool]
+    """See `RuntimeContext`."""

@@ -60,6 +60,7 @@ class ShareCoordinator:
                 self._led_partitions,
                 context.on_failure,
                 self.write_timeout,
+                is_isolated=context.is_isolated,
             ),
             self,
         )
@@ -131,7 +132,7 @@ class ShareCoordinator:
             self.runtime.reconcile()
         if delta.deleted_topics:
             for index in self.runtime.indices():  # a shard that is loading checks all its topics anyway
-                self.runtime.observe(index, lambda shard, *_: shard.topics_deleted())
+                self.runtime.notify(index, ShareStateShard.topics_deleted)
 
     # -- ShardObserver ----------------------------------------------------------------------------
 
