@@ -13,6 +13,7 @@ import pytest
 from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import plan_cluster
 from kraft.server.quorum.storage.synced_mark import MARK_FILE
+from tests.admin.support import isolate
 from tests.cluster.test_cluster_rot import fill, segments
 from tests.cluster.test_full_disks import PATIENT, SETTINGS, SmallCluster
 from tests.forked_nodes import forked_cluster
@@ -21,6 +22,12 @@ from tests.waiting import PATIENCE, until
 pytestmark = [pytest.mark.cluster, pytest.mark.asyncio]
 
 TOPIC = "paid"
+
+
+@pytest.fixture(autouse=True)
+def _isolated(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    isolate(monkeypatch, tmp_path)
+    monkeypatch.setenv("KRAFT_TIMEOUT", f"{PATIENCE}")
 
 
 def flip(path: Path) -> None:
