@@ -109,6 +109,16 @@ class MetadataDelta:
         )
 
     @cached_property
+    def remirrored_topics(self) -> tuple[TopicImage, ...]:
+        """Topics that existed before, and whose state in a mirror has changed."""
+        old = self.old.topics.by_id
+        return tuple(
+            topic
+            for topic in self._new_topics
+            if topic.mirrored is not None and topic.mirrored != old.get(topic.topic_id, topic).mirrored
+        )
+
+    @cached_property
     def _new_topics(self) -> tuple[TopicImage, ...]:
         """The new images of added or changed topics."""
         return _others(self.new.topics, self.old.topics)
@@ -192,9 +202,10 @@ def _replicas_of(topics: Iterable[TopicImage], broker_id: int) -> Iterator[Assig
 
 
 def _topic_configs(delta: MetadataDelta, broker_id: int) -> tuple[str, ...]:
-    """Existing topics with changed configs or throttles, and a replica on the broker."""
+    """Existing topics with changed configs, throttles or mirror states, and a replica on the broker."""
     names = []
-    changed = delta.configs | _rethrottled(delta)
+    remirrored = {ConfigResource(ConfigResourceType.TOPIC, each.name) for each in delta.remirrored_topics}
+    changed = delta.configs | _rethrottled(delta) | remirrored
     for kind, name in sorted(changed):
         topic = delta.new.topics.get(name) if kind is ConfigResourceType.TOPIC else None
         if topic is None or topic.topic_id not in delta.old.topics.by_id:

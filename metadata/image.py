@@ -16,6 +16,7 @@ import msgspec
 
 from kafkawire.access.index import NO_ACLS, AclIndex
 from kafkawire.codec.primitives import TopicRef
+from kafkawire.private.mirrors import MirrorState
 from metadata.records import (
     CLUSTER_DEFAULT,
     NO_LEADER,
@@ -27,6 +28,8 @@ from metadata.records import (
     FormerMember,
     JoinTokenRecord,
     LeaderRecoveryState,
+    MirroredTopicRecord,
+    MirrorRecord,
     PeerEndpoint,
     QuotaEntityPart,
     ScramMechanism,
@@ -167,6 +170,16 @@ class TopicImage(msgspec.Struct, frozen=True):
     partitions: tuple[PartitionImage, ...] = ()
     origin: TopicOrigin = TopicOrigin.UNKNOWN
     placed: frozenset[int] = frozenset()
+    mirrored: MirroredTopicRecord | None = None
+
+    @property
+    def is_read_only(self) -> bool:
+        """Whether the topic belongs to a mirror, and is not promoted yet."""
+        return self.mirrored is not None and self.mirrored.state is not MirrorState.STOPPED
+
+    def is_source_epoch(self, leader_epoch: int) -> bool:
+        """Whether a consumer has this leader epoch from the source of the topic's mirror."""
+        return self.mirrored is not None and leader_epoch in range(*self.mirrored.source_epochs)
 
     @property
     def is_replicated(self) -> bool:
@@ -220,6 +233,12 @@ class TopicsImage(msgspec.Struct, frozen=True):
         """A partition by its topic and its number, or None."""
         topic = self.find(ref)
         return None if topic is None else topic.partition(index)
+
+    def of_mirror(self, mirror: str) -> Iterator[tuple[TopicImage, MirroredTopicRecord]]:
+        """The topics of a mirror with their states, promoted topics included."""
+        for topic in self.by_name.values():
+            if topic.mirrored is not None and topic.mirrored.mirror == mirror:
+                yield topic, topic.mirrored
 
     def partitions(self) -> Iterator[PartitionEntry]:
         """Every partition of every topic."""
@@ -299,6 +318,9 @@ class MetadataImage(msgspec.Struct, frozen=True):
     """The address of each node that has got its id by joining, and has not registered yet."""
     join_token: JoinTokenRecord = FIRST_JOIN_TOKEN
     controller_marks: Mapping[int, ControllerMarkRecord] = msgspec.field(default_factory=dict)
+    mirrors: Mapping[str, MirrorRecord] = msgspec.field(default_factory=dict)
+    is_floor_for_mirror: bool = False
+    """See `LeaderEpochFloorRecord`."""
 
     @property
     def leader_epochs_end(self) -> int:

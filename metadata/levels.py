@@ -43,6 +43,8 @@ class Level(IntEnum):
     """Logs that list their segments, reports of damaged replicas, and elections that compare logs."""
     KEPT_TASKS = 8
     """Topics that keep unfinished tasks beyond their retention time."""
+    MIRRORS = 9
+    """Mirrors, and the marker that resets a log's producers."""
 
 
 NEWEST_LEVEL: Final = max(Level).value
@@ -56,6 +58,7 @@ FIRST_RELEASES: Final[Mapping[int, str]] = MappingProxyType(
         Level.QUEUES: "0.5.0",
         Level.BEST_COPY: "0.6.0",
         Level.KEPT_TASKS: "0.7.0",
+        Level.MIRRORS: "0.8.0",
     }
 )
 """The first release of kraft-node for each level."""

@@ -15,6 +15,7 @@ from uuid import UUID
 import msgspec
 
 from kafkawire.access.acls import Acl
+from kafkawire.private.mirrors import MirrorSettings, MirrorSource, MirrorState, ProblemKind
 
 NO_LEADER = -1
 """The leader id of a leaderless partition."""
@@ -381,9 +382,11 @@ class LeaderEpochFloorRecord(msgspec.Struct, frozen=True):
     """Written after metadata was restored from a backup that is older than the brokers' logs.
 
     All leader epochs in those logs are below `leader_epoch`. New epochs are at least `leader_epoch`.
+    With `is_for_mirror` nothing was restored, and the lower epochs are those of a mirror's source.
     """
 
     leader_epoch: int
+    is_for_mirror: bool = False
 
 
 class UnregisteredBrokersRecord(msgspec.Struct, frozen=True):
@@ -489,6 +492,55 @@ class AutopilotRecord(msgspec.Struct, frozen=True):
         return frozenset(each.partition for each in self.moves if each.topic_id == topic_id)
 
 
+class MirrorRecord(msgspec.Struct, frozen=True):
+    """A mirror's whole state (KIP-1279). `source` holds secrets.
+
+    `copied_access` has a digest of each ACL and quota that the mirror has created, and may therefore delete.
+    """
+
+    name: str
+    source: MirrorSource
+    source_cluster_id: str
+    settings: MirrorSettings
+    is_stopped: bool = False
+    copied_access: tuple[bytes, ...] = ()
+
+    @property
+    def is_running(self) -> bool:
+        return not self.is_stopped and not self.settings.is_paused
+
+
+class RemoveMirrorRecord(msgspec.Struct, frozen=True):
+    """Deletes a mirror. Its topics keep their MirroredTopicRecords."""
+
+    name: str
+
+
+class MirroredTopicRecord(msgspec.Struct, frozen=True):
+    """The whole state of a topic that is or was mirrored. `ListedTopic` describes the fields of both.
+
+    The mappings are by partition. Times are milliseconds since 1970.
+    """
+
+    topic_id: UUID
+    mirror: str
+    state: MirrorState
+    origins: tuple[str, ...]
+    source_topic_id: bytes
+    since_ms: int
+    """The topic's own group offsets from before this time give way to the source's."""
+    source_epochs: tuple[int, int] = (0, 0)
+    """A half-open range of leader epochs that this topic never had. The source's epochs lie within."""
+    cuts: Mapping[int, int] = {}
+    cut_epoch: int = 0
+    """Each log that has not reached this leader epoch is truncated at its offset in `cuts`."""
+    cut_ms: int = 0
+    failures: Mapping[int, ProblemKind] = {}
+    """The problems whose evidence the source may delete. Only a truncation ends them."""
+    stopped_ms: int | None = None
+    stop_offsets: Mapping[int, int] = {}
+
+
 class NoOpRecord(msgspec.Struct, frozen=True):
     """Takes an offset and changes nothing (KIP-835)."""
 
@@ -520,6 +572,9 @@ MetadataRecord: TypeAlias = (
     | ControllerMarkRecord
     | TopicPlacementRecord
     | AutopilotRecord
+    | MirrorRecord
+    | RemoveMirrorRecord
+    | MirroredTopicRecord
     | NoOpRecord
     | PartitionsRecord
     | PartitionsChangeRecord
@@ -557,6 +612,9 @@ RECORD_TYPES: Mapping[int, type[MetadataRecord]] = MappingProxyType(
         1011: TopicPlacementRecord,
         1020: AdmitNodeRecord,
         1021: JoinTokenRecord,
+        1030: MirrorRecord,
+        1031: RemoveMirrorRecord,
+        1032: MirroredTopicRecord,
     }
 )
 """Record class by its number in the log; Kafka uses no numbers from 1000 on. A number is never reused."""

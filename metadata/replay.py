@@ -39,6 +39,8 @@ from metadata.records import (
     LeaderEpochFloorRecord,
     MetadataIdRecord,
     MetadataRecord,
+    MirroredTopicRecord,
+    MirrorRecord,
     NoOpRecord,
     PartitionChangeRecord,
     PartitionRecord,
@@ -49,6 +51,7 @@ from metadata.records import (
     RegisterBrokerRecord,
     RemoveAccessControlEntryRecord,
     RemoveDelegationTokenRecord,
+    RemoveMirrorRecord,
     RemoveTopicRecord,
     RemoveUserScramCredentialRecord,
     TopicPlacementRecord,
@@ -190,6 +193,8 @@ class _Draft:
         self._next_producer_id = image.next_producer_id
         self._metadata_id = image.metadata_id
         self._epoch_floor = image.leader_epoch_floor
+        self._is_floor_for_mirror = image.is_floor_for_mirror
+        self._mirrors = _Lazy(image.mirrors)
         self._quotas = _Lazy(image.client_quotas)
         self._scram = _Lazy(image.scram_credentials)
         self._tokens = _Lazy(image.delegation_tokens)
@@ -234,13 +239,24 @@ class _Draft:
             case MetadataIdRecord():
                 self._metadata_id = record.metadata_id
             case LeaderEpochFloorRecord():
-                self._epoch_floor = record.leader_epoch
+                self._epoch_floor, self._is_floor_for_mirror = record.leader_epoch, record.is_for_mirror
             case ControllerMarkRecord():
                 self._mark_controller(record)
+            case MirrorRecord() | RemoveMirrorRecord() | MirroredTopicRecord():
+                self._replay_mirror(record)
             case NoOpRecord():
                 pass
             case _:
                 self._replay_security(record)
+
+    def _replay_mirror(self, record: MirrorRecord | RemoveMirrorRecord | MirroredTopicRecord) -> None:
+        match record:
+            case MirrorRecord():
+                self._mirrors.set(record.name, record)
+            case RemoveMirrorRecord():
+                self._mirrors.remove(record.name)
+            case MirroredTopicRecord():
+                self._put_topic(replace(self._topic(record.topic_id), mirrored=record))
 
     def _replay_security(self, record: _SecurityRecord) -> None:
         match record:
@@ -291,6 +307,8 @@ class _Draft:
             admitted_nodes=self._admitted.result,
             join_token=self._join_token,
             controller_marks=self._marks.result,
+            mirrors=self._mirrors.result,
+            is_floor_for_mirror=self._is_floor_for_mirror,
             metadata_id=self._metadata_id,
             leader_epoch_floor=self._epoch_floor,
             unregistered_brokers=self._unregistered.result,
@@ -356,7 +374,9 @@ class _Draft:
     def _place(self, record: TopicPlacementRecord) -> None:
         topic = self._topic(record.topic_id)
         placed = frozenset(record.placed) if record.is_released else topic.placed.union(record.placed)
-        topic = replace(topic, origin=_or(record.origin, topic.origin), placed=placed)
+        self._put_topic(replace(topic, origin=_or(record.origin, topic.origin), placed=placed))
+
+    def _put_topic(self, topic: TopicImage) -> None:
         self._by_name.set(topic.name, topic)
         self._by_id.set(topic.topic_id, topic)
 

@@ -78,7 +78,7 @@ def snapshot_records(image: MetadataImage) -> Iterator[MetadataRecord]:
     if image.metadata_id != NO_METADATA_ID:
         yield MetadataIdRecord(image.metadata_id)
     if image.leader_epoch_floor:
-        yield LeaderEpochFloorRecord(image.leader_epoch_floor)
+        yield LeaderEpochFloorRecord(image.leader_epoch_floor, image.is_floor_for_mirror)
     for name, level in image.features.items():
         yield FeatureLevelRecord(name, level)
     yield from _broker_records(image)
@@ -97,6 +97,7 @@ def snapshot_records(image: MetadataImage) -> Iterator[MetadataRecord]:
     if image.join_token.generation:
         yield image.join_token
     yield from image.controller_marks.values()
+    yield from image.mirrors.values()
     yield from map(AccessControlEntryRecord, image.acls)
     if image.next_producer_id:
         yield ProducerIdsRecord(-1, -1, image.next_producer_id)
@@ -129,6 +130,8 @@ def _topic_records(image: MetadataImage) -> Iterator[MetadataRecord]:
     size = 0
     for topic in image.topics:
         yield TopicRecord(topic.name, topic.topic_id, topic.origin)
+        if topic.mirrored is not None:
+            yield topic.mirrored
         if topic.placed:
             yield TopicPlacementRecord(topic.topic_id, placed=tuple(sorted(topic.placed)))
         added.append(AddedPartitions(topic.topic_id, 0, topic.partitions))

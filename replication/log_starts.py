@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from kafkawire.errors import ErrorCode, KafkaError
 from replication.leader import LeaderRole
+from replication.mirrors.rules import read_only_error
 from replication.partition import LocalReplica
 
 HIGH_WATERMARK = -1
@@ -18,9 +19,11 @@ def delete_records(partition: LocalReplica, offset: int) -> int:
     """Advance the log start to `offset`, or to the high watermark for HIGH_WATERMARK.
 
     Returns the resolved offset. Raises KafkaError NOT_LEADER_OR_FOLLOWER, POLICY_VIOLATION for a compact-only
-    topic, OFFSET_OUT_OF_RANGE beyond the high watermark; StorageError.
+    or mirrored topic, OFFSET_OUT_OF_RANGE beyond the high watermark; StorageError.
     """
     partition.leads()
+    if partition.settings.mirrored is not None:
+        raise read_only_error(partition.topic, partition.settings.mirrored)
     log = partition.log
     if log.config.compacts and not log.config.deletes:
         raise KafkaError(

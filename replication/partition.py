@@ -30,6 +30,7 @@ from replication.follower import FollowerRole, OfflineRole, agreed_end
 from replication.full_replicas import replicas_to_drop, why_no_room, withholds_records
 from replication.isr import CommittedIsr, IsrChange, PendingExpand, PendingShrink
 from replication.leader import RETRY_ISR_AFTER, BrokerEpochs, LeaderRole, ReplicaRole
+from replication.mirrors.rules import due_cut, read_only_error, takes_markers
 from replication.missed_purges import COPY_ANEW, has_missed_purges
 from replication.outbox import PendingWork
 from replication.settings import ReplicationSettings
@@ -132,7 +133,9 @@ class LocalReplica:
         return self.log.end_offset
 
     def deletable_end(self) -> int:
-        """The offset below which retention may delete records."""
+        """The offset below which retention may delete records. A mirror deletes only what its source has."""
+        if self.settings.mirrored is not None:
+            return self.log.start_offset
         return min((self.high_watermark, *self.retention_holds.values()))
 
     def notify_watchers(self) -> None:
@@ -156,6 +159,8 @@ class LocalReplica:
         """Take the role that the metadata gives this replica. A stale image changes nothing."""
         if image.partition_epoch < self.partition_epoch or image.leader_epoch < self.role.epoch:
             return
+        if (cut := due_cut(self.settings.mirrored, self.index, self.log, image.leader_epoch)) is not None:
+            self._cut_for_mirror(cut)
         if image.leader == self.local_id:
             self._lead(image, broker_epochs, now)
         elif image.leader < 0:
@@ -254,9 +259,12 @@ class LocalReplica:
         """Append one batch, as `Log.append_as_leader`, and wake the fetches that wait for records.
 
         Also raises the errors of `check_append`, and KAFKA_STORAGE_ERROR while too many disks are full,
-        unless the batch is a coordinator's, or `uses_reserve`.
+        unless the batch is a coordinator's, or `uses_reserve`. A mirrored topic raises POLICY_VIOLATION.
         """
         leader = self.check_append(acks)
+        mirrored = self.settings.mirrored
+        if mirrored is not None and not (origin is Origin.COORDINATOR and takes_markers(mirrored)):
+            raise read_only_error(self.topic, mirrored)
         if leader.full:  # some replica's disk is full
             self._check_room(leader, now, uses_reserve=uses_reserve or origin is Origin.COORDINATOR)
         if (
@@ -361,6 +369,37 @@ class LocalReplica:
         if self.high_watermark < leader.start_offset:
             raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE)
         return self.log.last_stable_offset(self.high_watermark) if read_committed else self.high_watermark
+
+    # -- mirrors -----------------------------------------------------------------------------------
+
+    def append_mirrored(self, batches: bytearray, now: float, *, uses_reserve: bool = False) -> None:
+        """Append batches that have their offsets and this leader's epoch already. Raises as `append`."""
+        leader, first_offset = self.check_append(-1), self.log.end_offset
+        if self.settings.mirrored is None:
+            violated("only a mirrored topic takes the batches of another cluster", replica=self)
+        if leader.full:
+            self._check_room(leader, now, uses_reserve=uses_reserve)
+        try:
+            self.log.append_as_follower(batches)
+        finally:  # a full disk may have taken some of the batches
+            if self.log.failed is None:
+                self.log.assign_epoch(leader.epoch)  # a failed write drops an epoch without batches
+                self._note_copied()
+                leader.appended(first_offset, now)
+                self._advance_high_watermark(leader, now)
+                self.notify_watchers()
+
+    def _cut_for_mirror(self, offset: int) -> None:
+        """Truncate between two leader epochs. A log that would be incomplete afterwards is emptied."""
+        log = self.log
+        self._step_down(OfflineRole(self.role.epoch))
+        if log.start_offset < log.end_offset:
+            self.outbox.keep_cut(self, max(offset, log.start_offset))
+        if offset <= log.start_offset or offset < log.compaction.compacted_to:
+            self._empty(0)
+        else:
+            log.truncate_to(offset)
+            self._after_truncation()
 
     # -- full disks --------------------------------------------------------------------------------
 
@@ -622,10 +661,7 @@ class LocalReplica:
             violated("a leader never copies records", replica=self)
         if len(records):
             self.log.append_as_follower(records, newest_epoch=self.role.epoch, epoch_starts=epoch_starts)
-            if self.activity.idle_checks:  # the partition was idle, and needs its periodic checks again
-                self.activity.note_append(self)
-            if self.settings.sync_before_acknowledging or self._syncs.reaches_flush_messages():
-                self.outbox.want_sync(self)
+            self._note_copied()
         committed = min(leader_high_watermark, self.log.end_offset)
         if committed > self.high_watermark:
             self._set_high_watermark(committed)
@@ -636,6 +672,12 @@ class LocalReplica:
             self.confirmed_start = leader_start  # lets consumers read here (see `check_readable`)
         if self.watchers:
             self.notify_watchers()
+
+    def _note_copied(self) -> None:
+        if self.activity.idle_checks:  # the partition was idle, and needs its periodic checks again
+            self.activity.note_append(self)
+        if self.settings.sync_before_acknowledging or self._syncs.reaches_flush_messages():
+            self.outbox.want_sync(self)
 
     def truncate_to_agreement(self, diverging: EpochEnd) -> None:
         """Truncate the records that the leader cannot have, given the end of its `diverging.epoch`.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from metadata.records import MirroredTopicRecord
 from replication.fetches.throttles import ThrottleRule
 
 
@@ -21,3 +22,5 @@ class ReplicationSettings(msgspec.Struct, frozen=True):
     last caught up. With None, or while the follower keeps pace, `replica_lag_time_max` applies."""
     hand_over_wait: float = 0.0
     """Followers that do not fetch stay in the ISR at least this long, if they are half of it or more."""
+    mirrored: MirroredTopicRecord | None = None
+    """The topic's state in its mirror, while the topic is read-only."""

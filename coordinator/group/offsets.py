@@ -26,6 +26,7 @@ from coordinator.group.formats import (
     encode_offset,
     encode_offset_key,
 )
+from coordinator.group.mirrored_offsets import MIRRORED
 from coordinator.group.outcome import Effects
 from coordinator.group.topics import KnownTopics
 from kafkawire.errors import ErrorCode
@@ -251,9 +252,8 @@ class Offsets:
         committed = held.get(topic, {}).get(partition)
         if committed is None or self._is_of_earlier_topic(topic, committed):
             return FetchedOffset(partition, -1, -1, "", ErrorCode.NONE)
-        return FetchedOffset(
-            partition, committed.offset, committed.leader_epoch, committed.metadata, ErrorCode.NONE
-        )
+        leader_epoch = -1 if committed.leader_epoch == MIRRORED else committed.leader_epoch
+        return FetchedOffset(partition, committed.offset, leader_epoch, committed.metadata, ErrorCode.NONE)
 
     def _is_of_earlier_topic(self, topic: str, committed: CommittedOffset) -> bool:
         """Whether the offset belongs to an earlier topic of the same name."""

@@ -49,6 +49,7 @@ from coordinator.group.formats import (
     storable,
 )
 from coordinator.group.housekeeping import Housekeeping
+from coordinator.group.mirrored_offsets import MirrorOffsets, due_offsets
 from coordinator.group.offsets import Offsets
 from coordinator.group.outcome import Effects
 from coordinator.group.parts import BYTES_AT_ONCE
@@ -258,6 +259,20 @@ class GroupShard:
         out = Effects()
         codes = self.offsets.commit(command, out, now_ms)
         return ShardDecision(tuple(out.records), codes, producer=command.producer if out.records else None)
+
+    def mirror(self, command: MirrorOffsets, now: float, now_ms: int) -> ShardDecision[bool]:
+        """Store the offsets of a mirror's source. The reply is whether the group has moved here.
+
+        Raises KafkaError if the group or an offset's metadata do not fit this cluster.
+        """
+        del now
+        group_id, out = command.group_id, Effects()
+        self._refuse_share(group_id)
+        in_use = self._topics_in_use(group_id) if self._is_consumers(group_id) else lambda _topic: False
+        due, has_moved = due_offsets(command, self.offsets.by_topic(group_id), in_use, now_ms)
+        for code in filter(None, self.offsets.commit(CommitOffsets(group_id, due), out, now_ms)):
+            raise KafkaError(code)
+        return ShardDecision(tuple(out.records), has_moved)
 
     def _check_commit(self, command: CommitOffsets, now: float) -> None:
         group = self.classic.groups.get(command.group_id)

@@ -156,8 +156,8 @@ def placeholder_batch(header: BatchHeader) -> bytes:
     return _seal(anonymous, 0, _NO_TIMESTAMP, header.max_timestamp, 0, b"")
 
 
-def placeholder_at(offset: int, leader_epoch: int) -> bytes:
-    """An empty batch at one offset, for use when no original header exists."""
+def placeholder_at(offset: int, leader_epoch: int, count: int = 1) -> bytes:
+    """An empty batch of `count` offsets, for use when no original header exists."""
     header = BatchHeader(
         offset,
         0,
@@ -165,7 +165,7 @@ def placeholder_at(offset: int, leader_epoch: int) -> bytes:
         MAGIC,
         0,
         0,
-        0,
+        count - 1,
         _NO_TIMESTAMP,
         _NO_TIMESTAMP,
         NO_PRODUCER_ID,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from enum import Enum
 from fnmatch import fnmatchcase
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -321,3 +321,14 @@ DESCRIBE_MIRROR: Final = PrivateCall(
 """Goes to each broker. In this reply and in the listing, ACLs may hide some topics and groups."""
 COMPARE_MIRROR: Final = PrivateCall("mirrors.compare", ComparedRange, RangeComparison, _ALTER, changes=False)
 """Goes to the partition's leader, in any state of the topic. A failure of the source is NETWORK_EXCEPTION."""
+
+MIRROR_CALLS: Final[tuple[PrivateCall[Any, Any], ...]] = (
+    PUT_MIRROR,
+    DELETE_MIRROR,
+    STOP_MIRROR_TOPICS,
+    ATTACH_MIRROR_TOPICS,
+    TRUNCATE_MIRROR_TOPIC,
+    LIST_MIRRORS,
+    DESCRIBE_MIRROR,
+    COMPARE_MIRROR,
+)

@@ -10,6 +10,7 @@ from kafkawire.private.call import PrivateCall
 from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS
 from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
 from kafkawire.private.joining import ROTATE_JOIN_TOKEN
+from kafkawire.private.mirrors import MIRROR_CALLS
 from kafkawire.private.queues import DESCRIBE_TASKS
 
 _CALLS: Final[list[PrivateCall[Any, Any]]] = [
@@ -28,7 +29,7 @@ _CALLS: Final[list[PrivateCall[Any, Any]]] = [
     REMOVE_STRAYS,
     # queues
     DESCRIBE_TASKS,
-    # the quorum
+    *MIRROR_CALLS,
 ]
 
 PRIVATE_CALLS: Final[Mapping[str, PrivateCall[Any, Any]]] = {call.name: call for call in _CALLS}

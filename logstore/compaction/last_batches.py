@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kafkawire.records import BatchHeader
-from logstore.producers.producers import ProducerState
+from logstore.producers.producers import RESET_PRODUCER_ID, ProducerState
 
 
 class LastBatches:
@@ -28,7 +28,9 @@ class LastBatches:
             self._markers[header.producer_id] = header.base_offset
 
     def holds(self, header: BatchHeader) -> bool:
-        """Whether the batch holds its producer's last sequence or epoch."""
+        """Whether the batch holds its producer's last sequence or epoch, or resets all producers."""
+        if header.is_control and header.producer_id == RESET_PRODUCER_ID:
+            return True  # a new replica would learn the forgotten producers again from their batches
         state = self._states.get(header.producer_id)
         if state is None:
             return False

@@ -21,6 +21,8 @@ REMEMBERED_BATCHES = 5
 
 NO_SEQUENCE = -1
 NO_EPOCH = -1
+RESET_PRODUCER_ID = 2**63 - 1
+"""The id in the marker that makes a log forget its producers, since those belong to another cluster."""
 _MAX_SEQUENCE = 2**31 - 1
 
 
@@ -241,6 +243,8 @@ class ProducerStates:
         """Record a transaction marker at `offset`; return the index entry of an aborted transaction."""
         producer_id = header.producer_id
         self.verifications.forget(producer_id)
+        if producer_id == RESET_PRODUCER_ID:
+            self._states = {each: self._states[each] for each in self._open.values()}
         state = self._states.get(producer_id)
         if state is None:
             state = self._states[producer_id] = ProducerState(producer_id, header.producer_epoch)
@@ -265,7 +269,9 @@ class ProducerStates:
         """
         earlier: dict[int, list[BatchHeader]] = {}
         for header in batches:
-            if header.has_producer and not header.is_control and header.producer_id in self._states:
+            if header.is_control and header.producer_id == RESET_PRODUCER_ID:
+                earlier.clear()
+            elif header.has_producer and not header.is_control and header.producer_id in self._states:
                 earlier.setdefault(header.producer_id, []).append(header)
         for producer_id, found in earlier.items():
             state = self._states[producer_id]

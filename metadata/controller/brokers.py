@@ -37,7 +37,7 @@ from metadata.records import (
     UnregisterBrokerRecord,
 )
 
-_MAX_EPOCH_FLOOR: Final = 1 << 30
+MAX_EPOCH_FLOOR: Final = 1 << 30
 """Leader epochs have 32 bits, and must have room to grow."""
 DUPLICATE_WAIT: Final = 30.0
 """Seconds in which a restarting broker keeps its id from a process that may be its clone."""
@@ -132,7 +132,7 @@ def catch_up(view: View, command: RegisterBroker) -> list[MetadataRecord]:
     records: list[MetadataRecord] = []
     if command.next_producer_id > image.next_producer_id:
         records.append(ProducerIdsRecord(-1, -1, command.next_producer_id))
-    if image.leader_epochs_end < command.leader_epochs_end < _MAX_EPOCH_FLOOR:
+    if image.leader_epochs_end < command.leader_epochs_end < MAX_EPOCH_FLOOR:
         records.append(LeaderEpochFloorRecord(command.leader_epochs_end))
     return records
 
@@ -143,7 +143,7 @@ def raise_epoch_floor(view: View, command: BrokerHeartbeat) -> list[MetadataReco
     `catch_up` compares offsets, so it misses a restored metadata log that has since grown past the original.
     """
     image = view.image
-    if image.leader_epoch_floor <= command.unknown_leader_epoch < image.leader_epochs_end < _MAX_EPOCH_FLOOR:
+    if image.leader_epoch_floor <= command.unknown_leader_epoch < image.leader_epochs_end < MAX_EPOCH_FLOOR:
         return [LeaderEpochFloorRecord(image.leader_epochs_end)]
     return []
 

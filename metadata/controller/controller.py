@@ -50,6 +50,7 @@ from metadata.controller.commands.autopilot_commands import (
 from metadata.controller.commands.client_commands import AlterClientQuotas, AlterUserScramCredentials
 from metadata.controller.commands.feature_commands import SettleLevel, UpdateFeatures
 from metadata.controller.commands.join_commands import AdmitNode, RotateJoinToken
+from metadata.controller.commands.mirror_commands import MirrorCommand
 from metadata.controller.commands.partition_commands import AlterPartitionReassignments
 from metadata.controller.commands.token_commands import (
     CreateDelegationToken,
@@ -66,6 +67,7 @@ from metadata.controller.decision import (
     check_items,
 )
 from metadata.controller.joining import JoinCommand, decide_joining
+from metadata.controller.mirrors.mirrors import decide_mirrors
 from metadata.controller.partitions.best_copy import BestCopies
 from metadata.controller.partitions.broken_links import LinkReports, route_around
 from metadata.controller.partitions.isr import alter_partition
@@ -206,6 +208,8 @@ class Controller:
     def _steps(self, view: View, command: Command, now: float, now_ms: int) -> DecisionSteps[Reply]:
         if not isinstance(command, BrokerHeartbeat):
             check_items(command)
+        if isinstance(command, MirrorCommand):
+            return (yield from decide_mirrors(view, command, self._topics, now, now_ms))
         match command:
             case BrokerHeartbeat():
                 return (yield from self._heartbeat(view, command, now, now_ms))

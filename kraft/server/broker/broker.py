@@ -54,6 +54,8 @@ from kraft.server.broker.groups.wiring import group_coordinator
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.metadata.feed import MetadataFeed
 from kraft.server.broker.metadata.suspected_leaders import SuspectedLeaders
+from kraft.server.broker.mirrors.context import MirrorContext
+from kraft.server.broker.mirrors.mirrors import Mirrors
 from kraft.server.broker.monitoring.high_watermarks import HighWatermarks
 from kraft.server.broker.monitoring.traffic import BrokerTraffic
 from kraft.server.broker.network.dynamic_listeners import apply_tls_configs
@@ -316,6 +318,7 @@ def _context(base: BrokerBase, coordination: _Coordination, maintenance: _Mainte
     configuration = base.configuration
     access = AccessControl(configuration.value, lambda: base.metadata.image, base.clock.monotonic)
     traffic = BrokerTraffic(lambda: base.replicas.topics)
+    shares = _shares(base, coordination, maintenance.durability, access, traffic)
     return BrokerContext(
         node_id=base.identity.node_id,
         cluster_id=base.identity.cluster_id,
@@ -337,7 +340,10 @@ def _context(base: BrokerBase, coordination: _Coordination, maintenance: _Mainte
         quotas=ClientQuotas(configuration, base.turns, base.clock.monotonic),
         unsupported_clients=UnsupportedClients(base.clock.monotonic),
         on_storage_failure=base.on_failure,
-        shares=_shares(base, coordination, maintenance.durability, access, traffic),
+        shares=shares,
+        mirrors=Mirrors(
+            MirrorContext(base, coordination.groups, shares.groups, coordination.internal_topics)
+        ),
     )
 
 
@@ -434,6 +440,7 @@ class BrokerServer:
             self.high_watermarks,
             self.groups,
             self.transactions,
+            self.context.mirrors,
             self._clients,
             self.context.shares,  # closes before the clients, or each connection would count as a lost worker
         )

@@ -154,6 +154,8 @@ class BrokerConfiguration:
     def replication_settings(self, image: MetadataImage, topic: str) -> ReplicationSettings:
         """See `replication.replicas.TopicSettings`."""
         settings = self._resolve(image, topic).replication
+        if image.mirrors and (known := image.topics.get(topic)) is not None and known.is_read_only:
+            settings = replace(settings, mirrored=known.mirrored)
         return self._with_moves(settings, image, topic) if image.autopilot.moves else settings
 
     def _with_moves(

@@ -17,6 +17,7 @@ from kraft.server.broker.disks.stalls import StallDetector
 from kraft.server.broker.groups.coordinator import GroupCoordinator
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.metadata.suspected_leaders import SuspectedLeaders
+from kraft.server.broker.mirrors.mirrors import Mirrors
 from kraft.server.broker.monitoring.client_instances import ClientInstances
 from kraft.server.broker.monitoring.traffic import BrokerTraffic
 from kraft.server.broker.network.unsupported_clients import UnsupportedClients
@@ -51,6 +52,7 @@ class BrokerContext(AdminContext, frozen=True):
     internal_topics: InternalTopics
     groups: GroupCoordinator
     shares: Shares
+    mirrors: Mirrors
     transactions: Transactions
     traffic: BrokerTraffic
     quotas: ClientQuotas

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from types import MappingProxyType
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias, get_args
 from uuid import UUID
 
 import msgspec
@@ -38,6 +38,7 @@ from metadata.controller.commands.join_commands import (
     RotateJoinToken,
     RotateJoinTokenReply,
 )
+from metadata.controller.commands.mirror_commands import MirrorCommand, MirrorReply
 from metadata.controller.commands.partition_commands import (
     AlterPartitionReassignments,
     AlterPartitionReassignmentsReply,
@@ -392,6 +393,7 @@ Command: TypeAlias = (
     | ExpireDelegationToken
     | MarkController
     | AutopilotCommand
+    | MirrorCommand
     | Tick
 )
 
@@ -414,6 +416,7 @@ Reply: TypeAlias = (
     | AclsReply
     | DelegationTokenReply
     | SteerReply
+    | MirrorReply
 )
 
 
@@ -449,6 +452,7 @@ def _specs() -> dict[str, CommandSpec]:
         (CreateDelegationToken, DelegationTokenReply),
         (RenewDelegationToken, DelegationTokenReply),
         (ExpireDelegationToken, DelegationTokenReply),
+        *((each, MirrorReply) for each in get_args(MirrorCommand)),
     ]
     return {command.__name__: CommandSpec(command.__name__, command, reply) for command, reply in pairs}
 

@@ -201,7 +201,7 @@ class Topics:
         )
 
     def create_partitions(
-        self, view: View, command: CreatePartitions, now: float
+        self, view: View, command: CreatePartitions, now: float, *, for_mirror: bool = False
     ) -> DecisionSteps[CreatePartitionsReply]:
         """Grow each valid topic. Raises KafkaError(POLICY_VIOLATION) for too many partitions."""
         _check_batch(topic.count - _partition_count(view.image, topic.name) for topic in command.topics)
@@ -223,6 +223,8 @@ class Topics:
                 added = Additions(view)
             try:
                 _check_unique(topic.name, repeated)
+                if not for_mirror:
+                    _check_not_mirrored(view.image.topics.get(topic.name))
                 self._grow(view, topic, placed.get(topic.name, []), added, charges)
             except KafkaError as error:
                 results.append(CreatePartitionsResult(topic.name, error.code, shorten_message(error)))
@@ -438,6 +440,13 @@ def _check_growth(view: View, topic: NewPartitions) -> TopicImage:
             "increase.",
         )
     return image
+
+
+def _check_not_mirrored(topic: TopicImage | None) -> None:
+    if topic is not None and topic.is_read_only:
+        raise KafkaError(
+            ErrorCode.POLICY_VIOLATION, f"Topic '{topic.name}' is mirrored. Add the partitions at the source."
+        )
 
 
 def _target_factor(topic: TopicImage) -> int:

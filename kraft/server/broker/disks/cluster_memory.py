@@ -80,7 +80,7 @@ class ClusterMemory:
         self._without_id.clear()
         if image.topics is self._topics and image.next_producer_id <= self.next_producer_id:
             return
-        if 0 < self.leader_epochs_end <= image.leader_epoch_floor:
+        if 0 < self.leader_epochs_end <= image.leader_epoch_floor and not image.is_floor_for_mirror:
             self._events.warning("metadata.restored", advice=_ADVICE)
         self._topics = image.topics
         self.next_producer_id = max(self.next_producer_id, image.next_producer_id)

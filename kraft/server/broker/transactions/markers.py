@@ -26,6 +26,7 @@ from logstore.log import Origin
 from logstore.preparation import LongPreparation
 from metadata.image import CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE
 from replication.leader import LeaderRole
+from replication.mirrors.rules import takes_markers
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
@@ -138,6 +139,9 @@ class MarkerWriter:
         return state is not None and state.epoch == marker.producer.producer_epoch
 
     def _append(self, partition: LocalReplica, marker: Marker) -> int:
+        if not takes_markers(partition.settings.mirrored):  # the log has no records of this transaction
+            partition.leads()
+            return partition.high_watermark
         now_ms = self._clock.wall_ms()
         batch = build_control_batch(
             marker.kind,

@@ -1,7 +1,7 @@
 """PrivateCall (key 10000): the calls of `kafkawire.private`. Version 0.
 
-The broker answers the calls in `_OWN_CALLS` and DESCRIBE_TASKS. It forwards every other call to the active
-controller.
+The broker answers the calls in `_OWN_CALLS`, MIRROR_CALLS and DESCRIBE_TASKS. It forwards every other call to
+the active controller.
 """
 
 from __future__ import annotations
@@ -16,11 +16,13 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.call import MAX_ARGUMENT_BYTES, Nothing
 from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS, UnsupportedClient
 from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
+from kafkawire.private.mirrors import MIRROR_CALLS
 from kafkawire.private.queues import DESCRIBE_TASKS, GroupTasks
 from kafkawire.private.table import PRIVATE_CALLS
 from kafkawire.protocol.cluster.private_call import PrivateCallRequest, PrivateCallResponse
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.cluster.disk_calls import describe_space, list_strays, remove_strays
+from kraft.server.broker.handlers.cluster.mirror_calls import MirrorCalls
 from kraft.server.broker.network.dispatch import Request
 
 MAX_TIMEOUT = 60.0
@@ -62,6 +64,9 @@ class PrivateCallHandler:
         argument = bytes(message.argument)
         if call is DESCRIBE_TASKS:
             return msgspec.json.encode(await self._tasks(request, DESCRIBE_TASKS.decode_argument(argument)))
+        if call in MIRROR_CALLS:
+            calls = MirrorCalls(self._context, request)
+            return msgspec.json.encode(await calls.answer(call.name, call.decode_argument(argument)))
         if answer := _OWN_CALLS.get(call.name):
             return msgspec.json.encode(await answer(self._context, call.decode_argument(argument)))
         timeout = min(MAX_TIMEOUT, max(1.0, message.timeout_ms / 1000))

@@ -40,7 +40,7 @@ class ClientReads:
                 read_committed=read_committed,
                 claimed_epoch=part.current_leader_epoch,
                 at_least_one=at_least_one,
-                last_epoch=part.last_fetched_epoch,
+                last_epoch=self._own_epoch(part) if part.last_fetched_epoch >= 0 else -1,
                 leader_only=self._leader_only,
             )
         except KafkaError as error:
@@ -79,6 +79,11 @@ class ClientReads:
             # This broker leads, so a hint at the leader would not help.
             return self._failed(part, ErrorCode.NOT_LEADER_OR_FOLLOWER)._replace(leader=None)
         return self._failed(part, ErrorCode.UNKNOWN_LEADER_EPOCH)
+
+    def _own_epoch(self, part: FetchPartition) -> int:
+        """The epoch of the consumer's last record; -1 if the consumer has read it at a mirror's source."""
+        topic = self._context.replicas.topics.find(part.topic)
+        return -1 if topic and topic.is_source_epoch(part.last_fetched_epoch) else part.last_fetched_epoch
 
     def _is_replicated(self, part: FetchPartition) -> bool:
         """Whether another broker has the partition as well."""

@@ -45,7 +45,11 @@ class OffsetForLeaderEpochHandler:
             partition = self._context.replicas.find(topic, asked.partition)
             partition.check_epoch(asked.current_leader_epoch)
             partition.leads()
-            epoch, end_offset = partition.log.end_offset_for_epoch(asked.leader_epoch)
+            known = self._context.replicas.topics.get(topic)
+            if known is not None and known.is_source_epoch(asked.leader_epoch):  # the offsets are the same
+                epoch, end_offset = asked.leader_epoch, partition.log.end_offset
+            else:
+                epoch, end_offset = partition.log.end_offset_for_epoch(asked.leader_epoch)
         except KafkaError as error:
             code = error.code
         return _EpochEnd(

@@ -1,0 +1,186 @@
+"""Answers the private calls of `kafkawire.private.mirrors`.
+
+A mirror writes topics, offsets and ACLs. Its changes need ALTER on the cluster, which can grant all of that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from msgspec.structs import replace
+
+from kafkawire.access.acls import CLUSTER_NAME, AclOperation, ResourceType
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.private import mirrors as calls
+from kafkawire.private.call import Nothing
+from kafkawire.private.mirrors import (
+    MAX_TOPICS_PER_CALL,
+    ComparedRange,
+    ListedMirror,
+    ListedTopic,
+    MirrorListing,
+    MirrorPlan,
+    MirrorProgress,
+    MirrorTopics,
+    ProgressQuery,
+    PutMirror,
+    RangeComparison,
+    TopicTruncation,
+)
+from kraft.server.broker.context import BrokerContext
+from kraft.server.broker.network.dispatch import Request
+from logstore.disk.storage import StorageError
+from metadata.controller.commands.mirror_commands import (
+    AttachMirrorTopics,
+    DeleteMirror,
+    SaveMirror,
+    StopMirrorTopics,
+    TruncateMirrorTopic,
+)
+from metadata.controller.mirrors.mirrors import saved_mirror
+from metadata.controller.mirrors.topic_states import find_mirror, find_topic, refusal
+from metadata.levels import Level, require
+from metadata.records import MirrorRecord
+
+METADATA_WAIT = 1.0
+"""Seconds to wait for a mirror that another broker may just have created."""
+
+
+class MirrorCalls:
+    """The calls of one request. Methods raise KafkaError."""
+
+    def __init__(self, context: BrokerContext, request: Request) -> None:
+        self._context = context
+        self._request = request
+        self._mirrors = context.mirrors
+        self._command = context.mirrors.context.command
+        self._sees_all = context.rights.would_allow(
+            request, AclOperation.ALTER, ResourceType.CLUSTER, CLUSTER_NAME
+        )
+        """Whoever may promote a mirror must see all that stands in the way."""
+        self._may_describe = context.rights.topic_filter(request)
+
+    def _is_visible(self, topic: str) -> bool:
+        return self._sees_all or self._may_describe(topic)
+
+    async def answer(self, name: str, argument: Any) -> object:
+        """The reply to a call with its decoded argument."""
+        answers: dict[str, Callable[[Any], Awaitable[object]]] = {
+            calls.PUT_MIRROR.name: self._put,
+            calls.DELETE_MIRROR.name: self._delete,
+            calls.STOP_MIRROR_TOPICS.name: self._stop,
+            calls.ATTACH_MIRROR_TOPICS.name: self._attach,
+            calls.TRUNCATE_MIRROR_TOPIC.name: self._truncate,
+            calls.LIST_MIRRORS.name: self._list,
+            calls.DESCRIBE_MIRROR.name: self._describe,
+            calls.COMPARE_MIRROR.name: self._compare,
+        }
+        if name != calls.LIST_MIRRORS.name:
+            require(self._context.metadata.image, Level.MIRRORS, "A mirror")
+        if isinstance(argument, MirrorTopics | TopicTruncation | ProgressQuery):
+            await self._context.metadata.wait_until(
+                lambda image: argument.name in image.mirrors, METADATA_WAIT
+            )
+        return await answers[name](argument)
+
+    async def _put(self, asked: PutMirror) -> MirrorPlan:
+        metadata = self._context.metadata
+        if asked.source is None:
+            record = replace(find_mirror(metadata.image, asked.name), settings=asked.settings)
+        else:
+            record = MirrorRecord(asked.name, asked.source, "", asked.settings)
+        asks_source = asked.validate_only or asked.source is not None
+        plan = await self._plan(record) if asks_source else MirrorPlan(record.source_cluster_id)
+        command = SaveMirror(asked.name, asked.settings, asked.source, plan.source_cluster_id)
+        saved_mirror(metadata.image, self._context.cluster_id, command)
+        if not asked.validate_only:
+            await self._command(command)
+        return plan
+
+    async def _plan(self, record: MirrorRecord) -> MirrorPlan:
+        mirror = self._mirrors.make(record)
+        try:
+            return await mirror.plan()
+        except KafkaError as error:
+            raise refusal(
+                f"Broker {self._context.node_id} cannot mirror: {error.message.rstrip('.')}. "
+                "Check the source's address and login, as the brokers need them."
+            ) from error
+        finally:
+            await mirror.source.close()
+
+    async def _delete(self, name: str) -> Nothing:
+        await self._command(DeleteMirror(name))
+        return Nothing()
+
+    async def _stop(self, asked: MirrorTopics) -> Nothing:
+        await self._command(StopMirrorTopics(asked.name, asked.topics))
+        return Nothing()
+
+    async def _attach(self, asked: MirrorTopics) -> Nothing:
+        if asked.topics is None or len(asked.topics) > MAX_TOPICS_PER_CALL:
+            raise refusal(f"Name up to {MAX_TOPICS_PER_CALL} topics.")
+        topics = await self._mirrors.find(asked.name).source_topics(asked.topics)
+        await self._command(AttachMirrorTopics(asked.name, tuple(topics)))
+        return Nothing()
+
+    async def _truncate(self, asked: TopicTruncation) -> Nothing:
+        topic, *_ = await self._mirrors.find(asked.name).source_topics([asked.topic])
+        if self._context.cluster_id in topic.origins:
+            raise refusal(f"The source's topic {topic.name!r} is a mirror of this cluster. Promote it first.")
+        await self._command(TruncateMirrorTopic(asked.name, topic, asked.offsets))
+        return Nothing()
+
+    async def _list(self, _: Nothing) -> MirrorListing:
+        mirrors = (
+            ListedMirror(
+                each.name,
+                each.source.without_secrets(),
+                each.source_cluster_id,
+                each.settings,
+                each.is_stopped,
+            )
+            for each in self._context.metadata.image.mirrors.values()
+        )
+        topics = (
+            ListedTopic(
+                topic.name,
+                state.mirror,
+                state.state,
+                len(topic.partitions),
+                state.origins,
+                state.source_topic_id.hex(),
+                dict(state.stop_offsets),
+                state.stopped_ms,
+            )
+            for topic in self._context.replicas.topics  # also those whose logs are not open yet
+            if (state := topic.mirrored) is not None and self._is_visible(topic.name)
+        )
+        return MirrorListing(tuple(mirrors), tuple(topics))
+
+    async def _describe(self, asked: ProgressQuery) -> MirrorProgress:
+        mirror, rights = self._mirrors.find(asked.name), self._context.rights
+        progress = await mirror.refresh() if asked.refreshes else mirror.progress()
+        if self._sees_all:
+            return progress
+        return replace(
+            progress,
+            partitions=tuple(each for each in progress.partitions if self._is_visible(each.topic)),
+            problems=tuple(
+                each for each in progress.problems if not each.topic or self._is_visible(each.topic)
+            ),
+            groups=tuple(
+                replace(each, topics=tuple(filter(self._is_visible, each.topics)))
+                for each in progress.groups
+                if rights.would_allow(self._request, AclOperation.DESCRIBE, ResourceType.GROUP, each.group_id)
+            ),
+        )
+
+    async def _compare(self, asked: ComparedRange) -> RangeComparison:
+        find_topic(self._context.metadata.image, asked.name, asked.topic)
+        try:
+            return await self._mirrors.find(asked.name).compare(asked)
+        except StorageError as error:
+            self._context.on_storage_failure(error)
+            raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR) from error

@@ -1,0 +1,13 @@
+"""Mirrors: topics that follow another cluster's topics, at the same offsets (KIP-1279).
+
+Each broker copies the partitions that it leads, and the offsets of the groups that it coordinates. The active
+broker with the lowest id also copies topics, configs, ACLs and quotas. `replication.mirrors` has the rules
+for a partition, and `metadata.controller.mirrors` those for a topic.
+
+- `mirrors`: the broker's part. A broker without mirrors loads only this module and `context`
+- `mirror`: one mirror's jobs on this broker
+- `source`, `login`: the client of the source
+- `copies`, `source_fetcher`: the records
+- `reports`: promotions and lasting problems, for the controller
+- `topic_sync`, `topic_configs`, `group_sync`, `access_sync`: everything else that follows
+"""

@@ -1,0 +1,140 @@
+"""Copies the source's ACLs and quotas. A mirror changes and deletes only the entries that it has created.
+
+The metadata get an entry's digest before its creation, and lose the digest after its deletion.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from hashlib import blake2b
+from typing import Final, NamedTuple
+
+import msgspec
+
+from kafkawire.access.acls import AclFilter
+from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode
+from kafkawire.private.mirrors import MirrorProblem, ProblemKind
+from kafkawire.protocol.configs.describe_client_quotas import DescribeClientQuotasRequest
+from kafkawire.protocol.security.describe_acls import DescribeAclsRequest
+from kraft.server.broker.mirrors.context import COMMAND_TIMEOUT, MirrorContext
+from kraft.server.broker.mirrors.source import SourceCluster, check, in_chunks
+from metadata.controller.commands.acl_commands import (
+    AclCreation,
+    AclsReply,
+    CreateAcls,
+    DeleteAcls,
+)
+from metadata.controller.commands.client_commands import (
+    AlterClientQuotas,
+    AlterClientQuotasReply,
+    QuotaAlteration,
+    QuotaOp,
+)
+from metadata.controller.commands.mirror_commands import NoteCopiedAccess
+from metadata.image import QuotaEntity, quota_entity
+from metadata.records import MirrorRecord, QuotaEntityPart
+
+ENTRIES_PER_COMMAND: Final = 1000
+
+
+class _Quota(NamedTuple):
+    entity: QuotaEntity
+    key: str
+
+
+_Entry = AclCreation | _Quota
+
+
+class AccessSync:
+    """One round. Methods raise KafkaError."""
+
+    def __init__(self, context: MirrorContext, source: SourceCluster, mirror: MirrorRecord) -> None:
+        self.problems: list[MirrorProblem] = []
+        self._context = context
+        self._source = source
+        self._mirror = mirror
+        self._copied = frozenset(mirror.copied_access)
+
+    async def run(self) -> None:
+        """Copy whatever the mirror's settings ask for."""
+        if self._mirror.settings.acls:
+            await self._copy_acls()
+        if self._mirror.settings.quotas:
+            await self._copy_quotas()
+
+    async def _copy_acls(self) -> None:
+        response = await self._source.call(ApiKey.DESCRIBE_ACLS, DescribeAclsRequest(*AclFilter()))
+        if response.error_code == ErrorCode.SECURITY_DISABLED:
+            return
+        check(response.error_code, "its ACLs")
+        theirs = dict.fromkeys(
+            AclCreation(
+                each.resource_type,
+                each.resource_name,
+                each.pattern_type,
+                acl.principal,
+                acl.host,
+                acl.operation,
+                acl.permission_type,
+            )
+            for each in response.resources
+            for acl in each.acls
+        )
+        ours = dict.fromkeys(AclCreation(*each) for each in self._context.image.acls)
+        for new in in_chunks([each for each in theirs if each not in ours], ENTRIES_PER_COMMAND):
+            await self._note(added=new)
+            await self._send(CreateAcls(tuple(new)))
+        revoked = [each for each in ours if each not in theirs and _digest(each) in self._copied]
+        for gone in in_chunks(revoked, ENTRIES_PER_COMMAND):
+            if await self._send(DeleteAcls(tuple(AclFilter(*each) for each in gone))):
+                await self._note(removed=gone)
+
+    async def _copy_quotas(self) -> None:
+        response = await self._source.call(ApiKey.DESCRIBE_CLIENT_QUOTAS, DescribeClientQuotasRequest())
+        check(response.error_code, "its quotas")
+        theirs = {
+            _Quota(
+                quota_entity(QuotaEntityPart(each.entity_type, each.entity_name) for each in entry.entity),
+                value.key,
+            ): value.value
+            for entry in response.entries or ()
+            for value in entry.values
+        }
+        stored = self._context.image.client_quotas
+        ours = {
+            _Quota(entity, key): value for entity, values in stored.items() for key, value in values.items()
+        }
+        differing = (each for each in theirs | ours if theirs.get(each) != ours.get(each))
+        due = [each for each in differing if each not in ours or _digest(each) in self._copied]
+        for quotas in in_chunks(due, ENTRIES_PER_COMMAND):
+            ops: dict[QuotaEntity, list[QuotaOp]] = {}
+            for each in quotas:
+                ops.setdefault(each.entity, []).append(QuotaOp(each.key, theirs.get(each)))
+            await self._note(added=quotas)
+            if await self._send(
+                AlterClientQuotas(tuple(QuotaAlteration(key, tuple(each)) for key, each in ops.items()))
+            ):
+                await self._note(removed=[each for each in quotas if each not in theirs])
+
+    async def _note(self, added: Iterable[_Entry] = (), removed: Iterable[_Entry] = ()) -> None:
+        new = tuple(each for each in map(_digest, added) if each not in self._copied)
+        command = NoteCopiedAccess(self._mirror.name, new, tuple(map(_digest, removed)))
+        if command.added or command.removed:
+            await self._context.command(command)
+
+    async def _send(self, command: CreateAcls | DeleteAcls | AlterClientQuotas) -> bool:
+        """Whether the controller has taken every entry."""
+        reply = await self._context.base.controller.call(command, COMMAND_TIMEOUT)
+        assert isinstance(reply, AclsReply | AlterClientQuotasReply)
+        results = reply.results if isinstance(reply, AclsReply) else reply.entries
+        refusals = [each.error_message for each in results if each.error_code]
+        if refusals:
+            detail = f"this cluster refuses {len(refusals)} of the ACLs or quotas: {refusals[0]}"
+            self.problems.append(MirrorProblem(ProblemKind.REFUSED, detail))
+        return not refusals
+
+
+def _digest(entry: _Entry) -> bytes:
+    """The metadata store this value, so it must never change."""
+    return blake2b(msgspec.json.encode(entry), digest_size=8).digest()

@@ -1,0 +1,66 @@
+"""The parts of a broker that mirrors need."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+import msgspec
+
+from kafkawire.aliases import TopicIdPartition
+from kafkawire.errors import ErrorCode, KafkaError
+from kraft.server.broker.base import BrokerBase
+from kraft.server.broker.coordination.internal_topics import InternalTopics
+from kraft.server.broker.groups.coordinator import GroupCoordinator
+from kraft.server.broker.monitoring.high_watermarks import HighWatermarks, OffsetRange
+from kraft.server.broker.shares.groups.service import ShareGroupService
+from metadata.controller.commands.mirror_commands import MirrorCommand, MirrorReply
+from metadata.image import MetadataImage, TopicImage
+from replication.leader import LeaderRole
+from replication.partition import LocalReplica
+
+COMMAND_TIMEOUT: Final = 15.0
+
+
+class MirrorContext(msgspec.Struct, frozen=True):
+    """This cluster, as a mirror sees it."""
+
+    base: BrokerBase
+    groups: GroupCoordinator
+    share_groups: ShareGroupService
+    internal_topics: InternalTopics
+
+    @property
+    def image(self) -> MetadataImage:
+        return self.base.metadata.image
+
+    async def command(self, command: MirrorCommand) -> MirrorReply:
+        """Have a command decided, and wait until this broker has the result. Raises KafkaError."""
+        reply = await self.base.controller.call(command, COMMAND_TIMEOUT)
+        assert isinstance(reply, MirrorReply)
+        if not await self.base.metadata.wait_until(
+            lambda image: image.offset >= reply.offset, COMMAND_TIMEOUT
+        ):
+            raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, "the metadata did not arrive in time")
+        return reply
+
+    def led(self, topic: TopicImage) -> Iterator[LocalReplica]:
+        """The topic's replicas that lead on this broker."""
+        replicas, topic_id = self.base.replicas, topic.topic_id.bytes
+        for index, partition in enumerate(topic.partitions):
+            replica = (
+                replicas.up_to_date((topic_id, index)) if partition.leader == replicas.local_id else None
+            )
+            if replica is not None and isinstance(replica.role, LeaderRole):
+                yield replica
+
+    async def ranges(self, topics: Iterable[TopicImage]) -> dict[tuple[str, int], OffsetRange]:
+        """The log start and the high watermark of each partition whose leader answers."""
+        by_leader: dict[int, list[TopicIdPartition]] = {}
+        names: dict[bytes, str] = {}
+        for topic in topics:
+            names[topic_id := topic.topic_id.bytes] = topic.name
+            for index, partition in enumerate(topic.partitions):
+                by_leader.setdefault(partition.leader, []).append((topic_id, index))
+        found = await HighWatermarks(self.base.replicas, self.base.broker_links.peer).ask_each(by_leader)
+        return {(names[key], index): (each[0], each[1]) for (key, index), each in found.items() if each}

@@ -1,0 +1,134 @@
+"""Keeps a copy for each mirrored partition that this broker leads, and routes it to the source's leader.
+
+After any failure a copy loses its route. Only new metadata of the right cluster and topic give it another.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Final
+
+from kafkawire.errors import ErrorCode
+from kafkawire.private.mirrors import MirrorProblem, MirrorState, ProblemKind
+from kraft.client.cluster import Leader
+from kraft.server.broker.mirrors.context import MirrorContext
+from kraft.server.broker.mirrors.source import SourceCluster, SourceError, check
+from kraft.server.broker.mirrors.source_fetcher import CopiedBytes, SourceFetcher
+from kraft.server.stepping.backoff import Backoff
+from metadata.records import MirrorRecord
+from replication.mirrors.partition_copy import PartitionCopy
+from replication.partition import LocalReplica
+
+METADATA_INTERVAL: Final = 5.0
+FIRST_BACKOFF: Final = 0.05
+LONGEST_BACKOFF: Final = 1.0
+
+
+class Copies:
+    """The copies of one mirror on this broker."""
+
+    def __init__(self, context: MirrorContext, source: SourceCluster) -> None:
+        self.by_replica: dict[LocalReplica, PartitionCopy] = {}
+        self.copied = CopiedBytes()
+        self._context = context
+        self._source = source
+        self._is_running = False
+        self._routes: dict[PartitionCopy, SourceFetcher] = {}
+        self._fetchers: dict[int, SourceFetcher] = {}
+        self._needs_routes = asyncio.Event()
+        self._problem: MirrorProblem | None = None
+
+    def update(self, mirror: MirrorRecord) -> None:
+        """Follow the published metadata."""
+        self._is_running, self.copied.rate = mirror.is_running, mirror.settings.throttle
+        self.by_replica = {replica: copy for replica, copy in self.by_replica.items() if copy.is_current}
+        for copy in tuple(self._routes):
+            if not (self._is_running and copy.is_current):
+                self._unroute(copy)
+        for topic, state in self._context.image.topics.of_mirror(mirror.name):
+            for replica in self._context.led(topic) if state.state is MirrorState.MIRRORING else ():
+                if replica not in self.by_replica and (own := replica.settings.mirrored) is not None:
+                    self.by_replica[replica] = PartitionCopy(replica, own)
+        if len(self._routes) < len(self.by_replica):
+            self._needs_routes.set()
+
+    def problems(self) -> Iterator[MirrorProblem]:
+        """A problem of the whole source stands for the partitions that it stops."""
+        whole = self._problem if self._is_running and self.by_replica else None
+        if whole is not None:
+            yield whole
+        for copy in self.by_replica.values():
+            if copy.problem is not None and (copy.failure or (self._is_running and whole is None)):
+                yield copy.problem
+
+    async def run(self) -> None:
+        """Route and fetch, until cancelled."""
+        backoff = Backoff(FIRST_BACKOFF, LONGEST_BACKOFF)
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                self._needs_routes.clear()
+                if self._is_running and self.by_replica:
+                    await self._route_all(tasks)
+                    await asyncio.sleep(backoff.next())
+                if not self._needs_routes.is_set():
+                    backoff.reset()
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(METADATA_INTERVAL):
+                        await self._needs_routes.wait()
+
+    async def _route_all(self, tasks: asyncio.TaskGroup) -> None:
+        copies = [(copy, copy in self._routes) for copy in self.by_replica.values()]
+        try:
+            response = await self._source.metadata(dict.fromkeys(each.topic for each in self.by_replica))
+        except SourceError as error:
+            self._problem = error.problem
+            self._needs_routes.set()
+            return
+        self._problem, codes = None, {each.name: each.error_code for each in response.topics}
+        for copy, had_route in copies:
+            has_failed_since = had_route and copy not in self._routes
+            if self._is_running and copy.is_current and not has_failed_since:
+                try:
+                    self._route(copy, self._leader(copy, codes.get(copy.replica.topic, 0)), tasks)
+                except SourceError as error:
+                    self._lose(copy, error)
+
+    def _leader(self, copy: PartitionCopy, topic_code: int) -> Leader:
+        name, client = copy.replica.topic, self._source.client
+        if topic_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+            raise SourceError(ProblemKind.DELETED, "the source has deleted the topic")
+        check(topic_code, "the topic")
+        if (topic := client.topics.get(name)) and is_recreated(copy.source_topic_id, topic.topic_id):
+            raise SourceError(ProblemKind.RECREATED, "the source has deleted the topic, and created it again")
+        if (leader := client.known_leader(name, copy.replica.index)) is None:
+            raise SourceError(ProblemKind.UNREACHABLE, "the source's partition has no leader")
+        return leader
+
+    def _route(self, copy: PartitionCopy, leader: Leader, tasks: asyncio.TaskGroup) -> None:
+        fetcher = self._fetchers.get(leader.node_id)
+        if fetcher is not None and fetcher.epochs.get(copy) == leader.epoch:
+            return
+        if fetcher is None or not fetcher.epochs:  # a fetcher without copies ends
+            fetcher = SourceFetcher(self._context.base, self._source, leader.node_id, self.copied, self._lose)
+            self._fetchers[leader.node_id] = fetcher
+            tasks.create_task(fetcher.run())
+        self._unroute(copy)
+        self._routes[copy] = fetcher
+        fetcher.add(copy, leader.epoch)
+
+    def _unroute(self, copy: PartitionCopy) -> None:
+        copy.doubt()
+        if (fetcher := self._routes.pop(copy, None)) is not None:
+            del fetcher.epochs[copy]
+
+    def _lose(self, copy: PartitionCopy, error: SourceError) -> None:
+        self._unroute(copy)
+        copy.interrupt(error.problem.kind, error.problem.detail, self._context.base.clock.monotonic())
+        self._needs_routes.set()
+
+
+def is_recreated(known_id: bytes, topic_id: bytes) -> bool:
+    """Whether the source's topic is another one. An old source's topics get their ids at an upgrade."""
+    return known_id != topic_id and any(known_id) and any(topic_id)

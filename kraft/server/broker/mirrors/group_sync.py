@@ -1,0 +1,209 @@
+"""Copies the offsets of the source's groups and queues that this broker coordinates here.
+
+An offset never lies outside the copy. `coordinator.group.mirrored_offsets` keeps a moved group's own offsets.
+A queue keeps only its start offset, which only rises.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Final
+
+from coordinator.group.commands import NewOffset
+from coordinator.group.mirrored_offsets import MirrorOffsets
+from coordinator.group.topics import KnownTopic
+from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.private.mirrors import GroupProgress, GroupState, MirrorProblem, MirrorState, ProblemKind
+from kafkawire.protocol.groups.list_groups import ListGroupsRequest, ListGroupsResponse
+from kafkawire.protocol.groups.offset_fetch import OffsetFetchRequest
+from kafkawire.protocol.share_groups.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
+from kraft.server.broker.mirrors.context import MirrorContext
+from kraft.server.broker.mirrors.copies import is_recreated
+from kraft.server.broker.mirrors.source import SourceCluster, SourceError, check, in_chunks
+from kraft.server.broker.monitoring.high_watermarks import OffsetRange
+from metadata.image import CONSUMER_OFFSETS, SHARE_GROUP_STATE, TopicImage
+from metadata.levels import require_share_groups
+from metadata.records import MirrorRecord
+
+GROUPS_AT_ONCE: Final = 50
+"""Groups whose requests are in flight together. Kafka before 3.0 takes one group in each request."""
+OFFSETS_PER_DECISION: Final = 100
+_PENDING: Final = -2
+"""Stands for an offset that the source cannot tell now, as during the group's transaction."""
+
+_Listed = ListGroupsResponse.ListedGroup
+
+
+class GroupSurvey:
+    """One round. With `is_final`, a group with an open transaction counts as behind."""
+
+    def __init__(
+        self, context: MirrorContext, source: SourceCluster, mirror: MirrorRecord, *, is_final: bool
+    ) -> None:
+        self.groups: list[GroupProgress] = []
+        self.problems: list[MirrorProblem] = []
+        self._context = context
+        self._source = source
+        self._mirror = mirror
+        self._is_final = is_final
+        self._topics: dict[str, TopicImage] = {}
+        self._since_ms: dict[str, int] = {}
+
+    async def run(self) -> None:
+        """Copy, and fill `groups` and `problems`. Raises KafkaError."""
+        await self._find_topics()
+        for broker_id in tuple(self._source.client.brokers) if self._topics else ():
+            try:
+                for listed in in_chunks(await self._list(broker_id), GROUPS_AT_ONCE):
+                    found = await asyncio.gather(*(self._offsets(broker_id, each) for each in listed))
+                    names = dict.fromkeys(each.topic for offsets in found for each in offsets)
+                    ranges = await self._context.ranges(self._topics[name] for name in names)
+                    pairs = zip(listed, found, strict=True)
+                    await asyncio.gather(
+                        *(self._copy(group, offsets, ranges) for group, offsets in pairs if offsets)
+                    )
+            except SourceError as error:
+                self.problems.append(error.problem)
+
+    async def _find_topics(self) -> None:
+        """The offsets in a recreated topic, or in a partition that has diverged, mean other records."""
+        known = self._context.image.topics.of_mirror(self._mirror.name)
+        mirrored = {
+            topic.name: (topic, state) for topic, state in known if state.state is MirrorState.MIRRORING
+        }
+        if not mirrored or not self._mirror.settings.groups:
+            return
+        for each in (await self._source.metadata(mirrored)).topics:
+            if each.name in mirrored and not each.error_code:
+                topic, state = mirrored[each.name]
+                if not is_recreated(state.source_topic_id, each.topic_id):
+                    self._topics[topic.name], self._since_ms[topic.name] = topic, state.since_ms
+
+    def _is_copied(self, offset: NewOffset) -> bool:
+        topic = self._topics.get(offset.topic)
+        state = None if topic is None else topic.mirrored
+        return state is not None and offset.partition not in state.failures and offset.offset != -1
+
+    async def _list(self, broker_id: int) -> list[_Listed]:
+        """The groups of a source's broker that this broker coordinates here, or that nobody does."""
+        response: ListGroupsResponse = await self._source.call(
+            ApiKey.LIST_GROUPS, ListGroupsRequest(), broker_id
+        )
+        check(response.error_code, "the list of groups")
+        context = self._context
+        covered = [each for each in response.groups if self._mirror.settings.covers_group(each.group_id)]
+        if covered:
+            await context.internal_topics.ensure(CONSUMER_OFFSETS)
+
+        def is_ours(group: _Listed) -> bool:
+            partition = context.image.topics.partition(
+                CONSUMER_OFFSETS, context.groups.partition_of(group.group_id)
+            )
+            return partition is None or partition.leader in (-1, context.base.identity.node_id)
+
+        return list(filter(is_ours, covered))
+
+    async def _offsets(self, broker_id: int, group: _Listed) -> list[NewOffset]:
+        try:
+            ask = self._start_offsets if _is_queue(group) else self._committed_offsets
+            return list(filter(self._is_copied, await ask(broker_id, group.group_id)))
+        except SourceError as error:
+            self.problems.append(error.problem)
+            return []
+
+    async def _committed_offsets(self, broker_id: int, group_id: str) -> list[NewOffset]:
+        asked = OffsetFetchRequest.OffsetFetchRequestGroup(group_id, topics=None)
+        request = OffsetFetchRequest(groups=[asked], require_stable=self._is_final)
+        found = []
+        for group in (await self._source.call(ApiKey.OFFSET_FETCH, request, broker_id)).groups:
+            check(group.error_code, f"the offsets of group {group_id!r}")
+            found += [
+                NewOffset(
+                    topic.name,
+                    each.partition_index,
+                    _PENDING if each.error_code else max(-1, each.committed_offset),
+                    -1,
+                    each.metadata or "",
+                )
+                for topic in group.topics
+                for each in topic.partitions
+            ]
+        return found
+
+    async def _start_offsets(self, broker_id: int, group_id: str) -> list[NewOffset]:
+        asked = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup(group_id, None)
+        request, found = DescribeShareGroupOffsetsRequest([asked]), []
+        for group in (
+            await self._source.call(ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, request, broker_id)
+        ).groups:
+            check(group.error_code, f"the offsets of queue {group_id!r}")
+            found += [
+                NewOffset(
+                    topic.topic_name,
+                    each.partition_index,
+                    _PENDING if each.error_code else each.start_offset,
+                    -1,
+                    "",
+                )
+                for topic in group.topics
+                for each in topic.partitions
+            ]
+        return found
+
+    async def _copy(
+        self, group: _Listed, offsets: list[NewOffset], ranges: dict[tuple[str, int], OffsetRange]
+    ) -> None:
+        clamped, is_behind = [], False
+        for each in offsets:
+            if each.offset == _PENDING or (known := ranges.get((each.topic, each.partition))) is None:
+                is_behind = True
+            else:
+                is_behind |= each.offset > known[1]
+                clamped.append(each._replace(offset=max(known[0], min(each.offset, known[1]))))
+        try:
+            has_moved = await (self._store_starts if _is_queue(group) else self._commit)(
+                group.group_id, clamped
+            )
+        except KafkaError as error:
+            has_moved, is_behind = error.code is ErrorCode.NON_EMPTY_GROUP, True
+            if not has_moved and not error.code.retriable:
+                detail = (
+                    f"this cluster refuses the offsets of group {group.group_id[:200]!r}: {error.code.name}"
+                )
+                self.problems.append(MirrorProblem(ProblemKind.REFUSED, detail))
+        state = GroupState.MOVED if has_moved else GroupState.BEHIND if is_behind else GroupState.SYNCED
+        topics = tuple(dict.fromkeys(each.topic for each in offsets))
+        is_active = group.group_state.lower() not in ("", "empty", "dead")
+        self.groups.append(GroupProgress(group.group_id, state, topics, _is_queue(group), is_active))
+
+    async def _commit(self, group_id: str, offsets: Sequence[NewOffset]) -> bool:
+        parts = in_chunks(offsets, OFFSETS_PER_DECISION)
+        return any(
+            [await self._submit(MirrorOffsets(group_id, tuple(each), self._since_ms)) for each in parts]
+        )
+
+    def _submit(self, command: MirrorOffsets) -> asyncio.Future[bool]:
+        return self._context.groups.submit(command.group_id, lambda shard, *now: shard.mirror(command, *now))
+
+    async def _store_starts(self, group_id: str, offsets: Sequence[NewOffset]) -> bool:
+        context = self._context
+        require_share_groups(context.image)
+        await context.internal_topics.ensure(SHARE_GROUP_STATE)
+        keys = [(self._topics[each.topic].topic_id.bytes, each.partition) for each in offsets]
+        due: dict[KnownTopic, dict[int, int]] = {}
+        has_moved = False
+        for each, stored in zip(offsets, await context.share_groups.offsets(group_id, keys), strict=True):
+            if stored.error:
+                raise KafkaError(stored.error)
+            has_moved |= stored.start_offset > each.offset
+            if stored.start_offset < each.offset and (topic := context.groups.topics.get(each.topic)):
+                due.setdefault(topic, {})[each.partition] = each.offset
+        if due:
+            await context.share_groups.reset(group_id, due)
+        return has_moved
+
+
+def _is_queue(group: _Listed) -> bool:
+    return group.group_type.lower() == "share"

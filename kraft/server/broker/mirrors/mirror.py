@@ -1,0 +1,216 @@
+"""Runs one mirror's jobs on this broker, and gathers their progress."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from itertools import islice
+from typing import Final
+
+from msgspec.structs import replace
+
+from kafkawire.errors import KafkaError
+from kafkawire.private.mirrors import (
+    ComparedRange,
+    GroupProgress,
+    MirrorPlan,
+    MirrorProblem,
+    MirrorProgress,
+    PartitionProgress,
+    ProblemKind,
+    RangeComparison,
+)
+from kraft.process.events import Events
+from kraft.server.broker.mirrors.access_sync import AccessSync
+from kraft.server.broker.mirrors.context import MirrorContext
+from kraft.server.broker.mirrors.copies import Copies
+from kraft.server.broker.mirrors.group_sync import GroupSurvey
+from kraft.server.broker.mirrors.reports import Reports
+from kraft.server.broker.mirrors.source import (
+    EARLIEST,
+    LATEST,
+    SourceCluster,
+    SourceError,
+    SourcePartition,
+    check,
+    records_of,
+)
+from kraft.server.broker.mirrors.topic_sync import TopicSurvey
+from metadata.controller.commands.mirror_commands import SourceTopic
+from metadata.controller.mirrors.topic_states import refusal
+from metadata.records import MirrorRecord
+from replication.mirrors.comparison import MAX_COMPARED, compare, read_headers, source_headers
+from replication.mirrors.partition_copy import FETCH_BYTES, progress_of
+
+MAX_PROBLEMS: Final = 10_000
+"""Problems in one report."""
+
+
+class Mirror:
+    """A mirror with one source and login. A change of either makes a new `Mirror`."""
+
+    def __init__(self, context: MirrorContext, record: MirrorRecord) -> None:
+        self.source = SourceCluster(record.name, record.source, record.source_cluster_id)
+        self._context = context
+        self._record = record
+        self._copies = Copies(context, self.source)
+        self._reports = Reports(context, record.name, self._copies)
+        self._groups: Sequence[GroupProgress] = ()
+        self._sync_problems: Sequence[MirrorProblem] = ()
+        self._syncing = asyncio.Lock()
+        self._sync_due = asyncio.Event()
+        self._logged: set[tuple[ProblemKind, str | None]] = set()
+        self._events = Events("broker", mirror=record.name)
+
+    def has_source_of(self, record: MirrorRecord) -> bool:
+        return (record.source, record.source_cluster_id) == (self._record.source, self.source.cluster_id)
+
+    def metadata_changed(self, record: MirrorRecord) -> None:
+        """Follow the published metadata."""
+        if (record.settings, record.is_stopped) != (self._record.settings, self._record.is_stopped):
+            self._sync_due.set()
+        self._record = record
+        self._copies.update(record)
+        self._reports.update()
+
+    async def run(self) -> None:
+        """Work until cancelled."""
+        self.metadata_changed(self._record)
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._copies.run())
+                tasks.create_task(self._reports.run())
+                while True:
+                    self._sync_due.clear()
+                    await self._sync(is_final=False)
+                    self._log_new_problems()
+                    with suppress(TimeoutError):
+                        async with asyncio.timeout(self._record.settings.refresh_ms / 1000):
+                            await self._sync_due.wait()
+        finally:
+            await self.source.close()
+
+    async def _sync(self, *, is_final: bool) -> None:
+        """Copy all but the records. Rounds never overlap, so an old round cannot undo a newer round."""
+        async with self._syncing:
+            context, record = self._context, self._record
+            topics, access = (
+                TopicSurvey(context, self.source, record),
+                AccessSync(context, self.source, record),
+            )
+            groups = GroupSurvey(context, self.source, record, is_final=is_final)
+            first = next(iter(context.image.active_brokers()), None)
+            if record.is_running and first is not None and first.broker_id == context.base.identity.node_id:
+                with _noted_in(topics.problems):
+                    await topics.compare()
+                    await topics.apply()
+                    await access.run()
+            if record.is_running:
+                with _noted_in(groups.problems):
+                    await groups.run()
+            self._groups = groups.groups
+            self._sync_problems = [*topics.problems, *access.problems, *groups.problems]
+
+    def _problems(self) -> tuple[MirrorProblem, ...]:
+        of_sync = self._sync_problems if self._record.is_running else ()
+        return tuple(dict.fromkeys((*of_sync, *self._reports.problems, *self._copies.problems())))[
+            :MAX_PROBLEMS
+        ]
+
+    def _log_new_problems(self) -> None:
+        problems = {(each.kind, each.topic): each.detail for each in self._problems()}
+        for (kind, topic), detail in problems.items():
+            if (kind, topic) not in self._logged:
+                self._events.warning("mirror.problem", kind=kind.value, topic=topic or "", reason=detail)
+        self._logged = set(problems)
+
+    # -- calls; each raises KafkaError ------------------------------------------------------------
+
+    def progress(self, ends: Mapping[SourcePartition, int] | None = None) -> MirrorProgress:
+        """See `MirrorProgress`. `ends` are the source's ends of a refresh."""
+        partitions = tuple(self._partitions(ends))
+        return MirrorProgress(partitions, tuple(self._groups), self._problems(), self._copies.copied.total)
+
+    def _partitions(self, ends: Mapping[SourcePartition, int] | None) -> Iterator[PartitionProgress]:
+        now_ms = self._context.base.clock.wall_ms()
+        for topic, _ in self._context.image.topics.of_mirror(self._record.name):
+            for replica in self._context.led(topic) if topic.is_read_only or ends is not None else ():
+                end = None if ends is None else ends.get((topic.name, replica.index))
+                if (copy := self._copies.by_replica.get(replica)) is None:
+                    yield progress_of(replica, end)
+                elif ends is None:
+                    yield copy.progress(now_ms)
+                else:
+                    # Equal ends prove nothing before the comparison.
+                    is_unproven = (
+                        end == replica.high_watermark and not copy.is_compared and self._record.is_running
+                    )
+                    end = None if is_unproven else end
+                    yield replace(copy.progress(now_ms, end), source_end=end)
+
+    async def refresh(self) -> MirrorProgress:
+        """See `ProgressQuery`."""
+        await self._sync(is_final=True)
+        topics = [topic for topic, _ in self._context.image.topics.of_mirror(self._record.name)]
+        led = [(each.topic, each.index) for topic in topics for each in self._context.led(topic)]
+        ends: dict[SourcePartition, int] = {}
+        with suppress(SourceError):
+            for _ in range(2 if led else 0):  # two brokers, since a deposed leader may name itself
+                await self.source.metadata(dict.fromkeys(name for name, _ in led))
+            ends = await self.source.offsets(led, LATEST)
+        return self.progress(ends)
+
+    async def plan(self) -> MirrorPlan:
+        """The topics that the mirror would take."""
+        survey = TopicSurvey(self._context, self.source, self._record)
+        await survey.compare()
+        return MirrorPlan(
+            self.source.cluster_id, tuple(survey.planned), tuple(survey.problems[:MAX_PROBLEMS])
+        )
+
+    async def source_topics(self, names: Sequence[str]) -> list[SourceTopic]:
+        """The named topics at the source."""
+        topics = await TopicSurvey(self._context, self.source, self._record).describe(names)
+        for missing in sorted(set(names).difference(each.name for each in topics)):
+            raise refusal(f"The source shows no topic {missing[:249]!r}. Check the name, and the ACLs there.")
+        return topics
+
+    async def compare(self, asked: ComparedRange) -> RangeComparison:
+        """See COMPARE_MIRROR."""
+        key, max_bytes = (asked.topic, asked.partition), max(1, min(asked.max_bytes, FETCH_BYTES))
+        await self.source.metadata([asked.topic])
+        starts, ends = await asyncio.gather(
+            *(self.source.offsets([key], each) for each in (EARLIEST, LATEST))
+        )
+        if key not in starts or key not in ends:
+            raise SourceError(
+                ProblemKind.UNREACHABLE, f"no leader of the source answers for {key[0]}-{key[1]}"
+            )
+        replicas = self._context.base.replicas
+        replica = replicas.find(*key)
+        end = min(asked.end, replica.latest_offset(read_committed=False))
+        first = min(asked.end, max(starts[key], replica.log.start_offset))
+        if asked.start < first or asked.start >= end:
+            next_offset = first if asked.start < first else asked.end
+            return RangeComparison(next_offset, skipped=max(0, next_offset - asked.start))
+        if asked.start >= ends[key]:
+            return RangeComparison(asked.start, differs=True)
+        result = await self.source.read(*key, asked.start, max_bytes)
+        check(result.error_code, f"a fetch of {key[0]}-{key[1]}")
+        theirs = [header for _, header in islice(source_headers(records_of(result)), MAX_COMPARED)]
+        if not theirs or theirs[-1].next_offset <= asked.start:
+            raise SourceError(ProblemKind.DAMAGED, f"the source returns no batch at offset {asked.start}")
+        return compare(
+            read_headers(replicas.find(*key).log, asked.start, end, max_bytes), theirs, asked.start, end
+        )
+
+
+@contextmanager
+def _noted_in(problems: list[MirrorProblem]) -> Iterator[None]:
+    try:
+        yield
+    except SourceError as error:
+        problems.append(error.problem)
+    except KafkaError as error:
+        problems.append(MirrorProblem(ProblemKind.REFUSED, f"this cluster has not taken a change: {error}"))

@@ -1,0 +1,101 @@
+"""Stops partitions for a promotion, and reports them and the lasting problems to the controller."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import Final
+from uuid import UUID
+
+from kafkawire.errors import KafkaError
+from kafkawire.private.mirrors import MirrorProblem, MirrorState, ProblemKind
+from kraft.server.broker.mirrors.context import MirrorContext
+from kraft.server.broker.mirrors.copies import Copies
+from kraft.server.stepping.backoff import Backoff
+from kraft.server.stepping.steps import Steps
+from logstore.disk.storage import StorageError, StorageFullError
+from metadata.controller.commands.mirror_commands import PartitionReport, ReportMirrorPartitions
+from replication.leader import LeaderRole
+from replication.mirrors.stopping import append_stop_markers
+from replication.partition import LocalReplica
+
+REPORTS_PER_COMMAND: Final = 1000
+FIRST_PAUSE: Final = 0.02
+LONGEST_PAUSE: Final = 1.0
+
+
+class Reports:
+    """The reports of one mirror. Each round derives them from the logs, so a lost reply needs no memory."""
+
+    def __init__(self, context: MirrorContext, mirror: str, copies: Copies) -> None:
+        self.problems: list[MirrorProblem] = []
+        self._context = context
+        self._mirror = mirror
+        self._copies = copies
+        self._stopping: list[LocalReplica] = []
+        self._changed = asyncio.Event()
+
+    def update(self) -> None:
+        """Follow the published metadata."""
+        self._stopping = [
+            replica
+            for topic, state in self._context.image.topics.of_mirror(self._mirror)
+            if state.state is MirrorState.STOPPING
+            for replica in self._context.led(topic)
+            if replica.index not in state.stop_offsets
+        ]
+        if self._stopping:
+            self._changed.set()
+
+    async def run(self) -> None:
+        """Report until cancelled."""
+        backoff = Backoff(FIRST_PAUSE, LONGEST_PAUSE)
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(backoff.next()):
+                    await self._changed.wait()
+                    backoff.reset()
+            self._changed.clear()
+            reports = [*await self._context.base.turns.finish(self._stop()), *self._failures()]
+            if reports:
+                with suppress(KafkaError):  # no controller is active just now
+                    await self._context.command(
+                        ReportMirrorPartitions(self._mirror, tuple(reports[:REPORTS_PER_COMMAND]))
+                    )
+
+    def _failures(self) -> list[PartitionReport]:
+        return [
+            _report(replica, failure=copy.failure)
+            for replica, copy in self._copies.by_replica.items()
+            if copy.failure is not None and copy.is_current
+            if (state := replica.settings.mirrored) is not None and replica.index not in state.failures
+        ]
+
+    def _stop(self) -> Steps[list[PartitionReport]]:
+        """Append the missing markers. Returns a report for each partition whose markers are committed."""
+        base, reports, problems = self._context.base, [], []
+        for replica in self._stopping:
+            state = replica.settings.mirrored
+            if state is None or state.stopped_ms is None or not isinstance(replica.role, LeaderRole):
+                continue
+            try:
+                stop_offset = append_stop_markers(replica, state.stopped_ms, base.clock.monotonic())
+            except (KafkaError, StorageFullError) as error:
+                detail = f"the promotion cannot write its markers: {error}"
+                problems.append(MirrorProblem(ProblemKind.UNWRITABLE, detail, replica.topic, replica.index))
+            except StorageError as error:
+                base.on_failure(error)
+            else:
+                if replica.high_watermark == replica.log.end_offset:
+                    reports.append(_report(replica, stop_offset))
+            yield
+        self.problems = problems
+        return reports
+
+
+def _report(
+    replica: LocalReplica, stop_offset: int | None = None, failure: ProblemKind | None = None
+) -> PartitionReport:
+    return PartitionReport(
+        UUID(bytes=replica.key[0]), replica.index, replica.leader_epoch, stop_offset, failure
+    )

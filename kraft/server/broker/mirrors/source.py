@@ -1,0 +1,185 @@
+"""The client of a mirror's source. It sends only requests that read."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import Any, Final, TypeVar
+
+from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
+from kafkawire.frequent.fetch_client import FetchResponse, Received
+from kafkawire.frequent.metadata_client import MetadataRequest, MetadataResponse
+from kafkawire.private.mirrors import LIST_MIRRORS, MirrorProblem, MirrorSource, MirrorState, ProblemKind
+from kafkawire.protocol.cluster.private_call import PrivateCallRequest
+from kafkawire.protocol.records.list_offsets import ListOffsetsRequest
+from kraft.client.cluster import ClusterClient, ClusterOptions
+from kraft.client.connections import CONNECTION_FAILURES, failure_reason
+from kraft.client.errors import SecurityError, SettingsError
+from kraft.server.broker.mirrors.login import security_for
+
+REQUEST_TIMEOUT: Final = 10.0
+EARLIEST, LATEST = -2, -1
+_LONGEST_DETAIL: Final = 400
+_T = TypeVar("_T")
+_Topic = ListOffsetsRequest.ListOffsetsTopic
+
+SourcePartition = tuple[str, int]
+
+
+class SourceError(KafkaError):
+    """The source cannot be read."""
+
+    def __init__(self, kind: ProblemKind, detail: str) -> None:
+        super().__init__(ErrorCode.NETWORK_EXCEPTION, detail[:_LONGEST_DETAIL])
+        self.problem = MirrorProblem(kind, self.message)
+
+
+def kind_of(code: int) -> ProblemKind:
+    """The problem behind an error code of the source."""
+    return (
+        ProblemKind.DENIED
+        if ErrorCode.of(code).name.endswith("AUTHORIZATION_FAILED")
+        else ProblemKind.UNREACHABLE
+    )
+
+
+def check(code: int, subject: str) -> None:
+    """Raise SourceError for an error code of the source."""
+    if code:
+        raise SourceError(kind_of(code), f"the source refuses {subject}: {ErrorCode.of(code).name}")
+
+
+@contextmanager
+def source_errors(subject: str = "the source") -> Iterator[None]:
+    """Turn the client's errors into SourceError."""
+    try:
+        yield
+    except SourceError:
+        raise
+    except (SecurityError, SettingsError) as error:
+        raise SourceError(ProblemKind.LOGIN, str(error)) from error
+    except KafkaError as error:
+        raise SourceError(kind_of(error.code), f"{subject} cannot be read: {error}") from error
+    except (*CONNECTION_FAILURES, ValueError, OverflowError) as error:  # the last two for a malformed address
+        raise SourceError(
+            ProblemKind.UNREACHABLE, f"{subject} is unreachable: {failure_reason(error)}"
+        ) from error
+
+
+def in_chunks(items: Sequence[_T], size: int) -> Iterator[Sequence[_T]]:
+    """Consecutive pieces of at most `size` items."""
+    return (items[start : start + size] for start in range(0, len(items), size))
+
+
+def records_of(result: FetchResult) -> memoryview:
+    """The undecoded batches of a fetch."""
+    return result.records.view if isinstance(result.records, Received) else memoryview(b"")
+
+
+class SourceCluster:
+    """The source. Methods raise SourceError. An empty `cluster_id` is set by the first response."""
+
+    def __init__(self, mirror: str, source: MirrorSource, cluster_id: str) -> None:
+        self.cluster_id = cluster_id
+        self._client_id = f"kraft-mirror-{mirror[:100]}"
+        self._source = source
+        self._client: ClusterClient | None = None
+        self._asked = 0
+
+    @property
+    def client(self) -> ClusterClient:
+        if self._client is None:
+            with source_errors():
+                options = ClusterOptions(
+                    self._client_id,
+                    request_timeout=REQUEST_TIMEOUT,
+                    security=security_for(self._source),
+                    slow_metadata_timeout=REQUEST_TIMEOUT,
+                )
+                self._client = ClusterClient(self._source.bootstrap, options)
+        return self._client
+
+    async def close(self) -> None:
+        """Close all connections, for good."""
+        if self._client is not None:
+            await self._client.close(lambda: SourceError(ProblemKind.UNREACHABLE, "the mirror has changed"))
+
+    async def call(self, key: ApiKey, request: object, broker_id: int | None = None) -> Any:
+        """Ask one broker, or any broker."""
+        if broker_id is None:
+            with source_errors():
+                return await self.client.call_any(key, request, REQUEST_TIMEOUT)
+        with source_errors(self.name_of(broker_id)):
+            connection = await self.client.connection(broker_id, "lookups")
+            return await connection.call(key, request, REQUEST_TIMEOUT + connection.throttle_left)
+
+    def name_of(self, broker_id: int) -> str:
+        """A broker, for messages. A wrong advertised address is the usual reason for a failure."""
+        broker = self.client.brokers.get(broker_id)
+        return f"the source's broker {broker_id}" + (f" at {broker.host}:{broker.port}" if broker else "")
+
+    async def metadata(self, topics: Iterable[str] | None) -> MetadataResponse:
+        """Update the client's view. The brokers are asked in turn, since a deposed leader may name itself."""
+        request, brokers = (
+            MetadataRequest(None if topics is None else tuple(topics)),
+            list(self.client.brokers),
+        )
+        self._asked += 1
+        with source_errors():
+            first = brokers[self._asked % len(brokers)] if brokers else -1
+            response: MetadataResponse = await self.client.call_any(ApiKey.METADATA, request, first=first)
+        self.cluster_id = self.cluster_id or response.cluster_id or ""
+        if response.cluster_id != self.cluster_id:
+            self.client.brokers = {}
+            detail = f"cluster {response.cluster_id} answers at the address of cluster {self.cluster_id}"
+            raise SourceError(ProblemKind.OTHER_CLUSTER, detail)
+        self.client.take_brokers(response)
+        self.client.take_topics(response)
+        return response
+
+    async def offsets(
+        self, partitions: Iterable[SourcePartition], timestamp: int
+    ) -> dict[SourcePartition, int]:
+        """The EARLIEST or LATEST offset of each partition whose known leader answers."""
+        by_leader: dict[int, dict[str, _Topic]] = {}
+        for name, index in partitions:
+            if (leader := self.client.known_leader(name, index)) is not None:
+                topic = by_leader.setdefault(leader.node_id, {}).setdefault(name, _Topic(name, []))
+                topic.partitions.append(_Topic.ListOffsetsPartition(index, leader.epoch, timestamp))
+        found: dict[SourcePartition, int] = {}
+
+        async def ask(broker_id: int, topics: Collection[_Topic]) -> None:
+            request = ListOffsetsRequest(topics=list(topics), timeout_ms=int(REQUEST_TIMEOUT * 1000))
+            with suppress(SourceError):
+                for topic in (await self.call(ApiKey.LIST_OFFSETS, request, broker_id)).topics:
+                    good = (each for each in topic.partitions if not each.error_code and each.offset >= 0)
+                    found.update({(topic.name, each.partition_index): each.offset for each in good})
+
+        await asyncio.gather(*(ask(leader, topics.values()) for leader, topics in by_leader.items()))
+        return found
+
+    async def read(self, topic: str, index: int, offset: int, max_bytes: int) -> FetchResult:
+        """Fetch once from the partition's known leader, without a wait."""
+        if (leader := self.client.known_leader(topic, index)) is None:
+            raise SourceError(ProblemKind.UNREACHABLE, f"the source has no leader for {topic}-{index}")
+        partition = FetchPartition(topic, index, leader.epoch, offset, -1, -1, max_bytes)
+        request = FetchRequest(-1, 0, 0, max_bytes, 0, 0, -1, [partition], [], "")
+        response: FetchResponse = await self.call(ApiKey.FETCH, request, leader.node_id)
+        if not response.results:  # a quota of the source
+            raise SourceError(ProblemKind.UNREACHABLE, "the source throttles the mirror")
+        return response.results[0]
+
+    async def origins(self) -> dict[str, tuple[str, ...]]:
+        """The clusters behind each topic that the source mirrors itself, if the source tells."""
+        with source_errors():
+            try:
+                request = PrivateCallRequest(LIST_MIRRORS.name, b"{}", 0)
+                response = await self.client.call_any(ApiKey.PRIVATE_CALL, request, REQUEST_TIMEOUT)
+            except KafkaError:  # Apache Kafka
+                return {}
+            topics = () if response.error_code else LIST_MIRRORS.decode_reply(bytes(response.reply)).topics
+        copying = MirrorState.MIRRORING, MirrorState.STOPPING
+        return {each.name: each.origins for each in topics if each.state in copying}

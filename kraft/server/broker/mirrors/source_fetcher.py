@@ -1,0 +1,225 @@
+"""Fetches the partitions that one broker of the source leads, in one fetch session (KIP-227)."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from kafkawire.apis import ApiKey
+from kafkawire.codec.primitives import TopicRef
+from kafkawire.errors import ErrorCode
+from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
+from kafkawire.frequent.fetch_client import FetchResponse
+from kafkawire.private.mirrors import ProblemKind
+from kraft.client.connections import WITH_TOPIC_IDS, Connection, StallTimer
+from kraft.server.broker.base import BrokerBase
+from kraft.server.broker.mirrors.source import (
+    EARLIEST,
+    LATEST,
+    REQUEST_TIMEOUT,
+    SourceCluster,
+    SourceError,
+    kind_of,
+    records_of,
+    source_errors,
+)
+from kraft.server.stepping.budgets import PASS_BUDGET
+from logstore.disk.storage import StorageError
+from replication.fetches.throttles import THROTTLE_PAUSE, ByteBudget
+from replication.mirrors.partition_copy import FETCH_BYTES, PartitionCopy, SourcePosition
+
+MAX_WAIT: Final = 0.5
+FOLLOWERS_WAIT: Final = 0.01
+"""The wait of a fetch that leaves out a partition whose followers are behind."""
+MAX_BYTES: Final = 2 * FETCH_BYTES
+_FIRST_WITH_IDS: Final = 13
+_OF_DISKS: Final = (ErrorCode.CORRUPT_MESSAGE, ErrorCode.KAFKA_STORAGE_ERROR)
+
+_Ref = tuple[TopicRef, int]
+
+
+class CopiedBytes:
+    """Counts and throttles the bytes of one mirror on this broker. `rate` is bytes a second."""
+
+    def __init__(self) -> None:
+        self.total = 0
+        self.rate: int | None = None
+        self._budget = ByteBudget()
+
+    def allowance(self, now: float) -> int:
+        """The bytes of the next fetch; 0 while the fetchers must pause."""
+        if self.rate is None:
+            return MAX_BYTES
+        if self._budget.is_overdrawn(self.rate, now):
+            return 0
+        return min(MAX_BYTES, int(self.rate * THROTTLE_PAUSE) + 1)
+
+    def add(self, size: int, now: float) -> None:
+        self.total += size
+        if self.rate is not None:
+            self._budget.spend(size, self.rate, now)
+
+
+class _Asked(NamedTuple):
+    copy: PartitionCopy
+    position: SourcePosition
+
+
+class SourceFetcher:
+    """The fetches from `broker_id`. `on_lost` gets each copy that needs a new route, with the reason."""
+
+    def __init__(
+        self,
+        base: BrokerBase,
+        source: SourceCluster,
+        broker_id: int,
+        copied: CopiedBytes,
+        on_lost: Callable[[PartitionCopy, SourceError], None],
+    ) -> None:
+        self.epochs: dict[PartitionCopy, int] = {}
+        """The copies with their leader epochs at the source. The least recently served copy comes first."""
+        self._base = base
+        self._source = source
+        self._broker_id = broker_id
+        self._copied = copied
+        self._on_lost = on_lost
+        self._purpose = source.client.new_purpose("records")
+        self._asked: dict[_Ref, _Asked] = {}
+        """The partitions of the source's session."""
+        self._session_id = self._session_epoch = 0
+        self._has_new_copies = False
+
+    def add(self, copy: PartitionCopy, leader_epoch: int) -> None:
+        """Fetch for a copy, from the next request on."""
+        copy.doubt()
+        self.epochs[copy] = leader_epoch
+        self._has_new_copies = True
+
+    async def run(self) -> None:
+        """Fetch on one connection, until it fails or no copy is left."""
+        try:
+            with source_errors(self._source.name_of(self._broker_id)):
+                connection = await self._source.client.connection(self._broker_id, self._purpose)
+            while self.epochs:
+                try:
+                    await self._fetch(connection)
+                except StorageError as error:  # the broker may have other log directories
+                    self._base.on_failure(error)
+                    await asyncio.sleep(MAX_WAIT)
+        except SourceError as error:
+            for copy in tuple(self.epochs):
+                self._on_lost(copy, error)
+        finally:
+            self._source.client.close_purpose(self._purpose)
+
+    async def _fetch(self, connection: Connection) -> None:
+        clock = self._base.clock
+        now = clock.monotonic()
+        ready = [copy for copy in self.epochs if not copy.awaits_followers()]
+        wait = MAX_WAIT if len(ready) == len(self.epochs) else FOLLOWERS_WAIT
+        wanted = [_Asked(copy, position) for copy in ready if (position := copy.position(now))]
+        if not wanted or not (max_bytes := self._copied.allowance(now)):
+            await asyncio.sleep(min(wait, THROTTLE_PAUSE))
+            return
+        timer = StallTimer(connection, REQUEST_TIMEOUT)
+        try:
+            with source_errors(self._source.name_of(self._broker_id)):
+                response: FetchResponse = await self._send(connection, wanted, wait, max_bytes)
+        finally:
+            timer.cancel()
+        if response.error_code:  # such as an evicted session
+            self._session_id = self._session_epoch = 0
+            await asyncio.sleep(THROTTLE_PAUSE)
+            return
+        self._session_id = response.session_id
+        self._session_epoch = self._session_epoch % (2**31 - 1) + 1 if response.session_id else 0
+        await self._take(response.results)
+        if not response.throttle_ms:  # a throttled response is empty, whatever the source has
+            now, now_ms = clock.monotonic(), clock.wall_ms()
+            for copy, position in wanted:
+                if copy in self.epochs:
+                    copy.answered(position, now, now_ms)
+
+    def _send(
+        self, connection: Connection, wanted: list[_Asked], wait: float, max_bytes: int
+    ) -> asyncio.Future[FetchResponse]:
+        """Send the changes of the session. A new copy gets a full fetch, whose response omits nothing."""
+        by_id = connection.version(ApiKey.FETCH, WITH_TOPIC_IDS) >= _FIRST_WITH_IDS and all(
+            any(copy.source_topic_id) for copy in self.epochs
+        )
+        if self._has_new_copies:
+            self._session_epoch, self._has_new_copies, wait = 0, False, 0
+        before = self._asked if self._session_epoch else {}
+        self._asked, changed = {}, []
+        for each in wanted:
+            copy, (offset, last_epoch, size, _) = each
+            ref = (copy.source_topic_id if by_id else copy.replica.topic, copy.replica.index)
+            self._asked[ref] = each
+            if before.pop(ref, None) != each:
+                changed.append(FetchPartition(*ref, self.epochs[copy], offset, last_epoch, -1, size))
+        request = FetchRequest(
+            replica_id=-1,
+            max_wait_ms=int(wait * 1000),
+            min_bytes=1,
+            max_bytes=max_bytes,
+            isolation_level=0,
+            session_id=self._session_id,
+            session_epoch=self._session_epoch,
+            partitions=changed,
+            forgotten=list(before),
+            rack_id="",
+        )
+        return connection.send(ApiKey.FETCH, request, WITH_TOPIC_IDS if by_id else None)
+
+    def _is_awaited(self, asked: _Asked) -> bool:
+        """Whether the copy still stands where it stood for the request."""
+        return (
+            asked.copy in self.epochs and asked.copy.position(self._base.clock.monotonic()) is asked.position
+        )
+
+    async def _take(self, results: list[FetchResult]) -> None:
+        clock, out_of_range = self._base.clock, []
+        turn_ends = clock.monotonic() + PASS_BUDGET
+        for result in results:
+            asked, now = self._asked.get((result.topic, result.partition)), clock.monotonic()
+            if asked is None or not self._is_awaited(asked):
+                continue
+            copy, records = asked.copy, records_of(result)
+            if result.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
+                out_of_range.append(asked)
+            elif result.error_code:
+                self._refused(copy, ErrorCode.of(result.error_code))
+            elif result.diverging_epoch is not None and result.diverging_epoch[1] >= 0:
+                copy.fail(ProblemKind.DIVERGED)
+            else:
+                if records:
+                    self.epochs[copy] = self.epochs.pop(copy)
+                    self._copied.add(len(records), now)
+                for _ in copy.take(
+                    records, result.log_start_offset, result.high_watermark, now, clock.wall_ms()
+                ):
+                    if clock.monotonic() > turn_ends:
+                        await asyncio.sleep(0)
+                        turn_ends = clock.monotonic() + PASS_BUDGET
+                        if copy not in self.epochs or not copy.is_compared:
+                            break
+        if out_of_range:
+            await self._look_up_ranges(out_of_range)
+
+    def _refused(self, copy: PartitionCopy, code: ErrorCode) -> None:
+        detail = f"the source refuses the fetch at offset {copy.replica.log.end_offset}: {code.name}"
+        kind = ProblemKind.DAMAGED if code in _OF_DISKS else kind_of(code)
+        self._on_lost(copy, SourceError(kind, detail))
+
+    async def _look_up_ranges(self, out_of_range: list[_Asked]) -> None:
+        """Apache Kafka's error does not say on which side the offset lies."""
+        keys = [(copy.replica.topic, copy.replica.index) for copy, _ in out_of_range]
+        starts, ends = await self._source.offsets(keys, EARLIEST), await self._source.offsets(keys, LATEST)
+        for key, asked in zip(keys, out_of_range, strict=True):
+            if not self._is_awaited(asked):
+                continue
+            if key in starts and key in ends:
+                asked.copy.out_of_range(starts[key], ends[key], self._base.clock.monotonic())
+            else:
+                self._refused(asked.copy, ErrorCode.OFFSET_OUT_OF_RANGE)

@@ -1,0 +1,62 @@
+"""Chooses the configs of a mirrored topic: the source's effective values, also the inherited ones."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from kafkawire.errors import KafkaError
+from metadata.configs.keys import TOPIC_KEYS, ConfigLayers, validate_topic_config, value_of
+from metadata.controller.settings.min_isr import MIN_ISR
+
+_OF_THE_SOURCE: Final = ("leader.replication.", "follower.replication.", "remote.", "local.retention.")
+"""Keys on the source's brokers and tiered storage."""
+_OLD_TIMESTAMP_LIMIT: Final = "message.timestamp.difference.max.ms"
+_TIMESTAMP_LIMITS: Final = ("message.timestamp.before.max.ms", "message.timestamp.after.max.ms")
+
+
+class SourceConfig(NamedTuple):
+    """A topic's value at the source. `is_own` tells an override from an inherited value."""
+
+    name: str
+    text: str
+    is_own: bool
+
+
+class ConfigPlan(NamedTuple):
+    """`changes` are as in `SourceTopic`. `left_out` are the overrides that this cluster does not take."""
+
+    changes: dict[str, str | None]
+    left_out: tuple[str, ...]
+    min_isr: int
+
+
+def plan_configs(source: Iterable[SourceConfig], layers: ConfigLayers) -> ConfigPlan:
+    """The changes for a copy with these layers. `min.insync.replicas` depends on the copy's replicas."""
+    configs = {each.name: each for each in source}
+    if old := configs.pop(_OLD_TIMESTAMP_LIMIT, None):  # Kafka before 4.0
+        for name in _TIMESTAMP_LIMITS:
+            if name not in configs or (old.is_own and not configs[name].is_own):
+                configs[name] = old._replace(name=name)
+    changes: dict[str, str | None] = {}
+    left_out, min_isr, defaults = [], 1, layers._replace(topic={})
+    for name, text, is_own in configs.values():
+        if (value := _accepted(name, text)) is None:
+            left_out += [name] if is_own else []
+        elif name == MIN_ISR:
+            min_isr = int(text)
+        else:
+            wanted = text if is_own or value != value_of(TOPIC_KEYS[name], defaults) else None
+            if wanted != layers.topic.get(name):
+                changes[name] = wanted
+    return ConfigPlan(changes, tuple(left_out), min_isr)
+
+
+def _accepted(name: str, text: str) -> object:
+    """The parsed value, or None if a copy cannot have it."""
+    if name not in TOPIC_KEYS or name.startswith(_OF_THE_SOURCE):
+        return None
+    try:
+        return validate_topic_config(name, text)
+    except KafkaError:
+        return None

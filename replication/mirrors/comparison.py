@@ -1,0 +1,78 @@
+"""Compares a copy's batches with the source's. A checksum covers all but the offset and leader epoch."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from typing import Final
+
+from kafkawire.aliases import Buffer
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.private.mirrors import RangeComparison
+from kafkawire.records import BatchHeader, headers
+from logstore.log import Log
+from logstore.validation import comparable_checksum
+
+MAX_COMPARED: Final = 2000
+"""Batches of one comparison."""
+_MAGIC_AT: Final = 16
+
+
+def source_headers(records: Buffer) -> Iterator[tuple[int, BatchHeader]]:
+    """As `headers`. A message of an old format is refused even if it is shorter than a batch's header."""
+    if len(records) > _MAGIC_AT and (magic := records[_MAGIC_AT]) < 2:
+        raise KafkaError(ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT, f"message format {magic}")
+    return headers(records)
+
+
+def read_headers(log: Log, start: int, end: int, max_bytes: int) -> list[BatchHeader]:
+    """The headers of one verified read. Raises KafkaError, StorageError."""
+    found = log.read(start, max_bytes, up_to=log.end_offset)
+    batches = islice(headers(found.verified()), MAX_COMPARED) if found.size else ()
+    return [header for _, header in batches if header.base_offset < end]
+
+
+def batch_before(log: Log, offset: int) -> BatchHeader | None:
+    """The batch that ends at `offset`, unless it is deleted. Raises KafkaError, StorageError."""
+    return next(iter(read_headers(log, offset - 1, offset, 1)), None) if offset > log.start_offset else None
+
+
+def are_equal(ours: BatchHeader, theirs: BatchHeader) -> bool | None:
+    """Whether two batches are the same. None if compaction has removed the evidence on either side."""
+    overlap = ours.base_offset < theirs.next_offset and theirs.base_offset < ours.next_offset
+    if not (overlap and ours.record_count and theirs.record_count):
+        return None
+    if _identity(ours) != _identity(theirs):
+        return False
+    checksums = comparable_checksum(ours), comparable_checksum(theirs)
+    return None if None in checksums else checksums[0] == checksums[1]
+
+
+def _identity(header: BatchHeader) -> tuple[int, ...]:
+    """The fields that compaction keeps."""
+    return (
+        header.base_offset,
+        header.next_offset,
+        header.producer_id,
+        header.producer_epoch,
+        header.base_sequence,
+    )
+
+
+def compare(
+    ours: Sequence[BatchHeader], theirs: Sequence[BatchHeader], start: int, end: int
+) -> RangeComparison:
+    """Compare two reads from `start` on, as far as both reach. `theirs` is not empty."""
+    end = min(end, theirs[-1].next_offset, ours[-1].next_offset if ours else end)
+    their_ends, equal = [each.next_offset for each in theirs], 0
+    for batch in ours:
+        first = max(start, batch.base_offset)
+        if first >= end:
+            break
+        verdict = are_equal(batch, theirs[bisect_right(their_ends, first)])
+        if verdict is False:
+            return RangeComparison(batch.base_offset, equal, first - start - equal, differs=True)
+        if verdict:
+            equal += min(end, batch.next_offset) - first
+    return RangeComparison(end, equal, end - start - equal)

@@ -1,0 +1,342 @@
+"""Copies one partition of the source for one leadership, and keeps the copy a prefix of the source.
+
+1. Before it trusts a leader of the source, the copy fetches its own last batch there, and compares.
+2. Each later fetch names the source's epoch of the last batch, so the source reports a truncation (KIP-595).
+3. Batches keep everything but their leader epoch. Empty batches stand for the offsets that the source lacks.
+
+A problem stops the copy, and changes no record. The copy tries again, unless the problem is LASTING.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Generator, Iterator
+from itertools import islice
+from math import inf
+from typing import Final, NamedTuple
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.private.mirrors import MirrorProblem, MirrorState, PartitionProgress, ProblemKind
+from kafkawire.records import BatchHeader, check_crc, placeholder_at, stamp
+from logstore.disk.storage import StorageFullError
+from metadata.records import MirroredTopicRecord
+from replication.fetches.fetcher import BATCHES_PER_STEP
+from replication.mirrors.comparison import are_equal, batch_before, source_headers
+from replication.partition import LocalReplica
+
+FETCH_BYTES: Final = 4 << 20
+MAX_UNCOMMITTED_BYTES: Final = 2 * FETCH_BYTES
+"""A leader that ran further ahead would push its followers out of the ISR."""
+RETRY_AFTER: Final = 1.0
+LONGEST_PLACEHOLDER: Final = 1 << 30
+"""Offsets of one empty batch. A segment holds less than twice as many."""
+LONGEST_GAP: Final = 1 << 44
+SHORTEST_ABSENCE_MS: Final = 600_000
+"""A shorter standstill never stops a copy. A tiny `delete.retention.ms` would allow no failover."""
+FAILOVER_TIME: Final = 2.0
+HIGH_WATERMARK_LAG: Final = 5.0
+"""Seconds for which a new leader of the source may show an end below the copy's."""
+LASTING: Final = {
+    ProblemKind.DIVERGED: "the source has replaced records that the copy has",
+    ProblemKind.MISSED_TOMBSTONES: "the source may have purged tombstones that the copy lacks",
+}
+"""The problems that the metadata keep, since compaction at the source may remove their evidence."""
+_BAD_BATCHES: Final = {
+    ErrorCode.CORRUPT_MESSAGE: ProblemKind.DAMAGED,
+    ErrorCode.INVALID_RECORD: ProblemKind.DAMAGED,
+    ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT: ProblemKind.OLD_FORMAT,
+}
+
+
+class SourcePosition(NamedTuple):
+    """The next fetch from the source. `last_epoch` is -1 if unknown."""
+
+    offset: int
+    last_epoch: int
+    max_bytes: int
+    compares: bool = False
+
+
+class PartitionCopy:
+    """The copy at its leader. `now` is monotonic seconds. Methods raise StorageError for a failed disk."""
+
+    def __init__(self, replica: LocalReplica, mirrored: MirroredTopicRecord) -> None:
+        self.replica = replica
+        self.source_topic_id = mirrored.source_topic_id
+        self.problem: MirrorProblem | None = None
+        self.failure: ProblemKind | None = None
+        """The LASTING problem."""
+        self.is_compared = False
+        """Whether the copy's last batch agrees with the source's current leader."""
+        self._role = replica.leads()
+        self._position: SourcePosition | None = None
+        self._last: BatchHeader | None = None
+        self._source_epoch = -1
+        self._source_start = 0
+        self._source_end: int | None = None
+        self._source_end_since = 0.0
+        self._retry_at = 0.0
+        self._failing_since = inf
+        self._complete_ms = -1
+        self._advanced_ms = max(mirrored.since_ms, mirrored.cut_ms)
+        self._uncommitted: deque[tuple[int, int]] = deque()
+        """The end offset and the bytes of each append above the high watermark."""
+        if failure := mirrored.failures.get(replica.index):
+            self.fail(failure)
+
+    @property
+    def is_current(self) -> bool:
+        """Whether the leadership and the mirroring last."""
+        mirrored = self.replica.settings.mirrored
+        return (
+            self.replica.role is self._role
+            and mirrored is not None
+            and mirrored.state is MirrorState.MIRRORING
+        )
+
+    def awaits_followers(self) -> bool:
+        """Whether the next fetch must wait for the high watermark."""
+        uncommitted = self._uncommitted
+        while uncommitted and uncommitted[0][0] <= self.replica.high_watermark:
+            uncommitted.popleft()
+        return bool(uncommitted) and (
+            len(uncommitted) > BATCHES_PER_STEP
+            or sum(size for _, size in uncommitted) > MAX_UNCOMMITTED_BYTES
+        )
+
+    def position(self, now: float) -> SourcePosition | None:
+        """The position to fetch from, or None while the copy must wait."""
+        if self.failure is not None or now < self._retry_at or not self.is_current:
+            return None
+        if self._position is None:
+            try:
+                self._position = self._first_position()
+            except KafkaError as error:
+                self.hold(ProblemKind.UNWRITABLE, f"the copy's last batch is unreadable: {error}", now)
+        return self._position
+
+    def _first_position(self) -> SourcePosition:
+        end = self.replica.log.end_offset
+        self._last = last = batch_before(self.replica.log, end)
+        if last is not None and last.record_count and self._source_start < end:
+            self._advanced_ms = max(self._advanced_ms, last.max_timestamp)
+            return SourcePosition(end - 1, -1, 2 * last.size, compares=True)
+        self.is_compared = True
+        offset = max(end, self._source_start) if self._is_blank() else end
+        return SourcePosition(offset, self._source_epoch, FETCH_BYTES)
+
+    def _is_blank(self) -> bool:
+        """Whether nothing was copied yet, so that the copy may begin at any start of the source."""
+        last = self._last
+        is_filler = last is not None and not last.record_count and last.max_timestamp < 0
+        return not self.replica.log.end_offset or (is_filler and not self.replica.log.start_offset)
+
+    # -- problems ---------------------------------------------------------------------------------
+
+    def doubt(self) -> None:
+        """Compare again, because another leader or process may answer for the source."""
+        self._position, self.is_compared = None, False
+
+    def interrupt(self, kind: ProblemKind, detail: str, now: float) -> None:
+        """Note a failed fetch. A failover of the source is no problem, unless it lasts."""
+        self.doubt()
+        self._failing_since = min(self._failing_since, now)
+        if now - self._failing_since > FAILOVER_TIME:
+            self.hold(kind, detail, now - RETRY_AFTER)
+
+    def hold(self, kind: ProblemKind, detail: str, now: float) -> None:
+        """Note a problem that may pass, and try again later."""
+        self.doubt()
+        self._retry_at = now + RETRY_AFTER
+        if self.failure is None:
+            self.problem = MirrorProblem(kind, detail, self.replica.topic, self.replica.index)
+
+    def fail(self, kind: ProblemKind) -> None:
+        """Note a LASTING problem."""
+        self.hold(kind, LASTING[kind], 0.0)
+        self.failure = kind
+
+    def out_of_range(self, start: int, end: int, now: float) -> None:
+        """Act on OFFSET_OUT_OF_RANGE, given the source's log start and high watermark."""
+        is_news, own_end = start != self._source_start, self.replica.log.end_offset
+        self._note_range(start, end, now)
+        if own_end < start and not self._is_blank():
+            detail = f"the source has deleted offsets {own_end} to {start - 1} before they were copied"
+            self.hold(ProblemKind.PASSED, detail, now)
+        elif own_end > end:
+            self._hold_ahead(now)
+        else:
+            self.doubt()
+            if not is_news:  # the source does not know the epoch, so the checksum must decide
+                self._source_epoch, self._retry_at = -1, now + RETRY_AFTER
+
+    def _hold_ahead(self, now: float) -> None:
+        detail = (
+            f"the source ends at offset {self._source_end}, and the copy at {self.replica.log.end_offset}"
+        )
+        self.hold(ProblemKind.DIVERGED, detail, now)
+
+    def _note_range(self, start: int, end: int, now: float) -> None:
+        if end != self._source_end:
+            self._source_end_since = now
+        self._source_start, self._source_end = start, end
+
+    # -- responses --------------------------------------------------------------------------------
+
+    def take(self, records: memoryview, start: int, end: int, now: float, now_ms: int) -> Iterator[None]:
+        """Take the response to a fetch at `position`, in steps. `start` and `end` are the source's range."""
+        if (position := self._position) is None or not self.is_current:
+            return
+        self._note_range(start, end, now)
+        try:
+            if not self.is_compared:
+                self._compare(records)
+                return
+            if not records and position.offset == end:
+                yield from self._fill(end, now)
+            while (
+                self.is_current
+                and self.is_compared
+                and (size := (yield from self._append_run(records, end, now, now_ms)))
+            ):
+                records = records[size:]
+                yield
+            if self.is_compared and self.replica.log.end_offset <= end:
+                self.problem = None
+        except KafkaError as error:
+            detail = f"at offset {self.replica.log.end_offset}: {error.message or error.code.name}"
+            self.hold(_BAD_BATCHES.get(error.code, ProblemKind.UNWRITABLE), detail, now)
+        except StorageFullError:
+            if self.replica.log.failed is not None:
+                raise
+            self.hold(ProblemKind.UNWRITABLE, "the leader's disk is full", now)
+
+    def _compare(self, records: memoryview) -> None:
+        end = self.replica.log.end_offset
+        for at, theirs in islice(source_headers(records), 1):
+            if not check_crc(records, at, theirs):
+                raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "the source's batch is damaged")
+            verdict = self._last and are_equal(self._last, theirs)
+            if verdict is False:
+                self.fail(ProblemKind.DIVERGED)
+                return
+            if verdict:
+                self._source_epoch = theirs.partition_leader_epoch
+            self._position, self.is_compared = SourcePosition(end, self._source_epoch, FETCH_BYTES), True
+
+    def _append_run(
+        self, records: memoryview, source_end: int, now: float, now_ms: int
+    ) -> Generator[None, None, int]:
+        """Append the first batches, as far as they need no placeholder between them. Returns their bytes."""
+        log = self.replica.log
+        run = _leading_run(records, source_end, allows_gaps=log.config.compacts)
+        if not run:
+            return 0
+        first, (last_at, last) = run[0][1], run[-1]
+        if first.base_offset < log.end_offset:
+            if first.record_count:
+                self.fail(ProblemKind.DIVERGED)
+            else:  # a source that is a mirror too has placeholders of its own
+                yield from self._fill(first.next_offset, now)
+            return first.size
+        was_away = now_ms - self._advanced_ms > max(log.config.delete_retention_ms, SHORTEST_ABSENCE_MS)
+        if self._is_blank() or not was_away:
+            self._advanced_ms = now_ms
+        elif log.config.compacts and _is_compacted(run, log.end_offset):
+            self.fail(ProblemKind.MISSED_TOMBSTONES)
+            return 0
+        yield from self._fill(first.base_offset, now)
+        batches = bytearray(records[: last_at + last.size])
+        for at, header in run:
+            stamp(batches, at, header.base_offset, self._role.epoch)
+        self._append(batches, now)
+        self._last, self._source_epoch = last, last.partition_leader_epoch
+        self._position = SourcePosition(log.end_offset, self._source_epoch, FETCH_BYTES)
+        return len(batches)
+
+    def _fill(self, offset: int, now: float) -> Iterator[None]:
+        """Reach `offset` by empty batches, which followers copy like any others."""
+        log = self.replica.log
+        if offset - log.end_offset > LONGEST_GAP:
+            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the source's offset {offset} is implausible")
+        while (missing := offset - log.end_offset) > 0:
+            count = min(missing, LONGEST_PLACEHOLDER)
+            self._append(bytearray(placeholder_at(log.end_offset, self._role.epoch, count)), now)
+            self._last = batch_before(log, log.end_offset)
+            self._position = SourcePosition(max(offset, self._source_start), self._source_epoch, FETCH_BYTES)
+            yield
+
+    def _append(self, batches: bytearray, now: float) -> None:
+        if not self.is_current or not self.is_compared:  # between two steps
+            raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER, "the leader has changed")
+        self.replica.append_mirrored(batches, now)
+        self._uncommitted.append((self.replica.log.end_offset, len(batches)))
+
+    def answered(self, position: SourcePosition, now: float, now_ms: int) -> None:
+        """Note that the source has answered the fetch at `position`, even if it had nothing to say."""
+        replica, log = self.replica, self.replica.log
+        if self._source_end is None or self._position is None or not self.is_current:
+            return
+        if self._source_end < log.end_offset:
+            if now - self._source_end_since > HIGH_WATERMARK_LAG:
+                self._hold_ahead(now)
+        elif self.is_compared and not position.compares:
+            self._failing_since = inf
+            if self._source_end == log.end_offset:
+                self._complete_ms = self._advanced_ms = now_ms
+                self.problem = None
+            if log.start_offset < self._source_start <= replica.high_watermark:
+                log.advance_start(self._source_start)
+                replica.notify_watchers()
+
+    def progress(self, now_ms: int, fresh_end: int | None = None) -> PartitionProgress:
+        """The copy's state. `fresh_end` replaces the source's end of the last fetch."""
+        replica = self.replica
+        source_end = self._source_end if fresh_end is None else fresh_end
+        known_ms = max(self._complete_ms, -1 if self._last is None else self._last.max_timestamp)
+        lag_ms = max(0, now_ms - known_ms) if known_ms >= 0 else None
+        if source_end == replica.high_watermark and (self.is_compared or fresh_end is not None):
+            lag_ms = 0
+        return progress_of(replica, source_end, lag_ms)
+
+
+def progress_of(
+    replica: LocalReplica, source_end: int | None, lag_ms: int | None = None
+) -> PartitionProgress:
+    """The state of a mirror's partition at its leader."""
+    log = replica.log
+    return PartitionProgress(
+        replica.topic,
+        replica.index,
+        log.start_offset,
+        replica.high_watermark,
+        source_end,
+        lag_ms,
+        log.first_undecided(),
+    )
+
+
+def _leading_run(records: memoryview, source_end: int, *, allows_gaps: bool) -> list[tuple[int, BatchHeader]]:
+    """The first intact and consecutive batches. Raises KafkaError if the very first batch is bad."""
+    run: list[tuple[int, BatchHeader]] = []
+    gaps = range(LONGEST_PLACEHOLDER if allows_gaps else 1)
+    try:
+        for at, header in islice(source_headers(records), BATCHES_PER_STEP):
+            # No checksum covers the offset, but a consumer gets nothing above the high watermark.
+            if header.next_offset > source_end or not check_crc(records, at, header):
+                raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "the source's batch is damaged")  # noqa: TRY301
+            if run and header.base_offset - run[-1][1].next_offset not in gaps:
+                if header.base_offset < run[-1][1].next_offset:  # either offset is wrong
+                    run.pop()
+                    raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "the source's batches overlap")  # noqa: TRY301
+                break
+            run.append((at, header))
+    except KafkaError:
+        if not run:
+            raise
+    return run
+
+
+def _is_compacted(run: list[tuple[int, BatchHeader]], start: int) -> bool:
+    """Whether records are missing between `start` and the end of the run."""
+    return sum(header.record_count for _, header in run) < run[-1][1].next_offset - start
