@@ -21,20 +21,22 @@ async def ask_private(
     subject: str,
     otherwise: str = "",
     broker_id: int | None = None,
+    timeout: float | None = None,
 ) -> R:
     """Make a call through the broker `broker_id`, or through any broker. Raises OperationError.
 
     A cluster without private calls "has no `subject`", and `otherwise` is the next step there.
+    `timeout` is the seconds to wait for the broker `broker_id`.
     """
     key = ApiKey.PRIVATE_CALL
-    if call.changes:
+    if call.changes and not getattr(argument, "validate_only", False):
         target.require_unlocked()
     if await api_version(target, key) < 0:
         reason = f"this cluster has no {subject}: it is Apache Kafka, or kraft-node before 0.4.0"
         raise OperationError(FailureKind.UNSUPPORTED, reason, otherwise, ErrorCode.UNSUPPORTED_VERSION)
     request = PrivateCallRequest(call.name, msgspec.json.encode(argument), timeout_ms(target))
     if broker_id is not None:
-        response = await ask_broker(target, broker_id, key, request, PrivateCallResponse)
+        response = await ask_broker(target, broker_id, key, request, PrivateCallResponse, timeout=timeout)
     elif call.changes:
         response = await ask_controller(target, key, request, PrivateCallResponse, codes=_codes)
     else:

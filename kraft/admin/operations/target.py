@@ -13,7 +13,7 @@ from kraft.admin.operations.errors import FailureKind, OperationError, invalid, 
 from kraft.client.cluster import parse_bootstrap
 from kraft.sdk.errors import UnreachableError
 from kraft.sdk.runtime import ClientRuntime
-from kraft.sdk.settings import parse_settings
+from kraft.sdk.settings import ClientSettings, parse_settings
 
 if TYPE_CHECKING:
     from kraft.sdk.client import AsyncClient
@@ -92,6 +92,11 @@ class Target:
         """Flush and disconnect. With `failing`, the flush is bounded and does not raise."""
         with translated():
             await self._runtime.close(failing=failing)
+
+    @property
+    def keywords(self) -> ClientSettings:
+        """The settings under the SDK's keywords."""
+        return self._runtime.settings
 
     @property
     def user_name(self) -> str | None:

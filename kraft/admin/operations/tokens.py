@@ -12,14 +12,14 @@ import subprocess
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
-from ssl import SSLContext
 from typing import Final
 from urllib.parse import unquote, urlsplit
 
 from kafkawire.codec.properties import decode_text
+from kafkawire.private.mirrors import TokenIssuer
 from kraft.admin.operations.errors import invalid
 from kraft.client.errors import SecurityError, SettingsError
-from kraft.client.security.options import TokenFunction
+from kraft.client.security.options import TokenFunction, TokenResult
 from kraft.client.setting_files import read_setting_file
 from kraft.sdk.settings.dialects import parse_extensions
 
@@ -69,6 +69,21 @@ _OWN: Final = (
     _URL_ENCODE,
 )
 _SOURCES: Final = f"Set {ENDPOINT}, {TOKEN_FILE} or {TOKEN_COMMAND}"
+
+
+class IssuedTokens:
+    """A token function that asks the endpoint `issuer`. Raises SettingsError for invalid authorities."""
+
+    def __init__(self, issuer: TokenIssuer, timeout: float) -> None:
+        from kraft.client.security.tls import client_context
+        from kraft.client.security.token_endpoint import TokenEndpoint
+
+        self.issuer = issuer
+        tls = None if issuer.authorities is None else client_context(issuer.authorities, check_hostname=True)
+        self._endpoint = TokenEndpoint(issuer.url, issuer.login, issuer.scope, tls, timeout)
+
+    def __call__(self) -> TokenResult:
+        return self._endpoint.fetch()
 
 
 def with_token_function(settings: Mapping[str, object], timeout: float) -> dict[str, object]:
@@ -132,21 +147,21 @@ def _function(own: Mapping[str, str], jaas: Mapping[str, str], timeout: float) -
         raise invalid(
             "the token endpoint needs a client's credentials", f"Set {_CLIENT_ID} and {CLIENT_SECRET}."
         )
-    from kraft.client.security.token_endpoint import TokenEndpoint, basic_login
+    from kraft.client.security.token_endpoint import basic_login
 
     is_encoded = own.get(_URL_ENCODE, "").strip().lower() != "false"
     login = basic_login(own[_CLIENT_ID], own[CLIENT_SECRET], is_encoded=is_encoded)
-    return TokenEndpoint(own[ENDPOINT], login, own.get(_SCOPE, ""), _trust(own, jaas), timeout).fetch
+    return IssuedTokens(TokenIssuer(own[ENDPOINT], login, own.get(_SCOPE, ""), _trust(own, jaas)), timeout)
 
 
-def _trust(own: Mapping[str, str], jaas: Mapping[str, str]) -> SSLContext | None:
-    """The endpoint's authorities; None for those of the system."""
-    from kraft.client.security.tls import client_context, read_trust_store
+def _trust(own: Mapping[str, str], jaas: Mapping[str, str]) -> str | None:
+    """The endpoint's authorities as PEM; None for those of the system."""
+    from kraft.client.security.tls import read_trust_store
 
     authorities = jaas.get("ssl.truststore.certificates")
     if own.get(ENDPOINT_AUTHORITY, "probe") != "probe":
         authorities = read_trust_store(own[ENDPOINT_AUTHORITY], jaas.get("ssl.truststore.password"))
-    return None if authorities is None else client_context(authorities, check_hostname=True)
+    return authorities
 
 
 def _from_file(path: str) -> str:

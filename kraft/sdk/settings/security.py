@@ -7,6 +7,8 @@ import re
 from pathlib import Path
 from ssl import SSLContext
 
+import msgspec
+
 from kraft.client.errors import SettingsError
 from kraft.client.security.options import SaslMechanism, Security
 from kraft.client.security.passwords import PlainLogin, ScramLogin
@@ -16,17 +18,31 @@ from kraft.sdk.settings.jaas import JaasEntry, parse_jaas
 from kraft.sdk.settings.keywords import ClientSettings, SecuritySettings
 
 
+class SaslSettings(msgspec.Struct, frozen=True):
+    """A SASL login, from keywords or from JAAS. OAUTHBEARER has neither a user name nor a password."""
+
+    mechanism: str
+    extensions: dict[str, str] = {}
+    username: str = ""
+    password: str = ""
+
+    def __repr__(self) -> str:
+        return f"SaslSettings({self.mechanism!r})"
+
+
 def security_of(settings: ClientSettings) -> Security:
     """Build the TLS context and the SASL mechanism. Raises SettingsError."""
-    protocol = settings.get("security_protocol") or _implied_protocol(settings)
+    protocol = protocol_of(settings)
     return Security(
         _context(settings) if protocol.endswith("SSL") else None,
         _mechanism(settings) if protocol.startswith("SASL") else None,
     )
 
 
-def _implied_protocol(settings: SecuritySettings) -> str:
-    """Credentials imply TLS: only an explicit SASL_PLAINTEXT sends them unencrypted."""
+def protocol_of(settings: SecuritySettings) -> str:
+    """The security protocol. Credentials imply TLS: only SASL_PLAINTEXT sends them unencrypted."""
+    if protocol := settings.get("security_protocol"):
+        return protocol
     # Other clients' dictionaries have defaults for these two, even without security.
     prefixes = {name.partition("_")[0] for name in settings.keys() - {"sasl_mechanism", "ssl_check_hostname"}}
     if "sasl" in prefixes:
@@ -44,18 +60,26 @@ def _context(settings: SecuritySettings) -> SSLContext:
                     f"{name} has no effect beside ssl_context. Configure the context instead."
                 )
         return context
-    context = client_context(_authorities(settings), check_hostname=settings.get("ssl_check_hostname", True))
+    context = client_context(
+        authorities_of(settings), check_hostname=settings.get("ssl_check_hostname", True)
+    )
+    if identity := identity_of(settings):
+        load_identity(context, identity, settings.get("ssl_key_password"))
+    return context
+
+
+def identity_of(settings: SecuritySettings) -> str:
+    """The client's certificate chain and key as PEM; empty without a certificate. Raises SettingsError."""
     identity = settings.get("ssl_keystore_certificate_chain", "") + settings.get("ssl_keystore_key", "")
     for location in filter(None, (settings.get("ssl_keystore_location"), settings.get("ssl_key_location"))):
         identity += read_store(
             location, settings.get("ssl_keystore_password"), settings.get("ssl_key_password")
         )
-    if identity:
-        load_identity(context, identity, settings.get("ssl_key_password"))
-    return context
+    return identity
 
 
-def _authorities(settings: SecuritySettings) -> str | Path | None:
+def authorities_of(settings: SecuritySettings) -> str | Path | None:
+    """The trusted authorities: PEM, a hashed directory, or None for the system's. Raises SettingsError."""
     location, text = settings.get("ssl_truststore_location"), settings.get("ssl_truststore_certificates")
     if not location:
         return text
@@ -71,6 +95,17 @@ def _authorities(settings: SecuritySettings) -> str | Path | None:
 
 
 def _mechanism(settings: ClientSettings) -> SaslMechanism:
+    sasl = sasl_of(settings)
+    if sasl.mechanism == "OAUTHBEARER":
+        timeout = settings.get("default_api_timeout_ms", 30_000) / 1000
+        return TokenLogin(settings["sasl_oauth_token_provider"], sasl.extensions, timeout)
+    if sasl.mechanism == "PLAIN":
+        return PlainLogin(sasl.username, sasl.password)
+    return ScramLogin(sasl.mechanism, sasl.username, sasl.password, sasl.extensions)
+
+
+def sasl_of(settings: SecuritySettings) -> SaslSettings:
+    """The mechanism and its credentials. Raises SettingsError."""
     function = settings.get("sasl_oauth_token_provider")
     if "sasl_jaas_config" in settings:
         login = parse_jaas(settings["sasl_jaas_config"])
@@ -88,15 +123,11 @@ def _mechanism(settings: ClientSettings) -> SaslMechanism:
     if name == "OAUTHBEARER":
         if function is None:
             raise SettingsError("OAUTHBEARER needs tokens. Pass a function as sasl_oauth_token_provider.")
-        return TokenLogin(function, extensions, settings.get("default_api_timeout_ms", 30_000) / 1000)
+        return SaslSettings(name, extensions)
     username = settings.get("sasl_username", login.options.get("username"))
     password = settings.get("sasl_password", login.options.get("password"))
     if not username or not password:
         raise SettingsError(
             f"{name} needs credentials. Set sasl_username and sasl_password, or sasl_jaas_config."
         )
-    return (
-        PlainLogin(username, password)
-        if name == "PLAIN"
-        else ScramLogin(name, username, password, extensions)
-    )
+    return SaslSettings(name, extensions, username, password)

@@ -1,0 +1,68 @@
+"""Creates, changes and deletes mirrors. Each function raises OperationError."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from kafkawire.private.mirrors import (
+    DELETE_MIRROR,
+    PUT_MIRROR,
+    MirrorListing,
+    MirrorPlan,
+    MirrorSettings,
+    MirrorSource,
+    MirrorState,
+    PutMirror,
+)
+from kraft.admin.operations.errors import FailureKind, OperationError
+from kraft.admin.operations.mirrors.calls import ask, wait_until_listed
+from kraft.admin.operations.mirrors.status import find_mirror, read_listing
+from kraft.admin.operations.safe_text import counted
+from kraft.admin.operations.target import Target
+
+
+async def put_mirror(
+    target: Target,
+    name: str,
+    settings: MirrorSettings,
+    source: MirrorSource | None = None,
+    *,
+    validate_only: bool = False,
+) -> MirrorPlan:
+    """Create a mirror, or replace its settings. Returns when every broker has the settings."""
+
+    def shows(listing: MirrorListing) -> bool:
+        return any((each.name, each.settings) == (name, settings) for each in listing.mirrors)
+
+    plan = await ask(target, PUT_MIRROR, PutMirror(name, settings, source, validate_only))
+    if not validate_only:
+        await wait_until_listed(target, shows, f"mirror {name!r}")
+    return plan
+
+
+async def set_paused(target: Target, name: str, *, is_paused: bool) -> bool:
+    """Pause or resume a mirror. Returns whether that was a change."""
+    mirror = find_mirror(await read_listing(target), name)
+    if mirror.is_stopped:
+        reason = f"mirror {name!r} is promoted, and copies nothing"
+        raise OperationError(FailureKind.CONFLICT, reason, "See `kraft mirrors reverse --help`.")
+    if mirror.settings.is_paused == is_paused:
+        return False
+    await put_mirror(target, name, replace(mirror.settings, is_paused=is_paused))
+    return True
+
+
+async def delete_mirror(target: Target, name: str, *, validate_only: bool = False) -> None:
+    """Forget a mirror and its login. Its topics stay, and must be promoted."""
+    listing = await read_listing(target)
+    find_mirror(listing, name)
+    if copied := sum(
+        each.mirror == name and each.state is not MirrorState.STOPPED for each in listing.topics
+    ):
+        reason = f"mirror {name!r} still copies {counted(copied, 'topic')}"
+        raise OperationError(FailureKind.CONFLICT, reason, f"Run `kraft mirrors promote {name}` first.")
+    if not validate_only:
+        await ask(target, DELETE_MIRROR, name)
+        await wait_until_listed(
+            target, lambda listed: all(each.name != name for each in listed.mirrors), "the deletion"
+        )

@@ -1,0 +1,66 @@
+"""The problems of mirrors, each with its remedy."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+import msgspec
+
+from kafkawire.private.mirrors import MirrorProblem, ProblemKind
+
+_COPY_ANEW: Final = "Copy the partition anew: `kraft mirrors truncate {mirror} {topic}`."
+_KEEP: Final = "Keep the copy with `kraft mirrors promote {mirror} {topic} --force`"
+_EXCLUDE: Final = "`kraft mirrors alter {mirror} --exclude {topic}`"
+REMEDIES: Final = {
+    ProblemKind.UNREACHABLE: (
+        "Check that the brokers reach the source's advertised addresses. "
+        "If the source is gone for good: `kraft mirrors promote {mirror} --force`."
+    ),
+    ProblemKind.LOGIN: "Give the mirror a valid login: `kraft mirrors alter {mirror} --source-config FILE`.",
+    ProblemKind.DENIED: "Allow the mirror's user Read, Describe and DescribeConfigs at the source.",
+    ProblemKind.OTHER_CLUSTER: "Correct the address: `kraft mirrors alter {mirror} --source HOST:PORT`.",
+    ProblemKind.CIRCLE: f"Promote the topic in one of the clusters, or leave the topic out: {_EXCLUDE}.",
+    ProblemKind.TOPIC_EXISTS: f"Delete this cluster's topic, or leave the topic out: {_EXCLUDE}.",
+    ProblemKind.REFUSED: "Remove the cause in this cluster. The mirror tries again by itself.",
+    ProblemKind.DELETED: _KEEP + ", or drop the copy with `kraft topics delete {topic}`.",
+    ProblemKind.RECREATED: _KEEP + ", or let the mirror copy anew with `kraft topics delete {topic}`.",
+    ProblemKind.DIVERGED: "Set those records aside: `kraft mirrors truncate {mirror} {topic}`.",
+    ProblemKind.PASSED: _COPY_ANEW,
+    ProblemKind.MISSED_TOMBSTONES: _COPY_ANEW,
+    ProblemKind.DAMAGED: "Let a sound replica lead the partition at the source.",
+    ProblemKind.OLD_FORMAT: f"Leave the topic out with {_EXCLUDE}, delete its copy, and use `kraft copy`.",
+    ProblemKind.UNWRITABLE: "Start the missing brokers, or free disk space. See `kraft doctor`.",
+}
+
+
+class Problem(msgspec.Struct, frozen=True):
+    """A problem of the whole mirror, of a topic, or of one partition. `remedy` is whole sentences."""
+
+    kind: ProblemKind
+    detail: str
+    remedy: str
+    topic: str | None = None
+    partition: int | None = None
+
+    @property
+    def summary(self) -> str:
+        """The place and the detail, as a clause."""
+        place = self.topic if self.partition is None else f"{self.topic}-{self.partition}"
+        return (f"{place}: " if place else "") + self.detail.rstrip(".")
+
+
+def with_remedies(mirror: str, problems: Iterable[MirrorProblem]) -> tuple[Problem, ...]:
+    """Each problem once, beginning with the problems of the whole mirror."""
+    return tuple(
+        Problem(
+            each.kind,
+            each.detail,
+            REMEDIES[each.kind].format(mirror=mirror, topic=each.topic or "TOPIC"),
+            each.topic,
+            each.partition,
+        )
+        for each in sorted(
+            set(problems), key=lambda each: (each.topic or "", each.partition or 0, each.detail)
+        )
+    )

@@ -1,0 +1,77 @@
+"""Turns a client's settings into a mirror's source, which names no file and no program."""
+
+from __future__ import annotations
+
+import inspect
+import re
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from kafkawire.private.mirrors import MirrorSource
+from kraft.admin.operations.errors import invalid, translated
+from kraft.admin.operations.target import Target
+from kraft.admin.operations.tokens import ENDPOINT, IssuedTokens
+from kraft.client.security.tls import read_trust_store
+from kraft.sdk.settings import ClientSettings
+from kraft.sdk.settings.security import authorities_of, identity_of, protocol_of, sasl_of
+
+
+async def mirror_source(cluster: Target) -> MirrorSource:
+    """The address and the login of `cluster`, which need not be open. Raises OperationError.
+
+    Reads the files that the settings name, and runs their token command. So the settings must be the
+    local user's, and never those of a remote caller.
+    """
+    settings, source = cluster.keywords, MirrorSource(cluster.address)
+    protocol = protocol_of(settings)
+    with translated():
+        if protocol.endswith("SSL"):
+            source = _with_tls(source, settings)
+        return await _with_sasl(source, settings) if protocol.startswith("SASL") else source
+
+
+def source_warnings(source: MirrorSource) -> tuple[str, ...]:
+    """Sentences about a login that will expire."""
+    if source.mechanism == "OAUTHBEARER" and source.issuer is None:
+        return (
+            f"The mirror gets one fixed token, and stands still when the token expires. Prefer {ENDPOINT}.",
+        )
+    if source.extensions.get("tokenauth", "").lower() == "true":
+        return ("The mirror does not renew its delegation token. Renew the token at the source.",)
+    return ()
+
+
+def _with_tls(source: MirrorSource, settings: ClientSettings) -> MirrorSource:
+    if "ssl_context" in settings:
+        raise invalid("a mirror cannot store an ssl_context", "Name the stores or the PEM files.")
+    authorities = authorities_of(settings)
+    return replace(
+        source,
+        uses_tls=True,
+        authorities=_hashed_certificates(authorities) if isinstance(authorities, Path) else authorities,
+        checks_hostname=settings.get("ssl_check_hostname", True),
+        identity=identity_of(settings),
+        key_password=settings.get("ssl_key_password", ""),
+    )
+
+
+def _hashed_certificates(directory: Path) -> str:
+    """The certificates that OpenSSL would find in a directory."""
+    paths = sorted(each for each in directory.iterdir() if re.fullmatch(r"[0-9a-f]{8}\.\d+", each.name))
+    if not paths:
+        raise invalid(f"{directory} has no hashed certificate", "Name the authority's file.")
+    return "\n".join(read_trust_store(each, None) for each in paths)
+
+
+async def _with_sasl(source: MirrorSource, settings: ClientSettings) -> MirrorSource:
+    sasl = sasl_of(settings)
+    source = replace(source, mechanism=sasl.mechanism, extensions=sasl.extensions)
+    if sasl.mechanism != "OAUTHBEARER":
+        return replace(source, username=sasl.username, password=sasl.password)
+    function = settings["sasl_oauth_token_provider"]
+    if isinstance(function, IssuedTokens):
+        return replace(source, issuer=function.issuer)
+    result = function()
+    token = await result if inspect.isawaitable(result) else result
+    return replace(source, password=token if isinstance(token, str) else token[0])

@@ -1,0 +1,199 @@
+"""Lists and describes mirrors: merges the metadata with the progress that each broker reports.
+
+`lag` counts offsets, and `lag_ms` is the longest delay of a partition. Either is None if it is unknown for a
+partition that is not promoted. Each function raises OperationError; its kind is UNSUPPORTED for Apache Kafka.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Literal
+
+import msgspec
+
+from kafkawire.private.call import Nothing
+from kafkawire.private.mirrors import (
+    DESCRIBE_MIRROR,
+    LIST_MIRRORS,
+    GroupProgress,
+    ListedMirror,
+    ListedTopic,
+    MirrorListing,
+    MirrorProgress,
+    MirrorSettings,
+    MirrorState,
+    PartitionProgress,
+    ProgressQuery,
+)
+from kraft.admin.operations.errors import FailureKind, OperationError, not_found, suggestion
+from kraft.admin.operations.mirrors.calls import ask, ask_each
+from kraft.admin.operations.mirrors.problems import Problem, with_remedies
+from kraft.admin.operations.name_patterns import matching
+from kraft.admin.operations.target import Target
+
+
+class MirroredPartition(msgspec.Struct, frozen=True):
+    """A partition as its leader reports it. `open_transaction` is the oldest open transaction's offset."""
+
+    partition: int
+    leader: int
+    start: int
+    end: int
+    source_end: int | None
+    lag: int | None
+    lag_ms: int | None
+    open_transaction: int | None
+
+
+class MirroredTopic(msgspec.Struct, frozen=True):
+    """A mirror's topic. No broker has reported the partitions in `unreported`.
+
+    A STOPPED topic has no lag and nothing unreported, and has `partitions` only in a refreshed description.
+    """
+
+    name: str
+    state: MirrorState
+    partition_count: int
+    lag: int | None
+    lag_ms: int | None
+    partitions: tuple[MirroredPartition, ...]
+    unreported: tuple[int, ...]
+    stop_offsets: dict[int, int]
+    stopped_ms: int | None
+
+
+class MirrorStatus(msgspec.Struct, frozen=True):
+    """A mirror with its progress. `source` is an address, and `gaps` names the brokers without a reply."""
+
+    name: str
+    state: Literal["mirroring", "paused", "stopped"]
+    source: str
+    source_cluster_id: str
+    uses_tls: bool
+    mechanism: str
+    username: str
+    settings: MirrorSettings
+    lag: int | None
+    lag_ms: int | None
+    copied_bytes: int
+    topics: tuple[MirroredTopic, ...]
+    groups: tuple[GroupProgress, ...]
+    problems: tuple[Problem, ...]
+    gaps: tuple[str, ...]
+
+    def select(self, words: Sequence[str]) -> tuple[MirroredTopic, ...]:
+        """The topics with these names or patterns; all topics without a word. Raises OperationError."""
+        known = {each.name: each for each in self.topics}
+        names = matching("mirrored topic", words, known)
+        for name in names:
+            if name not in known:
+                advice = suggestion(name, known) or f"See `kraft mirrors describe {self.name}`."
+                reason = f"mirror {self.name!r} has no topic {name!r}"
+                raise OperationError(FailureKind.NOT_FOUND, reason, advice)
+        return tuple(known[name] for name in names) or self.topics
+
+
+class MirrorList(msgspec.Struct, frozen=True):
+    """The mirrors by name."""
+
+    mirrors: tuple[MirrorStatus, ...] = ()
+    gaps: tuple[str, ...] = ()
+
+
+async def read_listing(target: Target) -> MirrorListing:
+    """The mirrors and their topics without any progress, by one call."""
+    return await ask(target, LIST_MIRRORS, Nothing())
+
+
+def find_mirror(listing: MirrorListing, name: str) -> ListedMirror:
+    for mirror in listing.mirrors:
+        if mirror.name == name:
+            return mirror
+    raise not_found("mirror", name, (each.name for each in listing.mirrors))
+
+
+async def list_mirrors(target: Target) -> MirrorList:
+    """Describe all mirrors, without asking their sources. A cluster without mirrors gets one call."""
+    listing = await read_listing(target)
+    mirrors = []
+    for mirror in sorted(listing.mirrors, key=lambda each: each.name):
+        asked = await ask_each(target, DESCRIBE_MIRROR, ProgressQuery(mirror.name), target.broker_timeout)
+        mirrors.append(merge_progress(mirror, listing.topics, asked.responses, asked.gaps))
+    return MirrorList(tuple(mirrors), tuple(dict.fromkeys(gap for each in mirrors for gap in each.gaps)))
+
+
+async def describe_mirror(target: Target, name: str, *, refreshes: bool = False) -> MirrorStatus:
+    """Describe a mirror. With `refreshes`, the brokers first ask the source, which may take long."""
+    timeout = None if refreshes else target.broker_timeout
+    asked = await ask_each(target, DESCRIBE_MIRROR, ProgressQuery(name, refreshes), timeout)
+    listing = await read_listing(target)  # afterwards, because a refresh may add topics and partitions
+    return merge_progress(find_mirror(listing, name), listing.topics, asked.responses, asked.gaps)
+
+
+def merge_progress(
+    mirror: ListedMirror,
+    listed: Iterable[ListedTopic],
+    shares: Mapping[int, MirrorProgress],
+    gaps: tuple[str, ...] = (),
+) -> MirrorStatus:
+    """Merge the `shares` of the brokers. If two leaders report a partition, the higher end counts."""
+    reported: dict[str, dict[int, MirroredPartition]] = {}
+    for broker_id, share in shares.items():
+        for each in share.partitions:
+            known = reported.setdefault(each.topic, {})
+            if each.partition not in known or known[each.partition].end < each.end:
+                known[each.partition] = _partition(broker_id, each)
+    own = sorted((each for each in listed if each.mirror == mirror.name), key=lambda each: each.name)
+    topics = tuple(_topic(each, reported.get(each.name, {})) for each in own)
+    groups = {each.group_id: each for share in shares.values() for each in share.groups}
+    return MirrorStatus(
+        name=mirror.name,
+        state="stopped" if mirror.is_stopped else "paused" if mirror.settings.is_paused else "mirroring",
+        source=mirror.source.bootstrap,
+        source_cluster_id=mirror.source_cluster_id,
+        uses_tls=mirror.source.uses_tls,
+        mechanism=mirror.source.mechanism,
+        username=mirror.source.username,
+        settings=mirror.settings,
+        lag=_total(sum, [each.lag for each in topics]),
+        lag_ms=_total(max, [each.lag_ms for each in topics]),
+        copied_bytes=sum(share.copied_bytes for share in shares.values()),
+        topics=topics,
+        groups=tuple(groups[each] for each in sorted(groups)),
+        problems=with_remedies(mirror.name, (each for share in shares.values() for each in share.problems)),
+        gaps=gaps,
+    )
+
+
+def _partition(leader: int, progress: PartitionProgress) -> MirroredPartition:
+    end, source_end = progress.end, progress.source_end
+    lag = None if source_end is None else max(0, source_end - end)
+    return MirroredPartition(
+        progress.partition,
+        leader,
+        progress.start,
+        end,
+        source_end,
+        lag,
+        progress.lag_ms,
+        progress.open_transaction,
+    )
+
+
+def _topic(listed: ListedTopic, reported: Mapping[int, MirroredPartition]) -> MirroredTopic:
+    copied = range(0 if listed.state is MirrorState.STOPPED else listed.partitions)
+    return MirroredTopic(
+        name=listed.name,
+        state=listed.state,
+        partition_count=listed.partitions,
+        lag=_total(sum, [reported[index].lag if index in reported else None for index in copied]),
+        lag_ms=_total(max, [reported[index].lag_ms if index in reported else None for index in copied]),
+        partitions=tuple(reported[index] for index in sorted(reported)),
+        unreported=tuple(index for index in copied if index not in reported),
+        stop_offsets=listed.stop_offsets,
+        stopped_ms=listed.stopped_ms,
+    )
+
+
+def _total(combine: Callable[[list[int]], int], figures: Sequence[int | None]) -> int | None:
+    return None if None in figures else combine([0, *filter(None, figures)])
