@@ -9,7 +9,7 @@
       3   epoch int32 · tag 0: metadata hash int64, unless it is 0
       5   instance string? · rack string? · client id · client host · [topic] · expression string? ·
           rebalance timeout ms int32 · assignor string? · tag 0: classic member metadata
-            1 int8 · session timeout ms int32 · [name string · metadata bytes]
+            0 int8 for none, or 1 int8 · session timeout ms int32 · [name string · metadata bytes]
       6   epoch int32
       7   [topic id uuid · [partition int32]]
       8   epoch int32 · previous epoch int32 · state int8 · as 7: assigned · as 7: pending revocation;
@@ -278,7 +278,7 @@ def _read_member(reader: FieldReader, member_id: str) -> ConsumerMember:
 
 
 def _read_classic(reader: FieldReader) -> ClassicMember | None:
-    if reader.int8() < 0:
+    if reader.int8() <= 0:  # a null struct is 0 in a tagged field, and -1 elsewhere
         return None
     session_timeout_ms = reader.int32()
     protocols = []

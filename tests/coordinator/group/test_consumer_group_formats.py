@@ -167,6 +167,16 @@ def test_fields_of_later_versions_are_skipped() -> None:
     assert decode(b"\0\x08\0\x01g\0\x01m", value) == ProgressChange("g", "m", expected)
 
 
+def test_tagged_fields_that_kafka_writes_as_null_are_absent() -> None:
+    null = b"\x01\0\x01\0"
+    member = MemberChange("g", "m", MEMBER)
+    key, value = encode(member)
+    assert decode(key, value[:-1] + null) == member
+    progress = ProgressChange("g", "m", CurrentAssignment(7, 6, assigned=frozenset({(A, 1)})))
+    key, value = encode(progress)
+    assert decode(key, value[:-3] + null + value[-2:]) == progress
+
+
 def test_kinds_of_groups_that_are_not_known_are_skipped() -> None:
     assert decode(b"\0\x0a\0\x01g", b"\0\0") is None
 
