@@ -10,6 +10,7 @@ from types import TracebackType
 from typing import Self
 
 from kafkawire.apis import ApiKey
+from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.transactions.init_producer_id import InitProducerIdRequest
 from kraft.client.cluster import Backoff, ClusterClient
@@ -92,15 +93,17 @@ class IdempotentProducer:
         partition: int | None = None,
         timestamp_ms: int | None = None,
         headers: HeaderList | None = None,
+        compression: Compression | None = None,
     ) -> Delivery:
         """Queue a record, waiting while the buffer is full.
 
         Without `partition`, the key selects the partition as in Kafka's clients. Records without a key rotate
         batch by batch. Raises KafkaError, once, if an earlier record of the partition has failed.
+        `compression` replaces the producer's codec for this record.
         """
         if partition is None:
             partition = await self.outbox.partition_for(topic, key)
-        return await self.outbox.add(topic, partition, key, value, timestamp_ms, headers)
+        return await self.outbox.add(topic, partition, key, value, timestamp_ms, headers, compression)
 
     async def flush(self) -> None:
         """Wait for all queued records; raises KafkaError if any record has failed since the last flush."""

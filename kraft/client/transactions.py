@@ -15,6 +15,7 @@ from typing import Any, Self
 import msgspec
 
 from kafkawire.apis import APIS, ApiKey
+from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.cluster import ClusterClient
 from kraft.client.consuming.membership import GroupMetadata
@@ -202,6 +203,7 @@ class TransactionalProducer:
         partition: int | None = None,
         timestamp_ms: int | None = None,
         headers: HeaderList | None = None,
+        compression: Compression | None = None,
     ) -> Delivery:
         """Put a record into its partition's lane, as part of the transaction (see `IdempotentProducer`)."""
         self._must_be_open()
@@ -211,7 +213,7 @@ class TransactionalProducer:
             await self._add(TopicPartition(topic, partition))
         self._begun = True
         try:
-            return await self._outbox.add(topic, partition, key, value, timestamp_ms, headers)
+            return await self._outbox.add(topic, partition, key, value, timestamp_ms, headers, compression)
         except KafkaError:
             self._must_be_open()  # raises the error as fatal or abortable
             raise

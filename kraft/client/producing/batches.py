@@ -38,6 +38,7 @@ class PendingBatch:
         "acknowledged",
         "attempts",
         "awaited",
+        "compression",
         "encoded",
         "error",
         "parts",
@@ -50,6 +51,8 @@ class PendingBatch:
         self.records: list[NewRecord] = []
         self.size = BATCH_OVERHEAD
         self.attempts = 0
+        self.compression: Compression | None = None
+        """The codec, if the sender has chosen a codec in place of the producer's."""
         self.encoded = b""
         self.sequence = -1
         self.awaited: list[range] = []
@@ -111,7 +114,7 @@ class PendingBatch:
             size = record_size(record[1], record[2]) + (headers_size(record[3]) if len(record) == 4 else 0)
             if part is None or not part.fits(size, limit):
                 part = self.parts[index] = PendingBatch()
-                part.attempts = self.attempts
+                part.attempts, part.compression = self.attempts, self.compression
             part.add(record, size)
         for indexes in self.awaited:
             for part, within in self.parts_with(indexes):
@@ -133,7 +136,7 @@ class PendingBatch:
         self.sequence = sequence
         self.encoded = build_batch(
             self.records,
-            compression=compression,
+            compression=compression if self.compression is None else self.compression,
             producer_id=producer.producer_id,
             producer_epoch=producer.epoch,
             base_sequence=sequence,

@@ -149,9 +149,12 @@ class Lane:
         """True if every added record is acknowledged or has failed."""
         return not self._waiting and not self._sealed
 
-    def add(self, record: NewRecord, size: int) -> Delivery:
-        """Append a record of `size` bytes. A failed lane raises its error."""
-        return self.batch_for(size).add(record, size)
+    def add(self, record: NewRecord, size: int, compression: Compression | None = None) -> Delivery:
+        """Append a record of `size` bytes. Another codec begins a batch. A failed lane raises its error."""
+        differs = self._waiting and self._waiting[-1].compression is not compression
+        batch = self.batch_for(self.queue.room + 1 if differs else size)
+        batch.compression = compression
+        return batch.add(record, size)
 
     def batch_for(self, size: int) -> PendingBatch:
         """The newest batch if `size` more bytes fit, else a new batch. A failed lane raises its error."""

@@ -12,6 +12,7 @@ from itertools import accumulate
 
 from msgspec.structs import replace
 
+from kafkawire.compression import Compression
 from kafkawire.errors import KafkaError
 from kafkawire.records import NewRecord
 from kraft.client.cluster import ClusterClient
@@ -116,6 +117,7 @@ class Outbox:
         value: bytes | None,
         timestamp_ms: int | None = None,
         headers: HeaderList | None = None,
+        compression: Compression | None = None,
     ) -> Delivery:
         """Add a record to its lane, waiting while the buffer is full. A failed lane raises its error."""
         if timestamp_ms is not None:
@@ -127,9 +129,9 @@ class Outbox:
         timestamp = self._clock_ms() if timestamp_ms is None else timestamp_ms
         if headers:
             size += headers_size(headers)
-            delivery = lane.add((timestamp, key, value, headers), size)
+            delivery = lane.add((timestamp, key, value, headers), size, compression)
         else:
-            delivery = lane.add((timestamp, key, value), size)
+            delivery = lane.add((timestamp, key, value), size, compression)
         self._buffered += size
         if delivery.begins_batch:
             self._refresh_if_old(topic)
