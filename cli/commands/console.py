@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import signal
-import threading
 from contextlib import suppress
 from ipaddress import ip_network
 from typing import TYPE_CHECKING, Annotated, Final
@@ -16,9 +14,9 @@ from cli.contexts.store import ClusterContext
 from cli.frame.connection import choose_settings
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
+from cli.frame.stop_signals import interrupt_on_stop_signals
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid
 from kraft.process.bind_errors import bind_failure
-from kraft.process.signals import stop_signals
 
 if TYPE_CHECKING:
     from kraft.admin.console.login.brokers import BrokerLogin
@@ -96,7 +94,7 @@ async def console(
     elif allow_network and login:
         session.warn("passwords cross the network unencrypted. Put a proxy with TLS in front of the console")
     mode = "writable" if allow_writes else "read-only"
-    _interrupt_on_stop_signals(session)
+    interrupt_on_stop_signals(session)
     session.show(
         {"url": url, "writable": allow_writes},
         lambda: [f"console of {context.name}: {url}   ({mode}; Ctrl-C stops)"],
@@ -120,13 +118,6 @@ async def _choose_cluster(session: Invocation, login: bool) -> tuple[BrokerLogin
     except ApiError as error:
         raise OperationError(FailureKind.UNAVAILABLE, error.problem.reason, error.problem.next_step) from None
     return brokers, context_in_force(brokers.nobody, chosen)
-
-
-def _interrupt_on_stop_signals(session: Invocation) -> None:
-    """Treat SIGTERM and SIGHUP like Ctrl-C, unless the command runs inside another program."""
-    if threading.current_thread() is threading.main_thread():
-        for number in set(stop_signals()) - {signal.SIGINT}:
-            asyncio.get_running_loop().add_signal_handler(number, session.terminal.interrupt)
 
 
 async def _until_interrupted(session: Invocation, writable: bool) -> None:

@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import asyncio
+from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Final
 
 import typer
 from msgspec.structs import replace
 
 from cli.commands.records import options
 from cli.commands.records.options import decoding_of, filter_of, refuse_empty
+from cli.contexts.client_settings import parse_client_file, read_text
 from cli.frame.completion import complete_contexts, complete_groups, complete_topics
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.frame.patterns import GROUPS, TOPICS
+from cli.frame.stop_signals import interrupt_on_stop_signals
 from cli.terminal.tables import Block, Styled, Table, count
+from kafkawire.compression import Compression
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid
+from kraft.admin.operations.records.copying.following import CopyFollower, Queries
 from kraft.admin.operations.records.copying.planning import (
     CopyOptions,
     CopyPlan,
@@ -25,11 +30,18 @@ from kraft.admin.operations.records.copying.planning import (
     destination_name,
     plan_copy,
 )
-from kraft.admin.operations.records.copying.running import CopyReport, apply_copy
+from kraft.admin.operations.records.copying.running import CopyReport, CopyRun, apply_copy
+from kraft.admin.operations.records.copying.stored_offsets import parse_offsets, translate_stored
+from kraft.admin.operations.records.producing import writing_options
 from kraft.admin.operations.records.query import RecordQuery, parse_position
-from kraft.admin.operations.safe_text import counted
+from kraft.admin.operations.safe_text import counted, shortened
 
 noun = Noun()
+
+_NEW_OFFSETS: Final = (
+    "copied records get new offsets, so a program that stores offsets itself (Spark, Flink) would skip or "
+    "repeat records. --translate gives its new offsets; `kraft mirrors` keeps offsets equal"
+)
 
 _Topics = Annotated[
     list[str] | None,
@@ -79,6 +91,23 @@ _Plain = Annotated[
     bool, typer.Option("--no-transactions", help="Copy at least once, for a cluster without transactions")
 ]
 _Skip = Annotated[bool, typer.Option("--skip-undecodable", help="Skip records that the filter cannot decode")]
+_Codec = Annotated[
+    str | None,
+    typer.Option(
+        "--compression", metavar="CODEC", help="none, gzip, snappy, lz4 or zstd (default: as in the source)"
+    ),
+]
+_Follow = Annotated[
+    bool, typer.Option("--follow", help="Keep copying until Ctrl-C; with --to, also translate the groups")
+]
+_Translate = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--translate",
+        metavar="PARTITION:OFFSET",
+        help="Copy nothing, and show the new offset for an old offset; can be repeated",
+    ),
+]
 
 
 @noun.command(
@@ -112,15 +141,17 @@ async def copy(
     append: _Append = False,
     plain: _Plain = False,
     skip: _Skip = False,
+    codec: _Codec = None,
+    follow: _Follow = False,
+    translate: _Translate = None,
 ) -> None:
     """Copy topics exactly once, with configs, partitions and timestamps. Shows a preview without --execute.
 
-    The same command continues an interrupted copy, or adds the records that have arrived since.
+    Records get new offsets. The same command continues an interrupted copy, or adds the newer records.
     """
-    if everything == bool(topics):
-        raise invalid("the topics are unclear", "Name the topics, or pass --all.")
-    if cluster_config and not cluster:
-        raise invalid("--to-config needs --to", "Name the receiving cluster.")
+    _check_flags(topics, cluster, cluster_config, everything=everything)
+    if follow and (until or translate):
+        raise invalid("--follow excludes --until and --translate", "Leave out one of the flags.")
     refuse_empty("--value", *value or ())
     query = RecordQuery(
         "",
@@ -131,15 +162,33 @@ async def copy(
         value_decoding=decoding_of(value_format),
     )
     receiver = session if cluster is None else await session.other(cluster, cluster_config)
-    names = session.previewed(topics or await copyable_topics(session.target, receiver.target, pattern))
-    queries = _by_destination(query, names, pattern)
-    choices = CopyOptions(None if all_groups else tuple(groups or ()), replicas, append, not plain, skip)
-    plan = await plan_copy(session.target, receiver.target, queries, choices)
-    session.warn(*plan.warnings)
-    if receiver.proceeds(f"copy records to {receiver.context.name}"):
-        await _apply(session, receiver, plan)
-    else:
-        session.show(plan, lambda: _preview(plan), queries)
+    if translate:
+        return await _translate(session, receiver, _by_destination(query, topics or [], pattern), translate)
+    ids = None if all_groups or (follow and cluster and not groups) else tuple(groups or ())
+    compression = _compression(codec, cluster_config, receiver)
+    choices = CopyOptions(ids, replicas, append, not plain, skip, compression, follow)
+    return await _copy(session, receiver, query, topics, pattern, choices)
+
+
+def _check_flags(
+    topics: list[str] | None, cluster: str | None, file: Path | None, *, everything: bool
+) -> None:
+    if everything == bool(topics):
+        raise invalid("the topics are unclear", "Name the topics, or pass --all.")
+    if file and not cluster:
+        raise invalid("--to-config needs --to", "Name the receiving cluster.")
+
+
+def _compression(name: str | None, file: Path | None, receiver: Invocation) -> Compression | None:
+    """The codec of --compression, or else of --to-config, or else of the receiving context."""
+    if name is None and file:
+        name = parse_client_file(read_text(file), file).get("compression.type")
+    if name is None:
+        is_set = "compression_type" in receiver.target.client.runtime.settings
+        return writing_options(receiver.target).compression if is_set else None
+    if name.upper() not in Compression.__members__:
+        raise invalid(f"{name!r} is not a codec", "Choose none, gzip, snappy, lz4 or zstd.")
+    return Compression[name.upper()]
 
 
 def _by_destination(query: RecordQuery, topics: list[str], pattern: str) -> dict[str, RecordQuery]:
@@ -149,19 +198,87 @@ def _by_destination(query: RecordQuery, topics: list[str], pattern: str) -> dict
     return queries
 
 
-async def _apply(session: Invocation, receiver: Invocation, plan: CopyPlan) -> None:
-    warned = len(plan.warnings)
+async def _translate(session: Invocation, receiver: Invocation, queries: Queries, texts: list[str]) -> None:
+    if len(queries) != 1:
+        raise invalid("--translate takes one topic", "Name the topic.")
+    ((name, query),) = queries.items()
+    found = await translate_stored(session.target, receiver.target, query, name, parse_offsets(texts))
+    rows = [(str(each.partition), str(each.source), str(each.destination)) for each in found]
+    table = Table(("partition", "old offset", "new offset"), rows)
+    session.show(found, lambda: [table], (each.destination for each in found))
 
+
+async def _copy(
+    session: Invocation,
+    receiver: Invocation,
+    query: RecordQuery,
+    topics: list[str] | None,
+    pattern: str,
+    choices: CopyOptions,
+) -> None:
+    clusters = session.target, receiver.target
+
+    async def discover() -> Queries:
+        return _by_destination(query, await copyable_topics(*clusters, pattern), pattern)
+
+    names = session.previewed(topics or await copyable_topics(*clusters, pattern))
+    queries = _by_destination(query, names, pattern)
+    plan = await plan_copy(*clusters, queries, choices)
+    session.warn(*plan.warnings, _NEW_OFFSETS)
+    if not receiver.proceeds(f"copy records to {receiver.context.name}"):
+        session.show(plan, lambda: _preview(plan), queries)
+        _require_complete(plan.problems)
+        return
+    total = None if choices.follow else sum(each.offsets for each in plan.topics)
+    with session.progress("copying", total) as bar:
+        on_progress = _reporter(session, len(plan.warnings), bar.update)
+        if choices.follow:
+            run = CopyRun(*clusters, plan, on_progress)
+            report = await _follow(
+                session, CopyFollower(*clusters, run, choices, queries, None if topics else discover)
+            )
+        else:
+            report = await apply_copy(*clusters, plan, on_progress)
+    _conclude(session, report)
+
+
+def _reporter(
+    session: Invocation, warned: int, advance: Callable[[int], None]
+) -> Callable[[CopyReport], None]:
     def on_progress(report: CopyReport) -> None:
         nonlocal warned
         session.warn(*report.notes[warned:])
         warned = len(report.notes)
-        bar.update(report.done)
+        advance(report.done)
         session.done(f"{_summary(report)}; the same command continues the copy", key="copy")
 
-    with session.progress("copying", sum(each.offsets for each in plan.topics)) as bar:
-        report = await apply_copy(session.target, receiver.target, plan, on_progress)
+    return on_progress
+
+
+async def _follow(session: Invocation, follower: CopyFollower) -> CopyReport:
+    """Follow until Ctrl-C, the regular end."""
+    interrupt_on_stop_signals(session)
+    following = asyncio.create_task(follower.follow())
+    session.note("Following the source. Stop its producers and consumers, then press Ctrl-C.")
+    try:
+        await asyncio.wait([following])
+    except asyncio.CancelledError:
+        session.note("Copying the last records and offsets. Another Ctrl-C interrupts that.")
+        follower.stop()
+    return await following
+
+
+def _require_complete(problems: dict[str, str]) -> None:
+    if problems:
+        reason = f"{counted(len(problems), 'topic')} failed: {shortened(', '.join(problems), 200)}"
+        raise OperationError(
+            FailureKind.REFUSED, reason, "See the warnings; the other topics are not affected."
+        )
+
+
+def _conclude(session: Invocation, report: CopyReport) -> None:
     session.show(report, lambda: _outcome(report), report.records)
+    _require_complete(report.problems)
     for group in report.groups:
         if group.problem:
             raise OperationError(
@@ -172,7 +289,9 @@ async def _apply(session: Invocation, receiver: Invocation, plan: CopyPlan) -> N
 def _summary(report: CopyReport) -> str:
     guarantee = "exactly once" if report.exactly_once else "at least once"
     created = f" (new topics: {len(report.created)})" if report.created else ""
-    return f"{counted(sum(report.records.values()), 'record')} copied {guarantee}{created}"
+    rest = f", {report.left_out:,} without a key left out" if report.left_out else ""
+    records = counted(sum(report.records.values()), "record")
+    return f"{records} copied {guarantee}, at new offsets{rest}{created}"
 
 
 def _action(topic: TopicCopy) -> str:

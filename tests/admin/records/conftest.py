@@ -38,16 +38,19 @@ async def start(cli):
 @pytest.fixture
 async def own_cluster(tmp_path):
     """Starts brokers on the test's event loop. Returns their target and their nodes."""
+    directories = iter((tmp_path, tmp_path / "second"))
     async with AsyncExitStack() as stack:
 
         async def start(brokers: int = 1, **settings: str) -> tuple[Target, OwnNodes]:
             roles = ["controller,broker", *["broker"] * (brokers - 1)]
+            directory = next(directories)
+            directory.mkdir(exist_ok=True)
             plan = ClusterPlan(
                 tuple(NodePlan(n, each, reserve_port(), reserve_port()) for n, each in enumerate(roles, 1)),
-                tmp_path,
+                directory,
             )
             own = {key.replace("_", "."): value for key, value in settings.items()}
-            nodes = OwnNodes(plan, stack, tmp_path, BROKER_SETTINGS | STEADY_SETTINGS | own)
+            nodes = OwnNodes(plan, stack, directory, BROKER_SETTINGS | STEADY_SETTINGS | own)
             await nodes.start(plan.nodes)
             return await stack.enter_async_context(Target(plan.bootstrap, timeout=PATIENCE)), nodes
 

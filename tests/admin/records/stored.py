@@ -5,11 +5,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 
+from kafkawire.apis import ApiKey
+from kafkawire.protocol.topics.create_topics import CreateTopicsRequest
 from kafkawire.records import DecodedRecord
+from kraft.admin.operations.groups.listing import describe_group
 from kraft.admin.operations.records.producing import RecordDraft, produce_records
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import create_topic
-from kraft.admin.operations.topics.lookup import require_topic
+from kraft.admin.operations.topics.lookup import require_topic, wait_for_topic
 from kraft.admin.operations.topics.offsets import list_offsets
 from kraft.client.consumer import EARLIEST, LATEST, Consumer, ConsumerOptions, TopicPartition
 from tests.waiting import PATIENCE, until
@@ -87,3 +90,22 @@ async def contents(target: Target, name: str) -> list[list[tuple]]:
 
 async def has_records(target: Target, name: str, count: int) -> bool:
     return sum(map(len, await stored(target, name))) == count
+
+
+async def unread_keys(target, group: str, topic: str) -> list[bytes]:
+    records, offsets = await stored(target, topic), (await describe_group(target, group)).offsets
+    return [
+        record.key
+        for each in offsets
+        if each.topic == topic
+        for record in records[each.partition]
+        if record.offset >= each.committed
+    ]
+
+
+async def create_placed(target, name: str, brokers: list[int]) -> None:
+    topic = CreateTopicsRequest.CreatableTopic
+    replicas = topic.CreatableReplicaAssignment(partition_index=0, broker_ids=brokers)
+    placed = topic(name=name, num_partitions=-1, replication_factor=-1, assignments=[replicas])
+    await target.cluster.call_any(ApiKey.CREATE_TOPICS, CreateTopicsRequest(topics=[placed]))
+    await wait_for_topic(target, name, bool)

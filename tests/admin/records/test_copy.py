@@ -13,7 +13,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kafkawire.errors import KafkaError
-from kraft.admin.operations.groups.listing import describe_group
 from kraft.admin.operations.groups.offsets import commit_offsets
 from kraft.admin.operations.records.copying.journal import (
     add_to_runs,
@@ -28,23 +27,12 @@ from kraft.admin.operations.records.query import RecordQuery
 from kraft.admin.operations.records.scanning.range_reader import STEP_RECORDS
 from kraft.admin.operations.topics.lookup import fetch_topics, require_topics
 from kraft.client.admin import Admin
-from tests.admin.records.stored import AWKWARD, contents, fill, numbered, stored
+from tests.admin.records.stored import AWKWARD, contents, fill, numbered, stored, unread_keys
 from tests.admin.support import only_apache
 from tests.example_counts import scaled
 from tests.sdk.servers.apache import PASSWORD, USER
 
 SEVERAL_CHECKPOINTS = CHECKPOINT_RECORDS + STEP_RECORDS
-
-
-async def unread_keys(target, group: str, topic: str) -> list[bytes]:
-    records, offsets = await stored(target, topic), (await describe_group(target, group)).offsets
-    return [
-        record.key
-        for each in offsets
-        if each.topic == topic
-        for record in records[each.partition]
-        if record.offset >= each.committed
-    ]
 
 
 async def test_a_filtered_copy_continues_and_translates_offsets_into_earlier_runs(cli, target, name):

@@ -7,8 +7,6 @@ from contextlib import aclosing
 import pytest
 from msgspec.structs import replace
 
-from kafkawire.apis import ApiKey
-from kafkawire.protocol.topics.create_topics import CreateTopicsRequest
 from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.records.copying.journal import JOURNAL_TOPIC
 from kraft.admin.operations.records.copying.planning import CopyOptions, plan_copy
@@ -17,8 +15,8 @@ from kraft.admin.operations.records.producing import RecordDraft, produce_record
 from kraft.admin.operations.records.query import RecordQuery
 from kraft.admin.operations.records.replay import apply_replay, plan_replay
 from kraft.admin.operations.records.search import search_records
-from kraft.admin.operations.topics.lookup import require_topic, wait_for_topic
-from tests.admin.records.stored import EPOCH, contents, fill, numbered
+from kraft.admin.operations.topics.lookup import require_topic
+from tests.admin.records.stored import EPOCH, contents, create_placed, fill, numbered
 from tests.waiting import until
 
 
@@ -74,14 +72,6 @@ async def test_a_replay_warns_of_a_compacted_destination(cli, target, name):
     await fill(target, f"{name}-2")
     assert "is compacted" in (await cli.run(f"replay {name}")).stderr
     assert "is compacted" not in (await cli.run(f"replay {name} --to {name}-2")).stderr
-
-
-async def create_placed(target, name: str, brokers: list[int]) -> None:
-    topic = CreateTopicsRequest.CreatableTopic
-    replicas = topic.CreatableReplicaAssignment(partition_index=0, broker_ids=brokers)
-    placed = topic(name=name, num_partitions=-1, replication_factor=-1, assignments=[replicas])
-    await target.cluster.call_any(ApiKey.CREATE_TOPICS, CreateTopicsRequest(topics=[placed]))
-    await wait_for_topic(target, name, bool)
 
 
 @pytest.fixture

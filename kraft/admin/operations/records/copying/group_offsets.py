@@ -7,10 +7,13 @@ from typing import NamedTuple
 
 import msgspec
 
+from kafkawire.errors import ErrorCode
+from kraft.admin.operations.coordinators import Coordinators
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.groups.listing import describe_group, find_group, list_groups, require_inactive
 from kraft.admin.operations.groups.members import SHARE
-from kraft.admin.operations.groups.offsets import commit_offsets
+from kraft.admin.operations.groups.offsets import commit_offsets, fetch_offsets
+from kraft.admin.operations.groups.progress import GroupDetails, PartitionLag
 from kraft.admin.operations.groups.reruns import reruns_without_state
 from kraft.admin.operations.records.copying.journal import CopyCheckpoint, CopyJournal, translate_offset
 from kraft.admin.operations.records.copying.other_records import OtherRecords
@@ -18,6 +21,7 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import PartitionKey, require_topics
 from kraft.admin.operations.topics.offsets import EARLIEST, list_offsets
 from kraft.admin.operations.visibility import hidden_groups
+from kraft.client.coordinators import CoordinatorType
 
 
 class GroupCopy(msgspec.Struct, frozen=True):
@@ -36,16 +40,11 @@ class TopicPair(NamedTuple):
 
 
 async def plan_groups(
-    source: Target, topics: Collection[str], ids: Sequence[str] | None
+    source: Target, topics: Collection[str], ids: Sequence[str] | None, *, follow: bool = False
 ) -> tuple[tuple[GroupCopy, ...], tuple[str, ...]]:
     """The offsets that the named groups, or all groups, have in the topics; and notes."""
     if ids is None:
-        listed = await list_groups(source)
-        if listed.gaps:
-            raise OperationError(
-                FailureKind.UNAVAILABLE, listed.gaps[0], "See `kraft groups list`, or name the groups."
-            )
-        groups = [each for each in listed.groups if any(topic in topics for topic in each.topics)]
+        groups = await _all_groups(source, topics)
     else:
         groups = [await describe_group(source, each) for each in dict.fromkeys(ids)]
     planned, notes = [], list(await hidden_groups(source) if ids is None else ())
@@ -64,9 +63,29 @@ async def plan_groups(
                 )
             continue
         planned.append(GroupCopy(group.group_id, offsets))
-        if group.is_active:
+        if group.is_active and not follow:
             notes.append(f"group {group.group_id!r} has members; copy again after they have stopped")
     return tuple(planned), tuple(notes)
+
+
+async def _all_groups(source: Target, topics: Collection[str]) -> list[GroupDetails]:
+    """The groups of the topics. Only missing offsets are an error: a copy needs no members or lags."""
+    listed = await list_groups(source, lag=False)
+    brokers = {each.group_id: each.coordinator for each in listed.groups}
+    types = {each.group_id: each.type for each in listed.groups}
+    stored = await fetch_offsets(Coordinators(source, CoordinatorType.GROUP, brokers), types)
+    failures = (each for each in stored.failures.values() if each.code is not ErrorCode.GROUP_ID_NOT_FOUND)
+    for gap in (*listed.gaps, *(each.reason for each in failures)):
+        raise OperationError(FailureKind.UNAVAILABLE, gap, "See `kraft groups list`, or name the groups.")
+    groups = []
+    for group in listed.groups:
+        found = sorted(stored.values.get(group.group_id, {}).items())
+        if offsets := tuple(
+            PartitionLag(*key, it.offset, None, None) for key, it in found if key[0] in topics
+        ):
+            queue = await find_group(source, group.group_id) if group.type == SHARE else None
+            groups.append(queue or msgspec.structs.replace(group, offsets=offsets))
+    return groups
 
 
 async def translate_groups(

@@ -6,6 +6,7 @@ offsets of groups. A group's offsets could not serve as the journal, because the
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
@@ -107,6 +108,7 @@ class CopyJournal:
         self.written_at_ms: dict[str, int] = {}
         self._target = target
         self._offset = 0
+        self._reading = asyncio.Lock()
 
     async def create(self) -> None:
         """Create the journal's topic, unless the topic exists."""
@@ -126,6 +128,12 @@ class CopyJournal:
         if not await wait_until_stable(self._target, JOURNAL_TOPIC, _ABORT_SECONDS):
             reason = f"an open transaction blocks {JOURNAL_TOPIC}"
             raise OperationError(FailureKind.CONFLICT, reason, "See `kraft transactions hanging`.")
+
+    async def catch_up(self) -> None:
+        """Read all entries that are committed by now. Several tasks may call this at once."""
+        await self.require_stable()
+        async with self._reading:
+            await self.read()
 
     async def read(self, on_entry: Callable[[str, CopyCheckpoint], None] | None = None) -> None:
         """Read the entries that have become visible since the previous call."""

@@ -9,12 +9,13 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from kafkawire.compression import Compression
 from kraft.admin.operations.cluster.machines import most_replicas
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid, translated
 from kraft.admin.operations.records.copying.group_offsets import GroupCopy, plan_groups
 from kraft.admin.operations.records.copying.journal import JOURNAL_TOPIC, CopyJournal, copy_id
 from kraft.admin.operations.records.copying.topic_configs import (
-    PINNED_KEYS,
+    INHERITED_KEYS,
     configs_of_copy,
     notes_on_existing,
 )
@@ -48,6 +49,7 @@ class CopyOptions(msgspec.Struct, frozen=True):
 
     With `append`, a destination may hold other records already. Without `skip_undecodable`, a record that the
     filter cannot decode stops the copy, because no later run would read that record again.
+    Without `compression`, each record keeps its codec. With `follow`, destinations get new partitions.
     """
 
     groups: tuple[str, ...] | None = ()
@@ -55,6 +57,8 @@ class CopyOptions(msgspec.Struct, frozen=True):
     append: bool = False
     transactions: bool = True
     skip_undecodable: bool = False
+    compression: Compression | None = None
+    follow: bool = False
 
 
 class NewTopicCopy(msgspec.Struct, frozen=True):
@@ -87,11 +91,15 @@ class CopyPlan(msgspec.Struct, frozen=True):
     transactions: bool
     skip_undecodable: bool
     notes: tuple[str, ...]
+    compression: str | None = None
+    problems: dict[str, str] = {}
+    """The reason for each destination that is left out."""
 
     @property
     def warnings(self) -> tuple[str, ...]:
         """The notes of the plan and of its topics."""
-        return (*(note for each in self.topics for note in each.notes), *self.notes)
+        problems = (f"{name} is not copied: {reason}" for name, reason in self.problems.items())
+        return (*(note for each in self.topics for note in each.notes), *self.notes, *problems)
 
 
 def destination_name(pattern: str, topic: str) -> str:
@@ -110,17 +118,40 @@ async def copyable_topics(source: Target, receiver: Target, pattern: str) -> lis
 async def plan_copy(
     source: Target, receiver: Target, queries: Mapping[str, RecordQuery], options: CopyOptions
 ) -> CopyPlan:
-    """Preview the copy of each query's records. `queries` are given by the name of their destination."""
+    """Preview the copy of each query's records. `queries` are given by the name of their destination.
+
+    Raises OperationError for wrong input, or if no topic can be copied.
+    """
     # The groups come first, so that no committed offset is beyond the copied records.
-    groups, notes = await plan_groups(source, {each.topic for each in queries.values()}, options.groups)
+    names = {each.topic for each in queries.values()}
+    groups, notes = await plan_groups(source, names, options.groups, follow=options.follow)
     existing = {each.name: each for each in await fetch_topics(receiver, [*queries, JOURNAL_TOPIC])}
     journal = CopyJournal(receiver)
     if JOURNAL_TOPIC in existing:
         await journal.read()
-    planner = _Planner(source, receiver, journal, options)
-    with translated():
-        topics = [await planner.plan(query, name, existing.get(name)) for name, query in queries.items()]
-    return CopyPlan(tuple(topics), groups, options.transactions, options.skip_undecodable, notes)
+    planner, topics, failures = CopyPlanner(source, receiver, journal, options), [], {}
+    for name, query in queries.items():
+        try:
+            with translated():
+                topics.append(await planner.plan(query, name, existing.get(name)))
+        except OperationError as error:
+            if error.kind in (FailureKind.INVALID, FailureKind.NOT_FOUND):
+                raise
+            failures[name] = error
+            await require_reachable(source, receiver)
+    if failures and not topics:
+        raise next(iter(failures.values()))
+    codec = None if options.compression is None else options.compression.name.lower()
+    problems = {name: str(error) for name, error in failures.items()}
+    return CopyPlan(
+        tuple(topics), groups, options.transactions, options.skip_undecodable, notes, codec, problems
+    )
+
+
+async def require_reachable(*clusters: Target) -> None:
+    """Raise OperationError for a cluster that is gone, so that the next topics do not each wait for it."""
+    for each in clusters:
+        await fetch_topics(each, [JOURNAL_TOPIC])
 
 
 def ranges_after(ranges: Mapping[int, range], positions: Mapping[int, int]) -> dict[int, range]:
@@ -128,13 +159,16 @@ def ranges_after(ranges: Mapping[int, range], positions: Mapping[int, int]) -> d
     return {each: range(max(span.start, positions.get(each, 0)), span.stop) for each, span in ranges.items()}
 
 
-class _Planner(msgspec.Struct, frozen=True):
+class CopyPlanner(msgspec.Struct, frozen=True):
+    """Plans single topics, by the entries that `journal` has read."""
+
     source: Target
     receiver: Target
     journal: CopyJournal
     options: CopyOptions
 
     async def plan(self, query: RecordQuery, name: str, existing: CachedTopic | None) -> TopicCopy:
+        """Preview the copy to `name`. Raises one of FAILURES."""
         if query.is_backward or query.follow or query.limit or query.max_seconds is not None:
             raise invalid("a copy reads whole ranges, and forwards", "Use a replay for the last records.")
         topic, ranges, ends, offline, unread = (await TopicScan.prepare(self.source, query)).resolved
@@ -232,8 +266,8 @@ class _Planner(msgspec.Struct, frozen=True):
     async def _new_topic(self, topic: CachedTopic) -> tuple[NewTopicCopy, list[str]]:
         admin, before = Admin(self.source.cluster), len(topic.partitions[0].replicas)
         replicas = self.options.replication_factor or min(before, await most_replicas(self.receiver))
-        own = await admin.effective_configs(topic.name, PINNED_KEYS) | await admin.topic_configs(topic.name)
-        configs, notes = configs_of_copy(own, replicas)
+        effective = await admin.effective_configs(topic.name, INHERITED_KEYS)
+        configs, notes = configs_of_copy(await admin.topic_configs(topic.name), effective, replicas)
         if replicas < before and self.options.replication_factor is None:
             noun = "brokers" if replicas == len(self.receiver.cluster.brokers) else "machines"
             notes.append(f"the replication factor becomes {replicas}, the number of {noun}")
@@ -251,7 +285,8 @@ class _Planner(msgspec.Struct, frozen=True):
                 f"{name} would be copied onto itself",
                 "Name another cluster by --to, or another topic by --as.",
             )
-        if len(existing.partitions) < partitions:
+        may_grow = self.options.follow and (resumes or not any(held.ranges.values()))
+        if len(existing.partitions) < partitions and not may_grow:
             reason = f"the destination {name} has fewer partitions than the source"
             advice = (
                 f"Run `kraft topics alter {name} --partitions {partitions}` there, or use `kraft replay`."
@@ -262,9 +297,11 @@ class _Planner(msgspec.Struct, frozen=True):
             reason = f"the destination {name} has records that a copy of this topic and filter did not write"
             raise OperationError(FailureKind.CONFLICT, reason, "Pass --append to add to them.")
         notes = []
+        if len(existing.partitions) < partitions:
+            notes.append(f"the destination grows to the source's {partitions} partitions")
         if len(existing.partitions) > partitions:
             notes.append("with its additional partitions, new records of a key may go to another partition")
         return notes + notes_on_existing(
-            await Admin(self.source.cluster).effective_configs(topic.name, PINNED_KEYS),
-            await Admin(self.receiver.cluster).effective_configs(name, PINNED_KEYS),
+            await Admin(self.source.cluster).effective_configs(topic.name, INHERITED_KEYS),
+            await Admin(self.receiver.cluster).effective_configs(name, INHERITED_KEYS),
         )

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import asyncio
+import math
+from collections.abc import Callable, Sequence
 from contextlib import aclosing
 from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
+from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode
-from kraft.admin.operations.errors import FAILURES, FailureKind, OperationError
+from kraft.admin.operations.errors import FAILURES, FailureKind, OperationError, translated
+from kraft.admin.operations.records.copying.codecs import CodecTrail
 from kraft.admin.operations.records.copying.group_offsets import (
     GroupCopy,
     TopicPair,
@@ -18,21 +22,37 @@ from kraft.admin.operations.records.copying.group_offsets import (
     translate_groups,
 )
 from kraft.admin.operations.records.copying.journal import CopyJournal, copy_id, wait_until_stable
+from kraft.admin.operations.records.copying.older_records import OlderRecords
 from kraft.admin.operations.records.copying.other_records import OtherRecords
-from kraft.admin.operations.records.copying.planning import CopyPlan, NewTopicCopy, TopicCopy, ranges_after
+from kraft.admin.operations.records.copying.planning import (
+    CopyPlan,
+    NewTopicCopy,
+    TopicCopy,
+    ranges_after,
+    require_reachable,
+)
 from kraft.admin.operations.records.copying.topic_configs import refused_keys
 from kraft.admin.operations.records.copying.writer import CopyWriter
 from kraft.admin.operations.records.known_topics import known_topic
 from kraft.admin.operations.records.producing import explain_write_failure
+from kraft.admin.operations.records.query import BEGINNING
+from kraft.admin.operations.records.scanning.merge import Match
 from kraft.admin.operations.records.scanning.ranges import format_cursor, parse_cursor, require_online
 from kraft.admin.operations.records.scanning.scan import TopicScan
 from kraft.admin.operations.target import Target
-from kraft.admin.operations.topics.changes import create_topic
+from kraft.admin.operations.topics.changes import apply_topic_change, create_topic, plan_topic_change
 from kraft.admin.operations.topics.lookup import require_planned_topic
 from kraft.client.producing.outbox import ignore
 
 _FENCED: Final = (ErrorCode.PRODUCER_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH)
 _AT_LEAST_ONCE: Final = "an interrupted copy may repeat records"
+_REFUSED_RECORD: Final = {
+    ErrorCode.MESSAGE_TOO_LARGE: "Raise max.message.bytes",
+    ErrorCode.RECORD_LIST_TOO_LARGE: "Raise segment.bytes",
+    ErrorCode.INVALID_RECORD: "For a record without a key, set cleanup.policy=delete",
+    ErrorCode.INVALID_TIMESTAMP: "Raise message.timestamp.before.max.ms or after.max.ms",
+}
+MAX_NOTES: Final = 10_000
 
 
 class CopyReport(msgspec.Struct, frozen=True):
@@ -44,85 +64,150 @@ class CopyReport(msgspec.Struct, frozen=True):
     created: tuple[str, ...] = ()
     groups: tuple[GroupCopy, ...] = ()
     notes: tuple[str, ...] = ()
+    left_out: int = 0
+    """The number of records without a key in compacted topics."""
+    problems: dict[str, str] = {}
+    """The reason for each destination that is incomplete."""
 
 
 async def apply_copy(
     source: Target, receiver: Target, plan: CopyPlan, on_progress: Callable[[CopyReport], None] = ignore
 ) -> CopyReport:
-    """Copy the records that no earlier run has copied; raises OperationError.
+    """Copy the records that no earlier run has copied. `on_progress` is called after each change.
 
-    `on_progress` is called after each change.
+    A failed topic becomes one of the report's `problems`. Raises OperationError if all topics fail.
     """
-    try:
-        return await _Run(source, receiver, plan, on_progress).run()
-    except FAILURES as error:
-        failure = explain_write_failure(error)
-        if failure.code in _FENCED:
-            reason = "another run of this copy has taken over, or a transaction has timed out"
-            failure = OperationError(FailureKind.CONFLICT, reason, "Run one copy at a time.", failure.code)
-        raise failure from error
+    run = CopyRun(source, receiver, plan, on_progress)
+    with translated():
+        await run.begin()
+        for copy in plan.topics:
+            try:
+                await run.copy(copy)
+            except FAILURES as error:
+                failure = explain_copy_failure(error)
+                if failure.code in _FENCED or (copy is plan.topics[-1] and not run.has_copies):
+                    raise failure from error
+                run.fail(copy.destination, failure)
+                await require_reachable(source, receiver)
+        await run.commit_groups(plan.groups)
+    return run.report
 
 
-class _Run:
+def explain_copy_failure(error: Exception) -> OperationError:
+    """Explain one of FAILURES."""
+    failure = explain_write_failure(error)
+    if failure.code in _FENCED:
+        reason = "another run of this copy has taken over, or a transaction has timed out"
+        return OperationError(FailureKind.CONFLICT, reason, "Run one copy at a time.", failure.code)
+    if failure.code in _REFUSED_RECORD:
+        advice = f"{_REFUSED_RECORD[failure.code]} of the destination, on the receiving cluster."
+        return OperationError(failure.kind, failure.reason, advice, failure.code)
+    return failure
+
+
+class CopyRun:
+    """Copies topics, and keeps the report. Different topics may be copied at once. Methods raise FAILURES."""
+
     def __init__(
         self, source: Target, receiver: Target, plan: CopyPlan, on_progress: Callable[[CopyReport], None]
     ) -> None:
+        self.journal = CopyJournal(receiver)
+        records = {each.destination: 0 for each in plan.topics}
+        self.report = CopyReport(records, plan.transactions, notes=plan.warnings, problems=plan.problems)
         self._source = source
         self._receiver = receiver
         self._plan = plan
         self._on_progress = on_progress
-        self._journal = CopyJournal(receiver)
-        self._report = CopyReport(
-            {each.destination: 0 for each in plan.topics}, plan.transactions, notes=plan.warnings
-        )
+        self._codec = None if plan.compression is None else Compression[plan.compression.upper()]
+        self._copies: dict[str, tuple[str, TopicPair]] = {}
+        """The ids of the copies whose groups can be translated, by destination."""
 
-    async def run(self) -> CopyReport:
+    @property
+    def has_copies(self) -> bool:
+        """Whether any topic has been copied without a failure."""
+        return bool(self._copies)
+
+    async def begin(self) -> None:
+        """Prepare the receiving cluster."""
         if not self._plan.transactions:
-            self._note(f"without transactions, {_AT_LEAST_ONCE}")
-        await self._journal.create()
-        copies = {
-            await self._copy(each): TopicPair(each.query.topic, each.destination)
-            for each in self._plan.topics
-        }
-        await self._journal.require_stable()
-        if self._plan.groups:
-            others = OtherRecords(self._receiver, exactly_once=self._report.exactly_once)
-            for group in await translate_groups(self._receiver, self._plan.groups, copies, others):
-                self._update(groups=(*self._report.groups, await commit_group(self._receiver, group, others)))
-        return self._report
+            self.note(f"without transactions, {_AT_LEAST_ONCE}")
+        await self.journal.create()
+
+    async def copy(self, copy: TopicCopy, seconds: float = math.inf) -> bool:
+        """Copy one topic. Returns False if records are left at the first commit after `seconds`."""
+        name, is_complete = copy.destination, True
+        key = await self._prepare(copy)
+        planned = parse_cursor(copy.query.cursor) if copy.query.cursor else {}
+        has_start = copy.query.start.may_move or (copy.query.start == BEGINNING and any(copy.starts.values()))
+        if planned or (has_start and not copy.resumes):
+            async with aclosing(CopyWriter(self._receiver, name, key)) as writer:
+                await self._take_over(copy, key, writer)
+                ranges = ranges_after(planned, self.journal.positions.get(key, {}))
+                if any(ranges.values()):
+                    is_complete = await self._transfer(copy, ranges, writer, seconds)
+            await wait_until_stable(self._receiver, name, self._receiver.broker_timeout)
+        self._copies[name] = key, TopicPair(copy.query.topic, name)
+        if name in self.report.problems:
+            self._update(problems={each: why for each, why in self.report.problems.items() if each != name})
+            self.note(f"{name} is copied again")
+        return is_complete
+
+    async def commit_groups(self, groups: Sequence[GroupCopy], *, only_changed: bool = False) -> None:
+        """Translate and commit the offsets that groups have in the copied topics."""
+        await self.journal.require_stable()
+        if not groups or not self._copies:
+            return
+        others = OtherRecords(self._receiver, exactly_once=self.report.exactly_once)
+        earlier, results = {each.group_id: each for each in self.report.groups}, []
+        for group in await translate_groups(self._receiver, groups, dict(self._copies.values()), others):
+            if only_changed and earlier.get(group.group_id) == group:
+                results.append(group)
+            elif group.offsets:
+                results.append(await commit_group(self._receiver, group, others))
+        self._update(groups=tuple(results))
+
+    def fail(self, name: str, failure: OperationError) -> None:
+        """Report that a destination is incomplete. The groups keep their offsets there."""
+        self._copies.pop(name, None)
+        self._update(problems=self.report.problems | {name: str(failure)})
+        self.note(f"{name} is not copied: {failure}")
+
+    def note(self, *notes: str) -> None:
+        """Add the new notes to the report, up to MAX_NOTES."""
+        for note in notes:
+            known = self.report.notes
+            if len(known) <= MAX_NOTES and note not in known:
+                self._update(
+                    notes=(*known, note if len(known) < MAX_NOTES else "further warnings are left out")
+                )
 
     def _update(self, **changes: object) -> None:
-        self._report = replace(self._report, **changes)
-        self._on_progress(self._report)
+        self.report = replace(self.report, **changes)
+        self._on_progress(self.report)
 
-    def _note(self, note: str) -> None:
-        if note not in self._report.notes:
-            self._update(notes=(*self._report.notes, note))
-
-    async def _copy(self, copy: TopicCopy) -> str:
-        """Copy one topic, and return the copy's id."""
+    async def _prepare(self, copy: TopicCopy) -> str:
+        """Create the destination or its missing partitions, and return the copy's id."""
+        receiver, name = self._receiver, copy.destination
         topic = await require_planned_topic(self._source, copy.query.topic, copy.topic_id)
         if copy.create is not None:
             await self._create(copy, copy.create)
-        key = copy_id(topic, await known_topic(self._receiver, copy.destination), copy.query)
-        planned = parse_cursor(copy.query.cursor) if copy.query.cursor else {}
-        must_store_start = copy.query.start.may_move and not copy.resumes
-        if not planned and not must_store_start:
-            return key
-        async with aclosing(CopyWriter(self._receiver, copy.destination, key)) as writer:
-            if self._report.exactly_once and (code := await writer.use_transactions()):
-                self._update(exactly_once=False)
-                self._note(f"the destination refuses transactions ({code.name}), so {_AT_LEAST_ONCE}")
-            # The positions are final only after earlier runs are fenced.
-            await self._journal.require_stable()
-            await self._journal.read()
-            ranges = ranges_after(planned, self._journal.positions.get(key, {}))
-            if key not in self._journal.positions:  # tells the next preview whose records the destination has
-                await writer.commit(copy.starts)
-            if any(ranges.values()):
-                await self._transfer(copy, ranges, writer)
-        await wait_until_stable(self._receiver, copy.destination, self._receiver.broker_timeout)
-        return key
+        destination = await known_topic(receiver, name)
+        if len(destination.partitions) < copy.partitions:
+            await apply_topic_change(
+                receiver, await plan_topic_change(receiver, name, partitions=copy.partitions)
+            )
+            destination = await known_topic(receiver, name)
+        return copy_id(topic, destination, copy.query)
+
+    async def _take_over(self, copy: TopicCopy, key: str, writer: CopyWriter) -> None:
+        """Fence earlier runs. Only then are the journal's positions final."""
+        if self.report.exactly_once and (code := await writer.use_transactions()):
+            self._update(exactly_once=False)
+            self.note(f"the destination refuses transactions ({code.name}), so {_AT_LEAST_ONCE}")
+        await self.journal.catch_up()
+        if key not in self.journal.positions:  # tells the next preview whose records the destination has
+            await writer.commit(copy.starts)
+            await self.journal.catch_up()
 
     async def _create(self, copy: TopicCopy, new: NewTopicCopy) -> None:
         name = copy.destination
@@ -138,29 +223,54 @@ class _Run:
             refused = refused_keys(new.configs, error.reason)
             if error.code is not ErrorCode.INVALID_CONFIG or not refused:
                 raise
-            self._note(f"{name}: {refused[0]} is left out: {error.reason}")
+            self.note(f"{name}: {refused[0]} is left out: {error.reason}")
             configs = {key: value for key, value in new.configs.items() if key != refused[0]}
             await self._create(copy, replace(new, configs=configs))
         else:
-            self._update(created=(*self._report.created, name))
+            self._update(created=(*self.report.created, name))
 
-    async def _transfer(self, copy: TopicCopy, ranges: dict[int, range], writer: CopyWriter) -> None:
+    async def _transfer(
+        self, copy: TopicCopy, ranges: dict[int, range], writer: CopyWriter, seconds: float
+    ) -> bool:
         scan = await TopicScan.prepare(self._source, replace(copy.query, cursor=format_cursor(ranges)))
+        scan.trail = trail = CodecTrail()
         require_online(copy.query.topic, scan.resolved.offline)
-        name, final = copy.destination, self._report.done + copy.offsets
+        name, uncounted, left_out = copy.destination, copy.offsets, 0
         if lost := sum(map(len, ranges.values())) - scan.total:
-            self._note(f"{name}: {lost:,} offsets were deleted at the source after the preview")
-        async with aclosing(scan.matches()) as steps:
+            self.note(f"{name}: {lost:,} offsets were deleted at the source after the preview")
+        now = asyncio.get_running_loop().time
+        deadline, older = now() + seconds, OlderRecords(self._receiver, name, self.note)
+        await older.load(self._source, copy.query.topic)
+        async with aclosing(older), aclosing(scan.matches()) as steps:
             async for matches in steps:
                 if scan.decoder.warnings and not self._plan.skip_undecodable:
                     advice = "Supply the schema, or pass --skip-undecodable."
                     raise OperationError(FailureKind.REFUSED, f"{name}: {scan.decoder.warnings[0]}", advice)
-                for warning in scan.warnings:
-                    self._note(f"{name}: {warning}")
-                await writer.send(matches)
+                self.note(*(f"{name}: {warning}" for warning in scan.warnings))
+                left_out += await self._send(matches, trail, older, writer)
                 left = scan.total - scan.done
                 if writer.is_due or not left:
-                    count = self._report.records[name] + await writer.commit(
-                        scan.positions, scan.trail.epochs
+                    self._count(
+                        name, await writer.commit(scan.positions, trail.epochs), uncounted - left, left_out
                     )
-                    self._update(records=self._report.records | {name: count}, done=final - left)
+                    uncounted, left_out = left, 0
+                    for partition, position in scan.positions.items():  # a filter may match nothing for long
+                        trail.advance(partition, position)
+                    if left and scan.done and now() >= deadline:
+                        return False
+        return True
+
+    async def _send(
+        self, matches: list[Match], trail: CodecTrail, older: OlderRecords, writer: CopyWriter
+    ) -> int:
+        """Queue records, and return the number of records that are left out."""
+        kept, codec = older.storable(matches), self._codec
+        codecs = [trail.advance(each, record.offset) if codec is None else codec for each, record in kept]
+        await older.admit(kept, codecs)
+        await writer.send(kept, codecs)
+        return len(matches) - len(kept)
+
+    def _count(self, name: str, records: int, offsets: int, left_out: int) -> None:
+        report = self.report
+        counts = report.records | {name: report.records.get(name, 0) + records}
+        self._update(records=counts, done=report.done + offsets, left_out=report.left_out + left_out)

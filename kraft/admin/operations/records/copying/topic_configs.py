@@ -17,18 +17,47 @@ PINNED_KEYS: Final = (
 )
 """Keys that are copied even if inherited. Other defaults could delete, refuse or restamp records."""
 
+PAST_LIMIT: Final = "message.timestamp.before.max.ms"
+FUTURE_LIMIT: Final = "message.timestamp.after.max.ms"
+NO_LIMIT: Final = 2**63 - 1
+_OF_COMPACTION: Final = ("delete.retention.ms", "min.compaction.lag.ms", "max.compaction.lag.ms")
+_WEAKEST: Final = {"min.insync.replicas": "1", "flush.messages": str(NO_LIMIT), "flush.ms": str(NO_LIMIT)}
+"""The keys of durability, each with the value that no default of the receiving cluster can weaken."""
+INHERITED_KEYS: Final = (
+    *PINNED_KEYS,
+    PAST_LIMIT,
+    FUTURE_LIMIT,
+    "compression.type",
+    *_OF_COMPACTION,
+    *_WEAKEST,
+)
+"""All keys whose inherited values matter to a copy."""
+
 _LEFT_OUT: Final = {
-    "message.timestamp.before.max.ms": "it would refuse old records",
+    PAST_LIMIT: "it would refuse old records",
     "message.timestamp.difference.max.ms": "it would refuse old records",
     "leader.replication.throttled.replicas": "it names the source's brokers",
     "follower.replication.throttled.replicas": "it names the source's brokers",
 }
 
 
-def configs_of_copy(source: Mapping[str, str], replication_factor: int) -> tuple[dict[str, str], list[str]]:
-    """The copy's configs, and a note for each difference from the source's configs."""
-    configs = {key: value for key, value in source.items() if key not in _LEFT_OUT}
-    notes = [f"{key} is left out: {reason}" for key, reason in _LEFT_OUT.items() if key in source]
+def configs_of_copy(
+    own: Mapping[str, str], effective: Mapping[str, str], replication_factor: int
+) -> tuple[dict[str, str], list[str]]:
+    """The copy's configs, and a note for each difference. `effective` has the source's INHERITED_KEYS."""
+    source = {
+        key: value
+        for key, value in effective.items()
+        if value != _WEAKEST.get(key) and (is_compacted(effective) or key not in _OF_COMPACTION)
+    } | dict(own)
+    unlimited = str(NO_LIMIT)
+    configs = dict.fromkeys((PAST_LIMIT, FUTURE_LIMIT), unlimited)
+    configs |= {key: value for key, value in source.items() if key not in _LEFT_OUT}
+    notes = [
+        f"{key} is left out: {why}"
+        for key, why in _LEFT_OUT.items()
+        if source.get(key, unlimited) != unlimited
+    ]
     if configs.get(TIMESTAMP_TYPE) == "LogAppendTime":
         configs[TIMESTAMP_TYPE] = "CreateTime"
         notes.append(f"{TIMESTAMP_TYPE} becomes CreateTime, which keeps the timestamps")
@@ -39,20 +68,31 @@ def configs_of_copy(source: Mapping[str, str], replication_factor: int) -> tuple
 
 
 def notes_on_existing(source: Mapping[str, str], destination: Mapping[str, str]) -> list[str]:
-    """A note for each config by which an existing destination deletes or changes copied records."""
+    """A note for each config by which an existing destination deletes, changes or risks copied records."""
     stricter = [
         key
         for key in ("retention.ms", "retention.bytes")
         if retention_limit(destination, key) < retention_limit(source, key)
     ]
-    if "compact" in destination.get("cleanup.policy", "") and "compact" not in source.get(
-        "cleanup.policy", ""
-    ):
+    if is_compacted(destination) and not is_compacted(source):
         stricter.append("cleanup.policy")
     notes = [f"{key}={destination[key]} may delete records that the source keeps" for key in stricter]
     if destination.get(TIMESTAMP_TYPE) == "LogAppendTime":
         notes.append(f"{TIMESTAMP_TYPE}=LogAppendTime replaces the timestamps")
+    if (codec := destination.get("compression.type", "producer")) not in (
+        "producer",
+        source.get("compression.type"),
+    ):
+        notes.append(f"compression.type={codec} replaces the codecs")
+    before, after = (int(each.get("min.insync.replicas", 1)) for each in (source, destination))
+    if after < before:
+        notes.append(f"min.insync.replicas={after} is below the source's {before}")
     return notes
+
+
+def is_compacted(configs: Mapping[str, str]) -> bool:
+    """Whether a topic with these configs is compacted."""
+    return "compact" in configs.get("cleanup.policy", "")
 
 
 def retention_limit(configs: Mapping[str, str], key: str) -> float:

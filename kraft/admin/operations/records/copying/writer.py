@@ -7,7 +7,9 @@ transactions, the entry follows its acknowledged records, so a resumed copy lose
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 from contextlib import suppress
+from itertools import zip_longest
 from typing import Final
 
 import msgspec
@@ -28,7 +30,6 @@ from kraft.admin.operations.records.scanning.scan import payload_size
 from kraft.admin.operations.target import Target
 from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.batches import Delivery
-from kraft.client.producing.lanes import ProducerOptions
 from kraft.client.transactions import Broken, Open, Ready, TransactionalProducer, TransactionOptions
 
 CHECKPOINT_RECORDS: Final = 10_000
@@ -46,7 +47,7 @@ class CopyWriter:
         self._topic = topic
         self._key = key
         self._producer: TransactionalProducer | IdempotentProducer = IdempotentProducer(
-            target.cluster, _options(target)
+            target.cluster, writing_options(target)
         )
         self._pending: list[tuple[int, int, Delivery]] = []
         self._size = 0
@@ -76,28 +77,38 @@ class CopyWriter:
         is_full = len(self._pending) >= CHECKPOINT_RECORDS or self._size >= _CHECKPOINT_BYTES
         return is_full or self._now() >= self._committed_at + _CHECKPOINT_SECONDS
 
-    async def send(self, matches: list[Match]) -> None:
-        """Queue records with their partitions and timestamps."""
+    async def send(self, matches: list[Match], codecs: Sequence[Compression] = ()) -> None:
+        """Queue records with their partitions, timestamps and codecs."""
         self._begin()
         self._size += payload_size(matches)
-        for partition, (offset, timestamp, key, value, headers) in matches:
+        for (partition, (offset, timestamp, key, value, headers)), codec in zip_longest(matches, codecs):
             delivery = await self._producer.send(
-                self._topic, value, key=key, partition=partition, timestamp_ms=timestamp, headers=headers
+                self._topic,
+                value,
+                key=key,
+                partition=partition,
+                timestamp_ms=timestamp,
+                headers=headers,
+                compression=codec,
             )
             self._pending.append((partition, offset, delivery))
 
     async def commit(self, positions: dict[int, int], epochs: dict[int, int] | None = None) -> int:
         """Store the queued records and the source's positions after them. Returns the number of records."""
-        self._begin()
         runs: dict[int, list[OffsetRun]] = {}
         for partition, offset, delivery in self._pending:
             add_to_runs(runs.setdefault(partition, []), offset, await delivery)
-        producer, entry = self._producer, msgspec.json.encode(CopyCheckpoint(positions, runs, epochs or {}))
-        await producer.send(JOURNAL_TOPIC, entry, key=self._key.encode(), partition=0)
-        await (producer.commit() if isinstance(producer, TransactionalProducer) else producer.flush())
+        await self.store(CopyCheckpoint(positions, runs, epochs or {}))
         count = len(self._pending)
         self._pending, self._size, self._committed_at = [], 0, self._now()
         return count
+
+    async def store(self, entry: CopyCheckpoint) -> None:
+        """Add an entry to the journal, and end the transaction."""
+        self._begin()
+        producer = self._producer
+        await producer.send(JOURNAL_TOPIC, msgspec.json.encode(entry), key=self._key.encode(), partition=0)
+        await (producer.commit() if isinstance(producer, TransactionalProducer) else producer.flush())
 
     async def aclose(self) -> None:
         """Disconnect. An open transaction is aborted, because it would hold up the destination's readers."""
@@ -115,11 +126,3 @@ class CopyWriter:
     def _begin(self) -> None:
         if isinstance(self._producer, TransactionalProducer) and isinstance(self._producer.state, Ready):
             self._producer.begin()
-
-
-def _options(target: Target) -> ProducerOptions:
-    """Compress, unless the settings name a codec: a record may fit the size limit only when compressed."""
-    options = writing_options(target)
-    if "compression_type" in target.client.runtime.settings:
-        return options
-    return msgspec.structs.replace(options, compression=Compression.ZSTD)

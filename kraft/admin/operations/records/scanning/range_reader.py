@@ -59,6 +59,9 @@ class ReadTrail:
         self.epochs: dict[int, int] = {}
         self.losses: tuple[str, ...] = ()
 
+    def add_part(self, part: RangePart) -> None:
+        """Called with all fetched records, for a subclass that keeps more facts."""
+
     def add_loss(self, note: str) -> None:
         """Keep a note, up to a limit."""
         if len(self.losses) <= _MAX_LOSSES:
@@ -149,6 +152,7 @@ class RangeReader:
             wanted = self.unread[partition]
             if covered := range(wanted.start, min(position, wanted.stop)):
                 parts.append(_part(partition, covered, responses.get(partition, [])))
+                self._trail.add_part(parts[-1])
                 self.unread[partition] = range(covered.stop, wanted.stop)
             if position >= wanted.stop:
                 del self.unread[partition]

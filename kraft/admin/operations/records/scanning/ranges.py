@@ -14,6 +14,7 @@ from kraft.admin.operations.topics.lookup import select_partitions
 from kraft.admin.operations.topics.offsets import EARLIEST, LATEST, checked_offsets, list_offsets
 from kraft.client.cluster import CachedTopic
 
+HIDDEN: Final = "an open transaction hides"
 _LIKE_TIME: Final = 19_700_101
 """A number from here on may be a date or a timestamp."""
 
@@ -58,7 +59,7 @@ async def resolve_ranges(target: Target, query: RecordQuery) -> TopicRanges:
     ]
     if not query.follow:
         notes += [
-            f"an open transaction hides {topic.name}-{each} from offset {ends[each]} on"
+            f"{HIDDEN} {topic.name}-{each} from offset {ends[each]} on"
             for each in online
             if ends[each] < min(stops[each], highs[each])
         ]
