@@ -1,7 +1,8 @@
 """Run third-party clients: `python -m interop [CLIENT…]`, or `make interop`.
 
 Every client runs the same steps; see interop/README.md. The exit status is 1 if:
-- an outcome differs from Apache Kafka's and interop/known_differences.toml gives no reason, or
+- an outcome differs from Apache Kafka's and interop/known_differences.toml gives no reason,
+- Connect, Streams or MirrorMaker loses or repeats a record, or
 - no client could be run, or a named client could not be run.
 """
 
@@ -10,6 +11,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
+import shutil
 import sys
 import tempfile
 from collections.abc import AsyncIterator, Sequence
@@ -22,8 +24,11 @@ from interop.clients import CACHE, Client, InstallError, every_client, prepare
 from interop.execution import Report, run
 from interop.judgement import Difference, differences, known_differences
 from interop.recording import KAFKA, OURS, Recording
+from interop.stack import programs
+from interop.stack.trials import PROGRAMS, RECORDS, run_trial
 from interop.steps import FAILED, MISSING
 from interop.targets import Target, Unavailable, ours
+from kraft.admin.operations.errors import OperationError
 from kraft.launch.children import StartError
 
 _CONSOLE = Console(highlight=False, soft_wrap=True)
@@ -31,7 +36,7 @@ _CONSOLE = Console(highlight=False, soft_wrap=True)
 
 def arguments() -> argparse.Namespace:
     """The command line."""
-    clients = every_client()
+    clients = [*every_client(), *PROGRAMS]
     parser = argparse.ArgumentParser(prog="python -m interop", description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("clients", nargs="*", metavar="CLIENT", help=", ".join(clients))
     parser.add_argument(
@@ -54,6 +59,8 @@ def arguments() -> argparse.Namespace:
         parser.error("--against is ours, kafka, or HOST:PORT,…")
     if chosen.against != "ours" and chosen.compare:
         parser.error("--compare and --against cannot be combined")
+    if chosen.against != "ours" and PROGRAMS.keys() & chosen.clients:
+        parser.error(f"{', '.join(PROGRAMS)} kill a broker, and run only against ours")
     return chosen
 
 
@@ -135,6 +142,38 @@ def show(title: str, reports: Sequence[Report], bad: Sequence[Difference]) -> No
 def main() -> int:
     """Returns the exit status."""
     chosen = arguments()
+    named = [each for each in chosen.clients if each in PROGRAMS]
+    stack = named if chosen.clients or chosen.against != "ours" else list(PROGRAMS)
+    chosen.clients = [each for each in chosen.clients if each not in PROGRAMS]
+    status = _run_clients(chosen) if chosen.clients or not named else 0
+    for name in () if chosen.list else stack:
+        try:
+            status |= _run_program(name)
+        except Unavailable as reason:
+            _CONSOLE.print(f"left out: {name}: {reason}", markup=False)
+            status |= bool(named)
+    return status
+
+
+def _run_program(name: str) -> int:
+    """Run a trial, and keep the files of a failed trial. Raises Unavailable."""
+    jars = programs.download()
+    title, folder = f"{name} {programs.version(jars)}", Path(tempfile.mkdtemp(prefix="kraft-interop-"))
+    _CONSOLE.print(f"{title} through a broker's death …")
+    try:
+        tally = asyncio.run(run_trial(name, jars, folder))
+    except (StartError, OperationError) as error:
+        _CONSOLE.print(f"{title}: {error}", markup=False)
+    else:
+        _CONSOLE.print(f"{title}: {tally.arrived:,} of {RECORDS:,} records, and {tally.surplus:,} too many")
+        if tally.is_exact:
+            shutil.rmtree(folder)
+            return 0
+    _CONSOLE.print(f"the logs are in {folder}")
+    return 1
+
+
+def _run_clients(chosen: argparse.Namespace) -> int:
     try:
         clients = runnable_clients(chosen.clients)
         if chosen.list:

@@ -65,8 +65,8 @@ def java(jars: Path, main: str, *arguments: str, options: Sequence[str] = ()) ->
 
 
 @contextlib.asynccontextmanager
-async def serving(command: Sequence[str], log: Path, ready: bytes) -> AsyncIterator[None]:
-    """Run a server: wait until its output contains `ready`, and stop it on exit. Raises StartError."""
+async def serving(command: Sequence[str], log: Path, ready: bytes) -> AsyncIterator[int]:
+    """Run a server until the exit. Gives its process id once its output has `ready`. Raises StartError."""
     parent = os.getpid()
     process = await asyncio.create_subprocess_exec(
         *command,
@@ -85,7 +85,7 @@ async def serving(command: Sequence[str], log: Path, ready: bytes) -> AsyncItera
         await asyncio.wait((started, keeping), timeout=_START_SECONDS, return_when=asyncio.FIRST_COMPLETED)
         if not serves.is_set():
             raise StartError(f"{log.stem} did not start: {_tail_of(log)}")
-        yield
+        yield process.pid
     finally:
         started.cancel()
         await _stop(process)

@@ -116,6 +116,7 @@ def test_a_client_whose_needs_are_not_met_is_left_out(
         (("kcat",), ("kcat",), 0),
         (("java",), (), 1),
         (("kcat", "java"), ("kcat",), 1),
+        (("kcat", "streams"), ("kcat",), 1),
     ],
 )
 def test_skipping_a_named_client_fails_the_run(
@@ -129,6 +130,7 @@ def test_skipping_a_named_client_fails_the_run(
         outcomes = {step: Outcome(outcome) for step, outcome in ALL_GOOD.items()}
         return "nothing", [Report(each.name, outcomes=outcomes) for each in clients]
 
+    monkeypatch.setenv("PATH", "")  # without Java, Connect, Streams and MirrorMaker are left out
     monkeypatch.setattr("interop.__main__.prepare", prepared)
     monkeypatch.setattr("interop.__main__.run_all", ran)
     monkeypatch.setattr("interop.__main__.Recording.read", lambda _: Recording())
