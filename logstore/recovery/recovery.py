@@ -40,7 +40,7 @@ from logstore.producers.replay import note_stored_batch, restore_producers
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
 from logstore.recovery.absence import Expected
 from logstore.recovery.epoch_evidence import contradicts, correct_epoch, observe_all
-from logstore.recovery.salvage import find_valid_batch
+from logstore.recovery.salvage import find_successor
 from logstore.segments.index import CorruptIndexError
 from logstore.segments.scan import MAX_SPAN, scan_valid
 from logstore.segments.segment import Hole, Segment
@@ -330,7 +330,7 @@ class LogLoader:
             if segment not in self._corrupt:
                 self._corrupt.append(segment)
             after = segment.next_offset
-            found = find_valid_batch(segment.file, segment.size, file_size, after=after, limit=limit)
+            found = find_successor(segment.file, segment.size, file_size, after=after, limit=limit)
             segment.size = file_size if found is None else found
             gap_end = self._recovery_point if is_last else limit
             if found is not None:

@@ -66,6 +66,23 @@ def _run_from(file: File, position: int) -> Iterator[tuple[int, int, int, int]]:
         position = end
 
 
+def find_successor(file: File, position: int, end: int, *, after: int, limit: int) -> int | None:
+    """Like `find_valid_batch` after a corrupt batch, but not within a batch whose length is confirmed.
+
+    A record's value may hold a whole batch. An adjoining batch confirms a length, and so does the file's end.
+    """
+    fills_file = False
+    for start, stop, base_offset, next_offset in _run_from(file, position):
+        may_follow = start > position and after <= base_offset and next_offset <= limit
+        if may_follow and next(scan_valid(file, start, min(stop, end)), None):
+            return start
+        position, fills_file = start, stop == end
+    found = find_valid_batch(file, position, end, after=after, limit=limit)
+    if found is not None and fills_file:  # by chance, if the batches from `found` on end there too
+        return found if any(at + each.size == end for at, each in scan_valid(file, found, end)) else None
+    return found
+
+
 def find_valid_batch(file: File, position: int, end: int, *, after: int, limit: int) -> int | None:
     """The position of the first valid batch after `position` and before `end`, or None.
 

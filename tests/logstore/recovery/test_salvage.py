@@ -15,7 +15,7 @@ from logstore.segments.segment import Segment
 from logstore.segments.segment_files import SegmentFile
 from tests.rotten_logs import NOW_MS, Replica, batches_of
 
-LENGTH, MAGIC = 8, 16
+LENGTH, MAGIC, CHECKSUM = 8, 16, 17
 """Positions in a batch."""
 
 
@@ -77,3 +77,18 @@ def test_a_batch_with_a_wrong_offset_does_not_pass_for_its_lost_neighbour(wrong:
     segment.file.write_at(2 * size, bytes(size))
     segment.file.write_at(wrong * size, (2).to_bytes(8))
     assert salvaged(replica) == {each: batches[each] for each in range(5) if each not in (2, wrong)}
+
+
+@pytest.mark.parametrize("byte", [MAGIC, CHECKSUM])
+@pytest.mark.parametrize(("number", "shift"), [(1, 0), (1, 1), (3, 0)])
+def test_a_recovery_resumes_at_no_batch_within_a_record(byte: int, number: int, shift: int) -> None:
+    inner = log_of([b"inner"] * 5)[2]
+    replica, segment, batches = log_of(inner[shift : shift + 4], interval=0)
+    segment.file.write_at(number * len(batches[0]) + byte, b"\xff")
+    replica.close_cleanly()
+    log, served = replica.open(clean=False, recovery_point=4), {}
+    for offset in range(log.end_offset):
+        with contextlib.suppress(KafkaError):
+            served[offset] = log.read(offset, 1, up_to=offset + 1).bytes()
+    assert served.items() <= dict(enumerate(batches)).items()
+    assert log.end_offset == 4
