@@ -15,6 +15,7 @@ from hypothesis import strategies as st
 from msgspec.structs import fields, replace
 
 from kafkawire.errors import ErrorCode
+from kafkawire.private.mirrors import MirrorSource
 from metadata.controller.commands.all_commands import (
     COMMANDS,
     AlterConfigsResource,
@@ -28,6 +29,7 @@ from metadata.controller.commands.all_commands import (
     NewTopic,
 )
 from metadata.controller.commands.autopilot_commands import AutopilotCommand
+from metadata.controller.commands.mirror_commands import SourceTopic
 from metadata.image import EMPTY_IMAGE
 from metadata.records import RECORD_TYPES, MetadataRecord, NoOpRecord, PartitionChangeRecord, TopicRecord
 from metadata.serde import (
@@ -49,7 +51,15 @@ def whole(cls: type) -> st.SearchStrategy:
     return st.builds(cls, **{field.name: ... for field in fields(cls)})
 
 
-for nested in (AlterConfigsResource, AlterPartitionItem, AlterPartitionResult, CreateTopicResult, NewTopic):
+for nested in (
+    AlterConfigsResource,
+    AlterPartitionItem,
+    AlterPartitionResult,
+    CreateTopicResult,
+    MirrorSource,
+    NewTopic,
+    SourceTopic,
+):
     st.register_type_strategy(nested, whole(nested))
 st.register_type_strategy(float, st.floats(allow_nan=False))  # NaN is not equal to itself
 
@@ -131,6 +141,9 @@ def test_the_bytes_of_a_record_are_stable():
         1011: "TopicPlacementRecord",
         1020: "AdmitNodeRecord",
         1021: "JoinTokenRecord",
+        1030: "MirrorRecord",
+        1031: "RemoveMirrorRecord",
+        1032: "MirroredTopicRecord",
         1025: "BrokerLogDirsRecord",
     }
 

@@ -140,6 +140,7 @@ class Settings:
             leader_throttle=resolved.leader_throttle,
             follower_throttle=resolved.follower_throttle,
             join_wait=resolved.join_wait,
+            mirrored=resolved.mirrored,
         )
 
 

@@ -64,7 +64,7 @@ class MirrorCalls:
     def _is_visible(self, topic: str) -> bool:
         return self._sees_all or self._may_describe(topic)
 
-    async def answer(self, name: str, argument: Any) -> object:
+    async def answer(self, name: str, argument: object) -> object:
         """The reply to a call with its decoded argument."""
         answers: dict[str, Callable[[Any], Awaitable[object]]] = {
             calls.PUT_MIRROR.name: self._put,

@@ -1,0 +1,217 @@
+"""A mirrored partition on three replicas. The tests play the source."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.private.mirrors import MirrorSettings, MirrorSource, MirrorState, ProblemKind
+from kafkawire.records import build_batch
+from logstore.compaction.last_batches import LastBatches
+from metadata.controller.commands.mirror_commands import (
+    PartitionReport,
+    ReportMirrorPartitions,
+    SaveMirror,
+    SourceTopic,
+    StopMirrorTopics,
+    SyncMirrorTopics,
+    TruncateMirrorTopic,
+)
+from metadata.snapshot import decode_snapshot, encode_snapshot
+from replication.mirrors.comparison import batch_before
+from replication.mirrors.partition_copy import FETCH_BYTES, RETRY_AFTER, PartitionCopy
+from replication.mirrors.stopping import append_stop_markers
+from tests.replication.conftest import WALL_MS, Bench
+
+SOURCE = SourceTopic("t", b"s" * 16, ("source",), 1, 3, leader_epoch=7)
+PRODUCER = {"producer_id": 0, "producer_epoch": 0, "base_sequence": 0}
+DAY_MS = 86_400_000
+
+
+def batch(offset, *values, **fields):
+    return build_batch(
+        [(WALL_MS, b"key", each) for each in values], base_offset=offset, leader_epoch=7, **fields
+    )
+
+
+class Mirrored(Bench):
+    def __init__(self, **configs):
+        super().__init__()
+        self.create((1, 2, 3), min_insync_replicas=2, **configs)
+        self.topic_id = self.image.topics.by_name["t"].topic_id
+        self.order(
+            SaveMirror("old", MirrorSettings(), MirrorSource("source:9092", password="secret"), "source")
+        )
+        self.order(SyncMirrorTopics("old", (replace(SOURCE, empty_topic_id=self.topic_id),)))
+        self.lead()
+
+    @property
+    def mirrored(self):
+        return self.image.topics.by_name["t"].mirrored
+
+    def order(self, command):
+        assert not self.controller.ask(command, self.now).problems
+        self.hear()
+
+    def lead(self):
+        self.replica = self.partition(self.state().leader)
+        self.copy = PartitionCopy(self.replica, self.mirrored)
+
+    def fail_over(self):
+        self.fence(self.state().leader)
+        self.hear()
+        self.lead()
+
+    def answer(self, records, end, start=0, now_ms=WALL_MS):
+        """Answer the copy's next fetch; returns the kind of its problem."""
+        self.now += RETRY_AFTER
+        position = self.copy.position(self.now)
+        list(self.copy.take(memoryview(records), start, end, self.now, now_ms))
+        self.copy.answered(position, self.now, now_ms)
+        return self.copy.problem and self.copy.problem.kind
+
+    def replicate(self, times=3):
+        for follower in set(self.state().isr) - {self.state().leader}:
+            self.fetch(follower, self.state().leader, times, max_bytes=64 << 20)
+
+    def offsets(self, number):
+        return [offset for offset, _ in self.log_of(number)]
+
+    def report(self, **values):
+        report = PartitionReport(self.topic_id, 0, self.replica.leader_epoch, **values)
+        self.order(ReportMirrorPartitions("old", (report,)))
+
+
+def test_a_copy_begins_at_a_far_start_inside_a_batch():
+    bench, far = Mirrored(), 5_000_000_000
+    bench.copy.position(bench.now)
+    bench.copy.out_of_range(far + 1, far + 2, bench.now)
+    assert bench.copy.position(bench.now).offset == far + 1
+    assert bench.answer(batch(far, b"a", b"b"), far + 2, start=far + 1) is None
+    bench.replicate(times=10)
+    bench.answer(b"", far + 2, start=far + 1)
+    bench.replicate()
+    bench.restart(2)
+    assert [(bench.partition(each).log.start_offset, bench.offsets(each)) for each in (1, 2)] == [
+        (far + 1, [far])
+    ] * 2
+
+
+@pytest.mark.parametrize(("policy", "offsets"), [("delete", [0, 1, 5]), ("compact", [0, 5])])
+def test_only_a_compacted_copy_has_gaps(policy, offsets):
+    bench = Mirrored(cleanup_policy=policy)
+    bench.answer(batch(0, b"a") + batch(5, b"b") + batch(6, b"cut off")[:-1], end=7)
+    bench.restart(1)
+    assert bench.offsets(1) == offsets
+
+
+@pytest.mark.parametrize(
+    ("bad", "kind"),
+    [
+        (batch(1, b"b")[:-1] + b"!", ProblemKind.DAMAGED),
+        (batch(1 << 20, b"b"), ProblemKind.DAMAGED),
+        (bytes(16) + b"\x01" + bytes(20), ProblemKind.OLD_FORMAT),
+    ],
+    ids=["checksum", "offset", "format"],
+)
+def test_a_bad_batch_stops_the_copy_until_the_source_has_a_good_one(bad, kind):
+    bench = Mirrored()
+    assert bench.answer(batch(0, b"a") + bad, end=2) is kind
+    assert bench.offsets(1) == [0]
+    bench.answer(batch(0, b"a"), end=2)
+    assert bench.answer(batch(1, b"b"), end=2) is None
+    assert bench.offsets(1) == [0, 1]
+
+
+def test_a_divergence_outlasts_leaders_and_ends_with_one_truncation():
+    bench = Mirrored()
+    bench.answer(batch(0, b"a") + batch(1, b"lost"), end=2)
+    bench.replicate()
+    bench.copy.doubt()
+    assert bench.answer(batch(1, b"other") + batch(2, b"c"), end=3) is ProblemKind.DIVERGED
+    bench.report(failure=bench.copy.failure)
+    assert decode_snapshot(encode_snapshot(bench.image)) == bench.image
+    bench.fail_over()
+    assert bench.copy.position(bench.now + 100) is None
+
+    bench.order(TruncateMirrorTopic("old", SOURCE, {0: 1}))
+    assert [each.kept for each in bench.brokers.values()] == [[range(1, 2)]] * 3
+    bench.lead()
+    bench.answer(batch(0, b"a"), end=3)
+    assert bench.answer(batch(1, b"other") + batch(2, b"c"), end=3) is None
+    bench.replicate()
+    bench.restart(3)
+    assert bench.offsets(3) == [0, 1, 2]
+
+
+@pytest.mark.parametrize(
+    ("days", "offset", "kind"), [(2, 5, ProblemKind.MISSED_TOMBSTONES), (2, 1, None), (0, 5, None)]
+)
+def test_compaction_during_a_long_standstill_stops_the_copy(days, offset, kind):
+    bench = Mirrored(cleanup_policy="compact")
+    bench.answer(batch(0, b"a"), end=1)
+    assert bench.answer(batch(offset, b"b"), end=6, now_ms=WALL_MS + days * DAY_MS) is kind
+
+
+def test_a_copy_waits_for_its_followers_and_for_min_insync_replicas():
+    bench = Mirrored()
+    for offset in (0, 1):
+        assert not bench.copy.awaits_followers()
+        bench.answer(batch(offset, bytes(FETCH_BYTES)), end=3)
+    assert bench.copy.awaits_followers()
+    bench.replicate(times=4)
+    assert not bench.copy.awaits_followers()
+    assert bench.replica.deletable_end() == 0
+    bench.fence(2, 3)
+    bench.hear()
+    assert bench.answer(batch(2, b"c"), end=3) is ProblemKind.UNWRITABLE
+
+
+def test_a_promotion_ends_transactions_and_producers_once():
+    bench = Mirrored()
+    bench.answer(
+        batch(0, b"a", **PRODUCER) + batch(1, b"open", transactional=True, **PRODUCER | {"producer_id": 1}),
+        end=2,
+    )
+    bench.replicate()
+    bench.order(StopMirrorTopics("old"))
+    assert append_stop_markers(bench.replica, bench.mirrored.stopped_ms, bench.now) == 2
+    with pytest.raises(KafkaError) as refused:
+        bench.produce(1)
+    assert refused.value.code is ErrorCode.NOT_ENOUGH_REPLICAS
+    bench.fetch(2, 1, max_bytes=1)  # only the first marker
+    bench.fail_over()
+    for _ in range(2):
+        assert append_stop_markers(bench.replica, bench.mirrored.stopped_ms, bench.now) == 2
+    bench.replicate()
+    bench.report(stop_offset=2)
+    assert bench.mirrored.state is MirrorState.STOPPED
+    assert bench.replica.read(0, 1 << 20, read_committed=True).aborted == [(1, 1)]
+    assert LastBatches().holds(batch_before(bench.replica.log, 4))
+    assert bench.produce(2, b"a", **PRODUCER).first_offset == 4
+    bench.restart(3)
+    assert bench.partition(3).log.producers.get(0) is None
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [{"throttle": 0}, {"replication_factor": 0}, {"refresh_ms": 1}, {"topics": ("t",) * 5001}],
+    ids=lambda each: next(iter(each)),
+)
+def test_settings_have_limits(settings):
+    with pytest.raises(KafkaError) as refused:
+        Mirrored().order(SaveMirror("old", MirrorSettings(**settings)))
+    assert refused.value.code is ErrorCode.INVALID_REQUEST
+
+
+def test_mirrors_are_limited_and_hide_their_passwords():
+    bench = Mirrored()
+    assert "secret" not in repr(bench.image)
+    *fitting, last = (
+        SaveMirror(f"m{each}", MirrorSettings(), MirrorSource("a:1"), "a") for each in range(100)
+    )
+    for each in fitting:
+        bench.order(each)
+    with pytest.raises(KafkaError, match="at most 100 mirrors"):
+        bench.order(last)
