@@ -56,6 +56,7 @@ async def test_a_released_format_opens_whole(tmp_path: Path) -> None:
     if "since format 4" in expected:
         await secured_sample.check(tmp_path, expected.pop("since format 4"))
     expected.pop("since format 5", None)  # see test_founded_node.py
+    expected.pop("mirrored at", None)  # see test_mirror_sample.py
     strays = stored_state.strays(tmp_path)
     async with AsyncExitStack() as stack:
         nodes = OwnNodes(plan_cluster(1, 2, tmp_path), stack, tmp_path, SETTINGS, ahead)

@@ -20,7 +20,7 @@ BEFORE_QUEUES = "c148bf16"
 FIRST_WITH_QUEUES = "692f4a10"
 """0.5.0."""
 PREVIOUS = "e13919c6"
-"""0.6.0: the release before this release."""
+"""0.6.0: the latest published release."""
 
 
 def unpacked_wheel(folder: Path, commit: str) -> Path:

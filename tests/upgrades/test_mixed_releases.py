@@ -233,7 +233,7 @@ async def test_a_release_without_queues_mixes_and_queues_wait_for_the_final_step
 
 @pytest.mark.parametrize(
     ("old_site", "level"),
-    [(FIRST_WITH_QUEUES, Level.QUEUES), (PREVIOUS, NEWEST_LEVEL - 1)],
+    [(FIRST_WITH_QUEUES, Level.QUEUES), (PREVIOUS, Level.BEST_COPY)],
     indirect=["old_site"],
 )
 async def test_a_release_with_queues_mixes_and_returns_under_a_running_queue(

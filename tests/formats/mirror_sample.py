@@ -1,0 +1,57 @@
+"""The part of a sample that format 9 has added: a cluster with a mirror, and the mirror's source.
+
+One topic is mirrored, and the other is promoted. A group has a copied offset. The mirror is paused, since its
+stored address belongs to somebody else by the time of a check.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+from kafkawire.private.mirrors import MirrorState
+from kafkawire.records import headers
+from kraft.admin.operations.topics.mirrored import visible_mirrors
+from logstore.producers.producers import RESET_PRODUCER_ID
+from tests.admin.mirror_views.scenes import Sites, committed, own_site, send, values
+from tests.waiting import until
+
+FOLDERS = ("mirror-source", "mirror-copy")
+
+
+async def make(directory: Path) -> None:
+    """Write the folders."""
+    async with AsyncExitStack() as stack:
+        sites = Sites(*[await own_site(stack, directory / each) for each in FOLDERS])
+        for topic in ("running", "promoted"):
+            await sites.fill(topic)
+        await sites.source.scraped.commit("billing", "running", 1)
+        await sites.put()
+        await sites.copied(running=3, promoted=3)
+        await until(lambda: committed(sites.copy, "billing"), [1].__eq__)
+        await sites.promote("promoted")
+        await send(sites.copy, "promoted", "own")
+        await sites.put(is_paused=True)
+
+
+async def check(directory: Path, settings: Mapping[str, str], wall_ahead_ms: int) -> None:
+    """The mirror goes on from a new address, and still takes the group's offset for its own."""
+    logs = (directory / FOLDERS[1]).glob("*/promoted-0/*.log")
+    assert RESET_PRODUCER_ID in {each.producer_id for log in logs for _, each in headers(log.read_bytes())}
+    async with AsyncExitStack() as stack:
+        sites = Sites(*[await own_site(stack, directory / each, settings, wall_ahead_ms) for each in FOLDERS])
+        listing = await visible_mirrors(sites.copy)
+        assert [(each.name, each.settings.is_paused) for each in listing.mirrors] == [("old", True)]
+        assert {each.name: (each.state, each.stop_offsets) for each in listing.topics} == {
+            "running": (MirrorState.MIRRORING, {}),
+            "promoted": (MirrorState.STOPPED, {0: 3}),
+        }
+        await until(lambda: committed(sites.copy, "billing"), [1].__eq__)
+        await send(sites.source, "running", "later")
+        await send(sites.copy, "promoted", "later")
+        await sites.source.scraped.commit("billing", "running", 4)
+        await sites.put()
+        await until(lambda: committed(sites.copy, "billing"), [4].__eq__)
+        assert await values(sites.copy, "running") == [*"abc", "later"]
+        assert await values(sites.copy, "promoted") == [*"abc", "own", "later"]
