@@ -46,11 +46,32 @@ class Gate:
         """Let requests pass."""
         self._is_open = True
 
-    def close(self) -> None:
-        """Drop the waiting requests. No request is claimed after this call."""
+    def close(self) -> list[Any]:
+        """Drop the waiting requests, and return those that have a slot but will not begin.
+
+        Each other request with a slot runs to its outcome. No request is claimed after this call.
+        """
         with self._lock:
             self._is_open = False
             self._waiting, self._in_doubt = [], []
+        return [request for request, handle in list(self._running.items()) if self._recall(handle)]
+
+    def _recall(self, handle: Any) -> bool:
+        """Take a task back from the pool, and return whether that was still possible.
+
+        Before a consumer stops, prefork forgets each job whose start no process has reported yet. A job that
+        is in a process's pipe runs all the same, and would never be acknowledged.
+        """
+        if self._is_prefork(handle):
+            if handle._write_to is None:
+                handle.discard()
+                return True
+            if not handle.ready():
+                handle._cache[handle._job] = handle
+        return hasattr(handle, "f") and bool(handle.f.cancel())
+
+    def _is_prefork(self, handle: Any) -> bool:
+        return self._has_hub and hasattr(handle, "_error_callback")
 
     def admit(self, request: Any, rank: int) -> None:
         """Begin a request when its turn has come. The lowest rank comes first."""
@@ -106,9 +127,7 @@ class Gate:
 
     def _watch(self, handle: Any, on_end: Callable[..., None]) -> bool:
         """Arrange the call of `on_end`. False if the task has ended, or if the pool keeps its own line."""
-        if self._has_hub and hasattr(
-            handle, "_error_callback"
-        ):  # prefork, whose callbacks run in this thread
+        if self._is_prefork(handle):  # its callbacks run in this thread
             handle._callback = partial(_call_both, handle._callback, on_end)
             handle._error_callback = partial(_call_both, handle._error_callback, on_end)
         elif hasattr(handle, "f") and not handle.f.done():  # threads

@@ -64,7 +64,8 @@ class Step(bootsteps.StartStopStep):  # type: ignore[misc]
 
     def stop(self, consumer: Any) -> None:
         """Give back the tasks that have not begun. Other workers need not wait for the running tasks' end."""
-        self._gate.close()
+        for request in self._gate.close():
+            request.message.channel.note_waiting(request.message.delivery_tag)
         channel, self._channel = self._channel, None
         if channel is not None:
             self._timer.cancel()

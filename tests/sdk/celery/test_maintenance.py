@@ -80,6 +80,29 @@ def test_a_stop_gives_back_waiting_tasks_at_once_and_for_free(kraft_bootstrap: s
         assert site.depth() == 0
 
 
+def test_a_stop_awaits_the_tasks_on_their_way_to_a_process(kraft_bootstrap: str, tmp_path: Path) -> None:
+    with Site(kraft_bootstrap, tmp_path) as site:
+        site.await_ready(worker := site.worker("-c2"))
+        processes = site.ask("stats")["pool"]["processes"]
+        with site.closed_gate():  # both processes have started
+            holding = [site.send("hold", "first") for _ in processes]
+            site.await_journal("first began", "first began")
+        assert [each.get(PATIENCE) for each in holding] == [None, None]
+        eventually(lambda: site.depth() == 0)
+        for each in processes:
+            os.kill(each, signal.SIGSTOP)
+        for name in ("early", "late", "note"):
+            site.send(name, name, ignore_result=True)
+        eventually(lambda: site.log(worker).count(" received") == 5)
+        eventually(lambda: site.ask("stats")["pool"]["writes"]["total"] == 4)
+        worker.terminate()
+        assert len(site.take("celery", "note")) == 1
+        for each in processes:
+            os.kill(each, signal.SIGCONT)
+        assert worker.wait(PATIENCE) == 0
+        assert (site.journal["early"], site.journal["late"], site.depth()) == (1, 1, 0)
+
+
 @pytest.mark.long
 def test_one_worker_leaves_locks_to_the_others(kraft_bootstrap: str, tmp_path: Path) -> None:
     with Site(kraft_bootstrap, tmp_path, confirm_publish=False) as site, site.closed_gate():
