@@ -189,6 +189,10 @@ class SharePartition:
         """The number of records in this phase."""
         return sum(run.end - run.first for run in self._runs.all if run.phase is phase)
 
+    def locks_of(self, member: str) -> int:
+        """The number of records that a member holds."""
+        return self._runs.owned_size.get(member, 0)
+
     def depth(self, log_start: int, log_end: int) -> int:
         """The number of unfinished records in this range of the log, delivered or not."""
         tracked = sum(
@@ -324,11 +328,16 @@ class SharePartition:
         """Give a member the locks that it claims, as far as possible. Returns the ranges to `acknowledge`.
 
         `claims` is the result of `claims_of`. An outcome that an earlier leader has stored is left out.
+        Giving back takes no lock: the earlier leader may have passed the record on, with the same count.
         Raises KafkaError(INVALID_RECORD_STATE).
         """
         left: list[Acknowledged] = []
         deadline = now + self.settings.record_lock_duration_ms / 1000
         for first, end, kind in ranges:
+            if first in claims and kind == GIVE_BACK:
+                locked = (run for run in self._runs.overlapping(first, end) if run.phase not in _UNLOCKED)
+                left += [(max(first, run.first), min(end, run.end), kind) for run in locked]
+                continue
             for run in list(self._runs.overlapping(first, end)) if first in claims else ():
                 if run.count + 1 == claims[first] and run.phase in _UNLOCKED:
                     self._lock(self._cut_out(run, first, end), member, deadline)

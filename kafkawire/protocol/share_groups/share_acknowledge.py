@@ -9,6 +9,7 @@ to kraft's own client.
 - `lock_epoch` marks a claim whose lock has had no confirmation for a whole grace. The value is the leader
   epoch of the last confirmation.
 - `reporter`, in a ShareFetch, is the id of a group member that has nothing left to claim in the partition.
+- `reported_locks` is the number of locks that the reporter counts on there.
 """
 
 from typing import Annotated

@@ -25,6 +25,7 @@ class ShareFetchRequest(Message):
             partition_index: Int32 = 0
             acknowledgement_batches: list[AcknowledgementBatch] = []
             reporter: Annotated[str, Tag(10_000)] = ""
+            reported_locks: Annotated[Int32, Tag(10_001)] = 0
 
         topic_id: UUID | None = None
         partitions: list[FetchPartition] = []

@@ -72,6 +72,11 @@ class Locks:
         return [place for place, deliveries in self._open.items() if deliveries]
 
     @property
+    def topics(self) -> set[str]:
+        """The topics with open deliveries."""
+        return {next(iter(each.values())).partition.topic for each in self._open.values() if each}
+
+    @property
     def settled(self) -> list[Delivery]:
         """The deliveries whose outcome the broker has yet to confirm."""
         return [each for known in self._open.values() for each in known.values() if each.outcome is not None]
@@ -95,6 +100,10 @@ class Locks:
     def is_decided(self, place: PartitionId) -> bool:
         """Whether the partition's leader has confirmed or refused each claim."""
         return place not in self._doubts and place not in self._repeats
+
+    def claims_in(self, place: PartitionId) -> int:
+        """The number of a partition's locks that a new leader must take over."""
+        return len(self._open.get(place, ())) if self.can_claim else 0
 
     @property
     def can_claim(self) -> bool:

@@ -69,6 +69,8 @@ class ShareMember:
         self.member_id = self._membership.member_id
         self._routes = Routes(cluster, options.group_id, self.reroute)
         self._ranks: dict[str, int] = {}
+        self._former: set[str] = set()
+        """Former topics with open deliveries. A new leader awaits only a topic's subscribers."""
         self._sessions: dict[Lane, ShareSession] = {}
         self._precedence = Precedence(self._sessions)
         self._retired: list[Lane] = []
@@ -86,7 +88,7 @@ class ShareMember:
         self._needs_routes = self._is_closing = self._is_closed = False
 
     def subscribe(self, topics: Iterable[str], ranks: Mapping[str, int] | None = None) -> None:
-        """Replace the topics. The deliveries of a former topic can still be settled.
+        """Replace the topics. The deliveries of a former topic keep their locks until they are settled.
 
         Free capacity goes to the lowest of the `ranks` that has records, and to equal ranks in turn. The
         default rank is 0. The order covers all partitions only with the option `ignores_assignment`.
@@ -96,8 +98,15 @@ class ShareMember:
         if self._ranks != given:
             text = "share group %s keeps the order of %d ranks, and serves the later topics in turn"
             self.cluster.events.log(GROUPS, logging.WARNING, text, self.options.group_id, MOST_RANKS)
-        self._membership.subscribe(tuple(given))
+        self._announce_topics()
+
+    def _announce_topics(self) -> None:
+        self._former = self._topics_with_locks() - self._ranks.keys()
+        self._membership.subscribe(tuple(sorted({*self._ranks, *self._former})))
         self.reroute()
+
+    def _topics_with_locks(self) -> set[str]:
+        return {topic for each in self._sessions.values() for topic in each.locks.topics}
 
     def rank_of(self, topic: str) -> int:
         """The rank of a subscribed topic; 0 for any other topic."""
@@ -270,6 +279,10 @@ class ShareMember:
         """The partition's leader, if that is known."""
         return self._routes.leader_of(place)
 
+    def claims_in(self, place: PartitionId) -> int:
+        """`Locks.claims_in` of all sessions together."""
+        return sum(each.locks.claims_in(place) for each in self._sessions.values())
+
     # -- steps ------------------------------------------------------------------------------------
 
     def reroute(self) -> None:
@@ -292,6 +305,8 @@ class ShareMember:
                 session.collect(now)
             except KafkaError as error:
                 self._fail(error)
+        if self._former and not self._former <= self._topics_with_locks():
+            self._announce_topics()
         if self._needs_routes or now >= self._routes.next_retry:
             self._route(now)
         self._send(now)
@@ -314,7 +329,7 @@ class ShareMember:
         places = membership.assignment
         if places and self.options.ignores_assignment:
             places = tuple(sorted({*places, *self._routes.partitions_of(membership.topics)}))
-        led = self._routes.by_leader(membership.topics, places, now)
+        led = self._routes.by_leader(membership.topics, places, now, self._former)
         if self._is_closing or self.error is not None:
             led = {}
         lanes: dict[Lane, dict[PartitionId, TopicPartition]] = {}

@@ -15,6 +15,8 @@ from kraft.client.sharing.deliveries import Outcome, PartitionId
 from kraft.client.sharing.locks import RENEW, Acknowledgement, Acknowledgements, merged
 
 _OPENING, _CLOSING, _LAST_EPOCH = 0, -1, 2**31 - 1
+_NO_REPORT = ("", 0)
+"""A report has the id of the group member, and the number of its locks."""
 _RECORD_LIMIT = 1
 """The acquire mode in which a broker obeys the number of records exactly (KIP-1206)."""
 
@@ -47,7 +49,7 @@ class SessionRequests:
         wanted: Mapping[PartitionId, object],
         ask: Ask,
         acknowledgements: Acknowledgements,
-        reports: Mapping[PartitionId, str] = MappingProxyType({}),
+        reports: Mapping[PartitionId, tuple[str, int]] = MappingProxyType({}),
     ) -> ShareFetchRequest:
         """Make a fetch from the `wanted` partitions, to which acknowledgements and reports must belong."""
         topic, known = ShareFetchRequest.FetchTopic, self.partitions
@@ -61,7 +63,7 @@ class SessionRequests:
                     partition(
                         each.partition,
                         [batch(*run) for run in _batches(acknowledgements.get(each, []))],
-                        reports.get(each, "") if reports else "",
+                        *reports.get(each, _NO_REPORT),
                     )
                     for each in places
                 ],

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from uuid import UUID
 
@@ -40,10 +40,14 @@ class Routes:
         self._revalidated_at = -math.inf
 
     def by_leader(
-        self, topics: Sequence[str], places: Sequence[PartitionId], now: float
+        self, topics: Sequence[str], places: Sequence[PartitionId], now: float, former: Collection[str] = ()
     ) -> dict[int, dict[PartitionId, TopicPartition]]:
-        """The assigned `places` of subscribed `topics` that can be fetched now."""
+        """The assigned `places` of subscribed `topics` that can be fetched now.
+
+        Of the `former` topics among them, only the leaders are followed.
+        """
         self._take_names(topics)
+        places = [each for each in places if self._names.get(each.topic_id) not in former]
         named = {
             each: TopicPartition(topic, each.partition)
             for each in places

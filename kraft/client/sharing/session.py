@@ -80,6 +80,7 @@ class SessionOwner(Protocol):
     def fetched(self, place: PartitionId, code: ErrorCode, /) -> None: ...
     def revalidate_leaders(self) -> None: ...
     def leader_of(self, place: PartitionId, /) -> Leader | None: ...
+    def claims_in(self, place: PartitionId, /) -> int: ...
 
 
 class _Sent(NamedTuple):
@@ -378,7 +379,9 @@ class ShareSession:
         self._fetch(Ask(0, 0.0), {}, now)
 
     def _fetch(self, ask: Ask, taken: Acknowledgements, now: float) -> None:
-        reports = dict.fromkeys(self._due_reports(), self._owner.member_id)
+        reports = {
+            place: (self._owner.member_id, self.locks.claims_in(place)) for place in self._due_reports()
+        }
         for place in reports:
             del self._unreported[place]
         self._send(
@@ -388,7 +391,9 @@ class ShareSession:
     def _due_reports(self) -> list[PartitionId]:
         if not self._unreported or not self.is_own or self.locks.grace == 0:
             return []
-        return [place for place in self._unreported if self.locks.is_decided(place)]
+        # After a change of ranks, another session has locks too. The leader then takes its whole grace.
+        decided = filter(self.locks.is_decided, self._unreported)
+        return [place for place in decided if self.locks.claims_in(place) == self._owner.claims_in(place)]
 
     def _must_interrupt(self, *, recall: bool) -> bool:
         if len(self._sent) > 1 or not self.is_waiting or not self.is_own:

@@ -74,11 +74,24 @@ def test_a_new_leader_holds_back_old_records_for_claims_and_delivers_new_records
     assert claims(bench, 4, 4, RELEASE)
     assert claims(bench, 5, 5, GIVE_BACK)
     assert not claims(bench, 1, 1, RENEW, "b")
-    assert bench.acquire("b") == [(4, 4, 2), (5, 5, 1)]
+    assert bench.acquire("b") == [(4, 4, 2)]
     bench.wait(CLAIM_GRACE)
     assert claims(bench, 7, 7, RENEW), "a late claim succeeds while nobody else has the record"
-    assert bench.acquire("b") == [(0, 0, 1), (6, 6, 1), (8, 9, 1)]
+    assert bench.acquire("b") == [(0, 0, 1), (5, 6, 1), (8, 9, 1)]
     assert not claims(bench, 0, 0, ACCEPT)
+
+
+def test_a_record_that_is_given_back_twice_stays_with_its_next_holder() -> None:
+    bench = Bench(2)
+    bench.acquire()
+    assert claims(bench, 0, 1, GIVE_BACK)  # the response is lost
+    assert bench.acquire("b") == [(0, 1, 1)]
+    change_leader(bench)
+    assert claims(bench, 0, 1, GIVE_BACK)
+    assert bench.acquire("c") == []
+    assert claims(bench, 1, 1, RENEW, "b")
+    assert not claims(bench, 0, 1, GIVE_BACK)
+    assert claims(bench, 0, 1, RENEW, "b")
 
 
 def test_an_early_end_of_the_grace_keeps_claims_and_back_offs() -> None:

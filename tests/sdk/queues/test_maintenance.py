@@ -12,6 +12,8 @@ import pytest
 
 import kraft
 from coordinator.share.partition import CLAIM_GRACE
+from kafkawire.apis import ApiKey
+from kafkawire.protocol.topics.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from kraft.client.sharing.deliveries import Delivery, Outcome
 from kraft.client.sharing.member import ShareMember, ShareOptions
 from kraft.client.sharing.membership import ShareMembership
@@ -303,3 +305,62 @@ async def test_a_member_that_has_missed_a_grace_loses_to_the_newer_holder(sim: S
                 resume_newer()
                 await sim.elapse(2)
                 assert (late.lost, newer.lost, newer.got[0].is_held) == (late.got, [], True)
+
+
+@three_brokers
+async def test_a_member_claims_its_locks_in_a_topic_that_it_has_left(sim: Simulation) -> None:
+    async with connect() as k:
+        await queue_of(k, 1)
+        async with member_of(k, 1) as holder:
+            await sim.until(lambda: holder.got)
+            holder.engine.subscribe([])
+            async with member_of(k, 1) as rival:
+                await sim.elapse(1)
+                await stop(sim, (task := holder.got[0]).broker)
+                await sim.elapse(2 * CLAIM_GRACE)
+                assert (rival.got, task.is_held, holder.engine.assignment) == ([], True, ())
+                holder.engine.settle(task, Outcome.ACCEPT)
+                await holder.engine.flush()
+                assert (task.is_confirmed, holder.engine._membership.topics) == (True, ())
+
+
+async def reassign(k: kraft.Client, replicas: list[int]) -> None:
+    topic = AlterPartitionReassignmentsRequest.ReassignableTopic
+    move = topic("jobs", [topic.ReassignablePartition(0, replicas)])
+    request = AlterPartitionReassignmentsRequest(topics=[move])
+    await k.runtime.cluster.call_any(ApiKey.ALTER_PARTITION_REASSIGNMENTS, request)
+
+
+@three_brokers
+async def test_a_report_does_not_count_for_claims_of_an_earlier_epoch(sim: Simulation) -> None:
+    async with connect() as k:
+        await queue_of(k, 1)
+        async with member_of(k, 1) as holder:
+            await sim.until(lambda: holder.got)
+            async with member_of(k, 1) as rival:
+                (session,), leader = holder.engine._sessions.values(), holder.got[0].broker
+                resume = pause(holder.engine)
+                await reassign(k, [leader, leader % 3 + 1])
+                await sim.elapse(2)
+                session._unreported = dict.fromkeys(session.wanted)  # as after the response to a claim
+                session._announce(asyncio.get_running_loop().time())
+                await sim.elapse(1)
+                resume()
+                await sim.elapse(CLAIM_GRACE)
+                assert k.runtime.cluster.known_leader("jobs", 0).epoch == 1
+                assert (rival.got, holder.got[0].is_held) == ([], True)
+
+
+@three_brokers
+async def test_a_member_reports_only_after_the_claims_of_all_its_ranks(sim: Simulation) -> None:
+    async with connect() as k:
+        await queue_of(k, 1)
+        async with member_of(k, 1) as holder:
+            await sim.until(lambda: holder.got)
+            holder.engine.subscribe(["jobs"], {"jobs": 1})
+            async with member_of(k, 1) as rival:
+                for broker in (1, 2, 3):
+                    await stop(sim, broker)
+                    await sim.elapse(CLAIM_GRACE + 1)
+                    await start(sim, broker)
+                assert (rival.got, holder.got[0].is_held) == ([], True)

@@ -103,7 +103,7 @@ class ShareRequestHandler:
                 is_refused = rights.enabled and rights.topic_refusal(request, AclOperation.READ, key[0])
                 if key in session.partitions and not is_refused:
                     with suppress(KafkaError):  # a fetch of records gets the error
-                        self._manager.note_report(session, key, part.reporter)
+                        self._manager.note_report(session, key, part.reporter, part.reported_locks)
 
     def _fetch_to_follow(
         self, request: Request, message: _ShareRequest, listed: _Listed

@@ -60,12 +60,20 @@ class SharePartitionManager:
             raise KafkaError(ErrorCode.FENCED_LEADER_EPOCH)  # so the member claims, and reports again
         return driver
 
-    def note_report(self, session: ShareSession, key: TopicIdPartition, member: str) -> None:
-        """Note that a member has nothing left to claim in a partition of its session. Raises like `find`."""
+    def note_report(self, session: ShareSession, key: TopicIdPartition, member: str, locks: int) -> None:
+        """Note that a member has nothing left to claim in a partition of its session. Raises like `find`.
+
+        The report counts only if this leader knows the member's `locks`. Otherwise the claims went to an
+        earlier epoch, and the report is noted for that epoch.
+        """
         epoch = self._replicas.find(*key).leads().epoch
         session.reporter, session.report_epochs[key] = member, epoch
         if epoch > 0:
-            self.find_for_fetch(session, key).note_report(member)
+            driver = self.find_for_fetch(session, key)
+            if locks > (0 if driver.core is None else driver.core.locks_of(session.member_id)):
+                session.report_epochs[key] = epoch - 1
+            else:
+                driver.note_report(member)
 
     def _create(self, group_id: str, key: TopicIdPartition) -> SharePartitionDriver:
         driver = SharePartitionDriver(self.context, group_id, self._replicas.find(*key), self._forget)
