@@ -35,7 +35,7 @@ from kraft.admin.operations.groups.reset import apply_reset
 from kraft.admin.operations.groups.reset_goals import parse_goal
 from kraft.admin.operations.queues import changes, dead_letters, scheduled, settings
 from kraft.admin.operations.queues.delay_topics import DelayTopics
-from kraft.admin.operations.queues.depths import depth_list, read_depths
+from kraft.admin.operations.queues.depths import awaiting_workers, depth_list, read_depths
 from kraft.admin.operations.queues.figures import QueueList, queue_of
 from kraft.admin.operations.queues.listing import QueueReader, share_group, share_groups
 from kraft.admin.operations.safe_text import counted
@@ -171,13 +171,17 @@ async def depth(
     target = session.target
     groups = await share_groups(target, where=lambda name: fnmatchcase(name, pattern))
     queues = [queue_of(each) for each in groups.groups]
-    found = await read_depths(
-        target, DelayTopics(target), queues, await fetch_topics(target), only=topics or ()
-    )
+    known = await fetch_topics(target)
+    found = await read_depths(target, DelayTopics(target), queues, known, only=topics or ())
     hidden = await hidden_groups(target) + await hidden_topics(target)
     found = depth_list(found.topics, (*hidden, *groups.gaps, *found.gaps))
     session.show(found, lambda: depth_view(found), (each.topic for each in found.topics))
     session.warn(*found.gaps)
+    names = (each.name for each in known if fnmatchcase(each.name, f"{pattern}.*"))
+    unread = awaiting_workers(queues, scheduled.without_priorities(names, topics or ()))
+    if unread and not found.gaps:
+        more = f" and {counted(len(unread) - 1, 'other topic')}" if unread[1:] else ""
+        session.warn(f"the tasks in {unread[0]}{more} are not counted before their first worker has started")
 
 
 @noun.command(

@@ -134,6 +134,15 @@ async def test_only_the_chosen_tasks_count_against_the_limit(cli, busy, monkeypa
 
 
 @only_kraft
+async def test_the_depth_names_a_topic_that_awaits_its_first_worker(cli, target, queue):
+    await fill_tasks(target, f"{queue}.default")
+    await create_queue(target, queue, f"{queue}.default")
+    assert "not counted" not in (await cli.run("queues depth", queue)).stderr
+    await fill_tasks(target, priority_topic(f"{queue}.mail", 3))
+    assert f"{queue}.mail are not counted" in (await cli.run("queues depth", queue)).stderr
+
+
+@only_kraft
 async def test_a_topics_depth_covers_its_priorities_and_scheduled_tasks(cli, target, kraft_plan, busy):
     figures_of = ("topic", "waiting", "running", "scheduled", "due", "backlog")
 

@@ -60,6 +60,14 @@ def unopened_priorities(opened: Sequence[str], topics: Iterable[CachedTopic]) ->
     return [it for it in topics if it.name not in known and split_priority(it.name)[0] in known]
 
 
+def awaiting_workers(queues: Sequence[QueueDetails], topics: Iterable[str]) -> list[str]:
+    """The `topics` in a namespace of Celery or Django that none of the queues has opened."""
+    opened = without_priorities(name for queue in queues for name in queue.topics)
+    used = (f"{it.name}." for it in queues if any(name.startswith(f"{it.name}.") for name in it.topics))
+    namespaces = ("celery.", "django.", "django-", *used)
+    return sorted(name for name in topics if name.startswith(namespaces) and name not in opened)
+
+
 async def count_unopened(
     target: Target, queues: Sequence[QueueDetails], topics: Sequence[CachedTopic]
 ) -> tuple[dict[str, dict[str, int | None]], tuple[str, ...]]:
