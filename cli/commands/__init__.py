@@ -25,6 +25,9 @@ SECTIONS: Final[dict[str, dict[str, NounEntry]]] = {
         ),
         "replay": NounEntry("cli.commands.records.replay", "Send records again, such as dead letters."),
         "copy": NounEntry("cli.commands.records.copy", "Copy topics or a cluster, with group offsets."),
+        "mirrors": NounEntry(
+            "cli.commands.mirrors.mirrors", "Follow another cluster with the same offsets; move or fail over."
+        ),
         "schemas": NounEntry("cli.commands.schemas", "List, register and delete a registry's schemas."),
         "bench": NounEntry("cli.commands.records.bench", "Measure throughput and latency."),
     },

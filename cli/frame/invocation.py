@@ -137,9 +137,14 @@ class Invocation:
         """Connect to the cluster of --to, given as a context or as `host:port`, until the command ends."""
         address, context = (checked_address(cluster, "--to"), None) if ":" in cluster else (None, cluster)
         options = ConnectionOptions(address, context, command_config, client_settings, self.target.timeout)
+        second = self.beside(options)
+        await second.connect()
+        return second
+
+    def beside(self, options: ConnectionOptions) -> Invocation:
+        """The same command on another cluster, which is not connected yet."""
         second = Invocation(self.terminal, options, self.output, self._confirmed, self._mode)
         second.finished, second.resources, second.intents = self.finished, self.resources, self.intents
-        await second.connect()
         return second
 
     def show(
@@ -222,7 +227,7 @@ class Invocation:
             self._confirmed = self.terminal.ask(
                 printable(f"{context.name} is protected. Type its name to {action}: ")
             )
-        if self._confirmed != context.name:
+        if f",{context.name}," not in f",{self._confirmed or ''},":  # a command may change two clusters
             reason = f"context {context.name!r} is protected, and its name was not given"
             raise OperationError(
                 FailureKind.DECLINED, reason, f"Type the name when asked, or pass --confirm {context.name}."

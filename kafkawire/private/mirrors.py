@@ -250,6 +250,7 @@ class GroupProgress(msgspec.Struct, frozen=True):
 class MirrorProgress(msgspec.Struct, frozen=True):
     """One broker's share of a mirror: its groups, and the partitions that it leads and that are not STOPPED.
 
+    A reply to a query that `refreshes` also has the STOPPED partitions, each with its `source_end`.
     Several brokers may report the same problem of the whole mirror.
     """
 

@@ -11,10 +11,13 @@ from pathlib import Path
 from cli.contexts.store import ClusterContext, editing_contexts
 from kafkawire.apis import ApiKey
 from kafkawire.frequent.metadata_client import MetadataRequest, MetadataResponse
+from kafkawire.private.mirrors import MirrorSettings, MirrorSource
 from kafkawire.protocol.cluster.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
 from kraft.admin.operations.cluster.quorum import describe_quorum
 from kraft.admin.operations.cluster.voters import add_voter
 from kraft.admin.operations.groups.offsets import commit_offsets
+from kraft.admin.operations.mirrors.calls import wait_until_listed
+from kraft.admin.operations.mirrors.changes import put_mirror
 from kraft.admin.operations.requests import ask_brokers, ask_controller
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import create_topic
@@ -36,6 +39,7 @@ _SETTINGS = (
     | STEADY_SETTINGS
     | {"offsets.topic.replication.factor": "2", "transaction.state.log.replication.factor": "2"}
 )
+_SECOND_ID = {"cluster.id": "c2Vjb25kLWNsdXN0ZXItMQ"}
 
 
 class Stage:
@@ -49,7 +53,7 @@ class Stage:
         self._loop = asyncio.get_running_loop()
         self._nodes = OwnNodes(self.plan, stack, directory, _SETTINGS)
         second = directory / "second"
-        self._second = OwnNodes(plan_cluster(1, 1, second), stack, second, BROKER_SETTINGS)
+        self._second = OwnNodes(plan_cluster(1, 1, second), stack, second, BROKER_SETTINGS | _SECOND_ID)
         self._registry_port = reserve_port()
         self._registry: SubjectRegistry | None = None
         self._founder = Machine(directory, "founder", "PLAINTEXT")
@@ -58,6 +62,7 @@ class Stage:
             "localhost:9092": self.plan.bootstrap,
             "localhost:9094": self.plan.bootstrap,
             "new-host:9092": self._second.plan.bootstrap,
+            **dict.fromkeys(("kafka-1:9092", "site-a:9092"), self._second.plan.bootstrap),
             "node-a:9092": self._founder.bootstrap,
             "http://localhost:8081": f"http://{HOST}:{self._registry_port}",
             **{f"/mnt/{name}": str(directory / name) for name in ("disk1", "disk2")},
@@ -110,6 +115,17 @@ class Stage:
         with editing_contexts() as stored:
             stored.put(ClusterContext("old", self.plan.bootstrap))
             stored.put(ClusterContext("new", self._second.plan.bootstrap))
+
+    async def add_source_cluster(self) -> None:
+        await self._second.start(self._second.plan.nodes)
+        async with Target(self._second.plan.bootstrap, timeout=PATIENCE) as source:
+            await fill_topic(source, "payments")
+
+    async def add_mirror(self) -> None:
+        await self.add_source_cluster()
+        settings, source = MirrorSettings(("pay*",)), MirrorSource(self._second.plan.bootstrap)
+        await put_mirror(self._target, "old", settings, source)
+        await wait_until_listed(self._target, lambda listing: bool(listing.topics), "the mirror")
 
     async def add_founded_cluster(self) -> None:
         self._stack.push_async_callback(self._founder.kill)
@@ -175,6 +191,8 @@ PREPARATIONS: dict[str, Callable[[Stage], Awaitable[None]]] = {
     "your authority": Stage.add_own_authority,
     "a second cluster": Stage.add_second_cluster,
     "a cluster made by --init": Stage.add_founded_cluster,
+    "a source cluster": Stage.add_source_cluster,
+    "a mirror": Stage.add_mirror,
     "two contexts": Stage.add_second_cluster,
     "a fourth broker": Stage.add_loaded_broker,
     "that broker to be stopped": Stage.stop_fourth_broker,

@@ -48,6 +48,17 @@ schemas describe: orders-value {registry}
 schemas get: orders-value {registry}
 schemas alter: orders-value --compatibility full {registry}
 schemas delete: orders-value {registry}
+mirrors create: old payments --source {source} --execute  # needs a source cluster
+mirrors list:
+mirrors describe: old
+mirrors alter: old --throttle 50MB
+mirrors pause: old
+mirrors resume: old
+mirrors verify: old
+mirrors truncate: old payments --execute
+mirrors promote: old --execute
+mirrors reverse: old --to {source} --execute
+mirrors delete: old
 bench: --records 1 --samples 1
 groups list:
 groups describe: billing
@@ -153,6 +164,7 @@ def staged_commands() -> Iterator[Iterator[tuple[str, list[str]]]]:
     def commands() -> Iterator[tuple[str, list[str]]]:
         lines = LINES.format(
             bootstrap=stage.plan.bootstrap,
+            source=stage.addresses["kafka-1:9092"],
             founded=stage.addresses["node-a:9092"],
             registry=f"-X schema.registry.url={stage.addresses['http://localhost:8081']}",
         )

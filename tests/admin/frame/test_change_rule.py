@@ -37,13 +37,14 @@ READING_VERBS = {"list", "describe", "get", "diff", "check", "show", "status", "
 UNCHANGING = {
     *("cluster", "doctor", "autopilot", "log-dirs", "quorum", "export", "join-token create"),
     *("run", "dev", "top", "console", "queues dead-letters", "queues depth", "queues scheduled"),
+    "mirrors verify",
 }
 """Commands that only read or print, and those that run a program."""
 DESTROYING = {
     *("topics delete", "topics truncate", "groups reset", "groups delete", "groups delete-offsets"),
     *("transactions abort", "quotas delete", "users delete", "quorum remove", "join-token rotate"),
     *("brokers unregister", "context delete", "schemas delete", "queues purge", "queues delete"),
-    "queues cancel",
+    *("queues cancel", "mirrors reverse", "mirrors delete"),
 }
 WITHOUT_PATTERNS = {
     *("topics create name", "users set user", "produce topic", "replay destination"),

@@ -29,7 +29,7 @@ REMEDIES: Final = {
     ProblemKind.PASSED: _COPY_ANEW,
     ProblemKind.MISSED_TOMBSTONES: _COPY_ANEW,
     ProblemKind.DAMAGED: "Let a sound replica lead the partition at the source.",
-    ProblemKind.OLD_FORMAT: f"Leave the topic out with {_EXCLUDE}, delete its copy, and use `kraft copy`.",
+    ProblemKind.OLD_FORMAT: "Delete those records at the source, or move the topic with `kraft copy`.",
     ProblemKind.UNWRITABLE: "Start the missing brokers, or free disk space. See `kraft doctor`.",
 }
 

@@ -106,6 +106,7 @@ async def read_listing(target: Target) -> MirrorListing:
 
 
 def find_mirror(listing: MirrorListing, name: str) -> ListedMirror:
+    """The named mirror. The error for an unknown name suggests the nearest name."""
     for mirror in listing.mirrors:
         if mirror.name == name:
             return mirror

@@ -1,0 +1,384 @@
+"""The verbs of `kraft mirrors`. Each runs at the cluster that takes the copy."""
+
+from __future__ import annotations
+
+from msgspec.structs import asdict, replace
+
+from cli.commands.mirrors import options, views
+from cli.commands.mirrors.options import edited, other_cluster, tuned
+from cli.frame.changes import Impact
+from cli.frame.invocation import Invocation
+from cli.frame.nouns import Noun
+from cli.terminal.tables import Fields, Styled
+from kafkawire.private.mirrors import MirrorListing, MirrorSettings, MirrorState
+from kraft.admin.operations.errors import OperationError, invalid
+from kraft.admin.operations.mirrors.changes import delete_mirror, put_mirror, set_paused
+from kraft.admin.operations.mirrors.comparison import verify_mirror
+from kraft.admin.operations.mirrors.creation import plan_mirror, wait_for_topics
+from kraft.admin.operations.mirrors.obstacles import find_obstacles, some_of
+from kraft.admin.operations.mirrors.promotion import Promotion, PromotionReport
+from kraft.admin.operations.mirrors.reversal import Reversal
+from kraft.admin.operations.mirrors.source import mirror_source, source_warnings
+from kraft.admin.operations.mirrors.status import describe_mirror, find_mirror, list_mirrors, read_listing
+from kraft.admin.operations.mirrors.truncation import apply_cut, plan_cuts, wait_for_cuts
+from kraft.admin.operations.safe_text import counted
+from kraft.admin.operations.units import format_duration, parse_duration_ms
+from kraft.process.complaints import FAILURE
+
+noun = Noun()
+
+
+@noun.command("list", task="list the mirrors", examples=["kraft mirrors list"])
+async def list_all(session: Invocation) -> None:
+    """List the mirrors with their lag."""
+    found = await list_mirrors(session.target)
+    session.warn(*found.gaps)
+    session.show(found, lambda: views.listing(found), (each.name for each in found.mirrors))
+
+
+@noun.command(
+    "describe",
+    task="describe mirror {name!r}",
+    examples=["kraft mirrors describe old  # needs a mirror", "kraft mirrors describe old payments"],
+)
+async def describe(session: Invocation, name: options.Name, topics: options.Topics = None) -> None:
+    """Show the lag, the groups, and what stands in the way of a promotion.
+
+    Named topics are shown with their partitions. The source's ends are those of the last fetch.
+    """
+    status = await describe_mirror(session.target, name)
+    obstacles = find_obstacles(status, topics or ())
+    status = replace(status, topics=status.select(topics or ()))
+    session.warn(*status.gaps)
+    session.show(
+        {**asdict(status), "obstacles": obstacles},
+        lambda: views.description(status, obstacles, has_partitions=bool(topics)),
+        (each.name for each in status.topics),
+    )
+
+
+@noun.command(
+    "create",
+    task="create mirror {name!r}",
+    changes=True,
+    previews=True,
+    examples=[
+        "kraft mirrors create old --source kafka-1:9092 --all  # needs a source cluster",
+        "kraft mirrors create old 'pay*' --source kafka-1:9092 --throttle 50MB --execute",
+    ],
+)
+async def create(
+    session: Invocation,
+    name: options.NewName,
+    topics: options.SourceTopics = None,
+    everything: options.All = False,
+    source: options.Source = None,
+    source_config: options.SourceConfig = None,
+    excluded: options.Excluded = None,
+    groups: options.Groups = None,
+    no_groups: options.NoGroups = False,
+    acls: options.Acls = None,
+    quotas: options.Quotas = None,
+    throttle: options.Throttle = None,
+    replicas: options.Replicas = None,
+    refresh: options.Refresh = None,
+) -> None:
+    """Follow another cluster's topics and groups, with the same offsets. Shows a preview without --execute.
+
+    The brokers store the source's login. The topics refuse producers until `kraft mirrors promote`.
+    """
+    if everything == bool(topics):
+        raise invalid("the topics are unclear", "Name the topics, or pass --all.")
+    if groups and no_groups:
+        raise invalid("--group and --no-groups contradict each other", "Pass one of them.")
+    chosen = MirrorSettings(
+        edited((), topics or ["*"]), edited((), excluded), () if no_groups else edited((), groups or ["*"])
+    )
+    settings = tuned(chosen, acls, quotas, throttle, replicas, refresh)
+    cluster = other_cluster(session, "--source", source, source_config).target
+    login = await mirror_source(cluster)
+    plan = await plan_mirror(session.target, name, settings, login, cluster)
+    session.warn(*plan.warnings)
+    if is_done := session.proceeds(f"create mirror {name}"):
+        await put_mirror(session.target, name, settings, login)
+        session.done(f"created mirror {name}")
+        plan = await wait_for_topics(session.target, plan)
+    session.show(plan, lambda: views.creation(plan, is_done=is_done), (each.name for each in plan.topics))
+
+
+@noun.command(
+    "alter",
+    task="alter mirror {name!r}",
+    changes=True,
+    examples=["kraft mirrors alter old --throttle none --exclude 'test-*'  # needs a mirror"],
+)
+async def alter(
+    session: Invocation,
+    name: options.Name,
+    topics: options.MoreTopics = None,
+    excluded: options.Excluded = None,
+    groups: options.MoreGroups = None,
+    fewer_topics: options.FewerTopics = None,
+    fewer_excluded: options.FewerExcluded = None,
+    fewer_groups: options.FewerGroups = None,
+    source: options.Source = None,
+    source_config: options.SourceConfig = None,
+    acls: options.Acls = None,
+    quotas: options.Quotas = None,
+    throttle: options.Throttle = None,
+    replicas: options.Replicas = None,
+    refresh: options.Refresh = None,
+) -> None:
+    """Change a mirror's patterns, throttle or login. A new address needs the whole login again."""
+    listing = await read_listing(session.target)
+    mirror, login = find_mirror(listing, name), None
+    settings = replace(
+        tuned(mirror.settings, acls, quotas, throttle, replicas, refresh),
+        topics=edited(mirror.settings.topics, topics, fewer_topics),
+        excluded=edited(mirror.settings.excluded, excluded, fewer_excluded),
+        groups=edited(mirror.settings.groups, groups, fewer_groups),
+    )
+    if source or source_config:
+        other = other_cluster(session, "--source", source, source_config, mirror.source.bootstrap)
+        login = await mirror_source(other.target)
+        session.warn(*source_warnings(login))
+    _warn_of_idle_settings(session, listing, name, settings)
+    if login is None and settings == mirror.settings:
+        session.note("The mirror has these settings already.")
+    else:
+        is_agreed = session.proceeds(f"alter mirror {name}")
+        await put_mirror(session.target, name, settings, login, validate_only=not is_agreed)
+    address = (login or mirror.source).bootstrap
+    fields = Fields({"mirror": name, "source": address, **views.settings_fields(settings)})
+    session.show({"name": name, "source": address, "settings": settings}, lambda: [fields], [name])
+
+
+def _warn_of_idle_settings(
+    session: Invocation, listing: MirrorListing, name: str, settings: MirrorSettings
+) -> None:
+    if find_mirror(listing, name).is_stopped:
+        session.warn(f"mirror {name} is promoted, and copies nothing")
+    copied = (
+        each.name for each in listing.topics if (each.mirror, each.state) == (name, MirrorState.MIRRORING)
+    )
+    if kept := sorted(each for each in copied if not settings.covers_topic(each)):
+        session.warn(f"the mirror still copies {some_of(kept)}, until you promote or delete the copy")
+
+
+@noun.command(
+    "pause",
+    task="pause mirror {name!r}",
+    changes=True,
+    examples=["kraft mirrors pause old  # needs a mirror"],
+)
+async def pause(session: Invocation, name: options.Name) -> None:
+    """Copy nothing for a while. The topics stay read-only, and the source's retention goes on."""
+    await _switch(session, name, "pause")
+
+
+@noun.command(
+    "resume",
+    task="resume mirror {name!r}",
+    changes=True,
+    examples=["kraft mirrors resume old  # needs a mirror"],
+)
+async def resume(session: Invocation, name: options.Name) -> None:
+    """End a pause."""
+    await _switch(session, name, "resume")
+
+
+async def _switch(session: Invocation, name: str, verb: str) -> None:
+    find_mirror(await read_listing(session.target), name)
+    if session.proceeds(f"{verb} mirror {name}"):
+        is_paused = verb == "pause"
+        is_change = await set_paused(session.target, name, is_paused=is_paused)
+        line = f"{verb}d {name}" if is_change else f"{name} is {'already' if is_paused else 'not'} paused"
+        session.show({"name": name, "is_paused": is_paused}, lambda: [line], [name])
+
+
+@noun.command(
+    "promote",
+    task="promote mirror {name!r}",
+    changes=True,
+    previews=True,
+    examples=[
+        "kraft mirrors promote old  # needs a mirror",
+        "kraft mirrors promote old payments --execute",
+        "kraft mirrors promote old --force --execute",
+    ],
+)
+async def promote(
+    session: Invocation,
+    name: options.Name,
+    topics: options.Topics = None,
+    force: options.Force = False,
+    wait: options.Wait = "1m",
+) -> int:
+    """Wait until nothing is missing, and open the topics for producers. Shows a preview without --execute.
+
+    Stop the source's producers first. The exit status is 1 if the source took records during the promotion.
+    """
+    wait_ms, promotion = (
+        parse_duration_ms(wait),
+        Promotion(session.target, name, topics or (), is_forced=force),
+    )
+    await promotion.look()
+    if session.is_preview and not force:
+        await promotion.look()
+    report = promotion.report
+    session.warn(*report.warnings)
+    names = [each.name for each in report.topics]
+    action = f"promote {counted(len(names), 'topic')} of mirror {name}{' by force' * force}"
+    if not session.proceeds(action, Impact.DESTROYS if force else Impact.ALTERS):
+        session.show(report, lambda: views.promotion_preview(report, is_forced=force), names)
+        return 0
+    report = await _promote(session, promotion, wait_ms)
+    session.show(report, lambda: views.promotion(report), (each.name for each in report.topics))
+    if late := sum(each.end - each.start for each in report.late):
+        line = f"The topics are promoted, but lack {counted(late, 'record')} that the source took meanwhile."
+        session.terminal.note(Styled(f"{line} See docs/mirrors/moving.md#late-records.", "bold red"))
+    return FAILURE if late else 0
+
+
+async def _promote(session: Invocation, promotion: Promotion, wait_ms: int) -> PromotionReport:
+    """Run a promotion. Each warning, and each kind of obstacle, is printed once."""
+    said, most = set(promotion.report.warnings), 0
+
+    def warn(report: PromotionReport) -> None:
+        session.warn(*(each for each in report.warnings if each not in said))
+        said.update(report.warnings)
+
+    def on_look(report: PromotionReport) -> None:
+        nonlocal most
+        warn(report)
+        for each in report.obstacles[:1]:
+            if wait_ms and each.remedy not in said:
+                session.note(f"waiting up to {format_duration(wait_ms)}: {each.reason}. {each.remedy}")
+                said.add(each.remedy)
+        most = max(most, lag := sum(each.lag or 0 for each in report.topics))
+        bar.update(most - lag, most or None)
+
+    with session.progress("catching up") as bar:
+        await promotion.wait(wait_ms / 1000, on_look)
+    await promotion.stop()
+    session.done(f"promoted {counted(len(promotion.report.topics), 'topic')}")
+    await promotion.check_source()
+    warn(promotion.report)
+    return promotion.report
+
+
+@noun.command(
+    "verify", task="verify mirror {name!r}", examples=["kraft mirrors verify old  # needs a mirror"]
+)
+async def verify(session: Invocation, name: options.Name, topics: options.Topics = None) -> int:
+    """Compare the copied records with the source's, by checksums. A difference gives exit status 1.
+
+    The brokers read both sides in full. A promoted topic is compared up to its promotion.
+    """
+    with session.progress("comparing") as bar:
+        found = await verify_mirror(session.target, name, topics or (), bar.update)
+    differing = [each.name for each in found.topics if each.differences]
+    session.show(found, lambda: views.verification(found), differing)
+    return FAILURE if differing else 0
+
+
+@noun.command(
+    "truncate",
+    task="truncate topics of mirror {name!r}",
+    changes=True,
+    previews=True,
+    examples=["kraft mirrors truncate old payments --execute  # needs a mirror"],
+)
+async def truncate(
+    session: Invocation, name: options.Name, topics: options.RequiredTopics, discard: options.Discard = False
+) -> None:
+    """Cut the partitions that cannot follow the source any more. Shows a preview without --execute.
+
+    Ends the problems diverged, passed and missed-tombstones. The cut records go to TOPIC.set-aside first.
+    """
+    plan = await plan_cuts(session.target, name, topics)
+    names = [each.topic for each in plan.cuts]
+    removed = sum(len(each.removed) for cut in plan.cuts for each in cut.partitions)
+    if names and session.proceeds(f"cut {counted(removed, 'offset')} of {some_of(names)}", Impact.DESTROYS):
+        done = []
+        for cut in plan.cuts:
+            done.append(await apply_cut(session.target, name, cut, discards=discard))
+            session.done(f"cut {some_of(names[: len(done)])}", key="cuts")
+        plan = replace(plan, cuts=tuple(done))
+        await wait_for_cuts(session.target, plan)
+    will_save = session.is_preview and not discard
+    session.show(
+        plan, lambda: views.cuts(plan.cuts, will_save=will_save, empty="No partition needs a cut."), names
+    )
+
+
+@noun.command(
+    "reverse",
+    task="reverse mirror {name!r}",
+    changes=True,
+    previews=True,
+    examples=["kraft mirrors reverse old --to site-a:9092 --execute  # needs a mirror"],
+)
+async def reverse(
+    session: Invocation,
+    name: options.Name,
+    to: options.To = None,
+    to_config: options.ToConfig = None,
+    source: options.OwnSource = None,
+    source_config: options.SourceConfig = None,
+    wait: options.Wait = "1m",
+    discard: options.Discard = False,
+) -> None:
+    """Promote this cluster, and let the old source follow it. Shows a preview without --execute.
+
+    The old source must be kraft-node. Records that only the old source has go to TOPIC.set-aside there.
+    Without --source or --source-config, a new mirror there stores this command's address and login.
+    """
+    wait_ms, old, login = parse_duration_ms(wait), other_cluster(session, "--to", to, to_config), None
+    if source or source_config:
+        own = other_cluster(session, "--source", source, source_config, session.target.address)
+        login = await mirror_source(own.target)
+    await old.connect()
+    reversal, there = Reversal(session.target, old.target, name, login), old.context.name
+    plan = await reversal.plan()
+    session.warn(*plan.warnings)
+    names = [each.topic for each in plan.cuts]
+    if not old.proceeds(
+        f"make {counted(len(names), 'topic')} of {there} follow this cluster", Impact.DESTROYS
+    ):
+        session.show(plan, lambda: views.reversal_preview(plan, there, will_save=not discard), names)
+        return
+    promotes = plan.promotes and session.proceeds(f"promote mirror {name}")
+    await reversal.attach(plan)
+    session.done(f"{there} refuses producers, and the same command continues the reversal")
+    if promotes:
+        await _promote_for_reversal(session, name, there, wait_ms)
+    with session.progress("reversing", len(names), "topics") as bar:
+        plan = replace(plan, cuts=await reversal.follow(bar.update, discards=discard))
+    session.show(plan, lambda: views.reversal(plan, there), names)
+
+
+async def _promote_for_reversal(session: Invocation, name: str, there: str, wait_ms: int) -> None:
+    promotion = Promotion(session.target, name)
+    await promotion.look()  # the pause before the next look lets the source commit its last records
+    session.warn(*promotion.report.warnings)
+    try:
+        await _promote(session, promotion, wait_ms)
+    except OperationError as error:
+        if promotion.report.obstacles:
+            error.next_step += f" To give up, run `kraft mirrors promote {name} --force` at {there}."
+        raise
+
+
+@noun.command(
+    "delete",
+    task="delete mirror {name!r}",
+    changes=True,
+    examples=["kraft mirrors promote old --execute  # needs a mirror", "kraft mirrors delete old"],
+)
+async def delete(session: Invocation, name: options.Name) -> None:
+    """Forget a promoted mirror and its login. The topics stay, but `verify` and `reverse` need the mirror."""
+    await delete_mirror(session.target, name, validate_only=True)
+    if session.proceeds(f"delete mirror {name}", Impact.DESTROYS):
+        await delete_mirror(session.target, name)
+        session.show({"name": name}, lambda: [f"deleted {name}"], [name])

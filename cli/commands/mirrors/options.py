@@ -1,0 +1,147 @@
+"""The arguments and options of `kraft mirrors`, and their meaning."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Annotated
+
+import typer
+from msgspec.structs import replace
+
+from cli.commands.cluster.options import throttle_rate
+from cli.contexts.client_settings import ADDRESS
+from cli.frame.completion import complete_contexts, live_names
+from cli.frame.connection import ConnectionOptions, checked_address
+from cli.frame.invocation import Invocation
+from kafkawire.private.mirrors import MirrorSettings
+from kraft.admin.operations.errors import invalid
+from kraft.admin.operations.mirrors.status import read_listing
+from kraft.admin.operations.target import Target
+from kraft.admin.operations.units import parse_duration_ms
+
+
+def _complete_mirrors(ctx: typer.Context) -> list[str]:
+    async def names(target: Target) -> list[str]:
+        return [each.name for each in (await read_listing(target)).mirrors]
+
+    return live_names(ctx, names)
+
+
+def _complete_topics(ctx: typer.Context) -> list[str]:
+    async def names(target: Target) -> list[str]:
+        topics = (await read_listing(target)).topics
+        return [each.name for each in topics if ctx.params.get("name") in (None, each.mirror)]
+
+    return live_names(ctx, names)
+
+
+def _patterns(flag: str, effect: str) -> object:
+    return typer.Option(flag, metavar="PATTERN", help=f"{effect}; can be repeated")
+
+
+def _cluster(flag: str, meaning: str) -> object:
+    return typer.Option(flag, metavar="CLUSTER", help=meaning, autocompletion=complete_contexts)
+
+
+NewName = Annotated[str, typer.Argument(metavar="NAME", help="A name for the mirror")]
+Name = Annotated[str, typer.Argument(metavar="NAME", help="The mirror", autocompletion=_complete_mirrors)]
+SourceTopics = Annotated[
+    list[str] | None, typer.Argument(metavar="[TOPIC]...", help="Topics of the source, or patterns")
+]
+Topics = Annotated[
+    list[str] | None,
+    typer.Argument(
+        metavar="[TOPIC]...", help="Topics or patterns (default: all)", autocompletion=_complete_topics
+    ),
+]
+RequiredTopics = Annotated[
+    list[str], typer.Argument(metavar="TOPIC...", help="Topics or patterns", autocompletion=_complete_topics)
+]
+All = Annotated[bool, typer.Option("--all", help="Copy all topics, also future topics")]
+Source = Annotated[str | None, _cluster("--source", "The cluster to copy: a context or HOST:PORT")]
+SourceConfig = Annotated[
+    Path | None,
+    typer.Option("--source-config", metavar="FILE", help="A client's properties, with the mirror's login"),
+]
+OwnSource = Annotated[
+    str | None, _cluster("--source", "This cluster, as the old source reaches it: a context or HOST:PORT")
+]
+To = Annotated[str | None, _cluster("--to", "The old source: a context or HOST:PORT")]
+ToConfig = Annotated[
+    Path | None, typer.Option("--to-config", metavar="FILE", help="As --command-config, for the old source")
+]
+Excluded = Annotated[list[str] | None, _patterns("--exclude", "Leave these topics out")]
+Groups = Annotated[list[str] | None, _patterns("--group", "Copy the offsets of only these groups")]
+NoGroups = Annotated[bool, typer.Option("--no-groups", help="Copy the offsets of no group")]
+MoreTopics = Annotated[list[str] | None, _patterns("--topic", "Also copy these topics")]
+MoreGroups = Annotated[list[str] | None, _patterns("--group", "Also copy the offsets of these groups")]
+FewerTopics = Annotated[list[str] | None, _patterns("--remove-topic", "Forget this pattern of topics")]
+FewerExcluded = Annotated[list[str] | None, _patterns("--remove-exclude", "Forget this exclusion")]
+FewerGroups = Annotated[list[str] | None, _patterns("--remove-group", "Forget this pattern of groups")]
+Acls = Annotated[bool | None, typer.Option("--acls/--no-acls", help="Copy the source's ACLs")]
+Quotas = Annotated[bool | None, typer.Option("--quotas/--no-quotas", help="Copy the source's quotas")]
+Throttle = Annotated[
+    str | None,
+    typer.Option("--throttle", metavar="RATE", help="Bytes a second for each broker, such as 50MB, or none"),
+]
+Replicas = Annotated[
+    int | None, typer.Option("--replication-factor", metavar="N", min=1, help="Replicas of new topics")
+]
+Refresh = Annotated[
+    str | None,
+    typer.Option(
+        "--refresh", metavar="DURATION", help="Pause between copies of configs and groups (at first 5s)"
+    ),
+]
+Wait = Annotated[str, typer.Option("--wait", metavar="DURATION", help="Time limit for the copy to catch up")]
+Force = Annotated[
+    bool, typer.Option("--force", help="Do not ask the source, and give up the missing records")
+]
+Discard = Annotated[bool, typer.Option("--discard", help="Do not save the cut records in TOPIC.set-aside")]
+
+
+def other_cluster(
+    session: Invocation, flag: str, cluster: str | None, config: Path | None, default: str | None = None
+) -> Invocation:
+    """The unopened cluster of `flag` and its file. Without an address in either, the address is `default`."""
+    options = ConnectionOptions(command_config=config, timeout=session.target.timeout)
+    if cluster is None and ADDRESS in options.given_settings():
+        return session.beside(options)
+    if not (cluster := cluster or default):
+        advice = f"Pass {flag} HOST:PORT, {flag} CONTEXT, or {flag}-config with {ADDRESS} in the file."
+        raise invalid("the other cluster is not named", advice)
+    if ":" in cluster:
+        return session.beside(replace(options, bootstrap_server=checked_address(cluster, flag)))
+    return session.beside(replace(options, context=cluster))
+
+
+def edited(
+    patterns: Sequence[str], added: list[str] | None, removed: list[str] | None = None
+) -> tuple[str, ...]:
+    """The patterns after a change. Raises OperationError."""
+    for each in removed or ():
+        if each not in patterns:
+            raise invalid(f"the mirror has no pattern {each!r}", "See `kraft mirrors describe`.")
+    if "" in (added or ()):
+        raise invalid("a name is empty", "Give a name, or a pattern like 'orders.*'.")
+    return tuple(dict.fromkeys((*(each for each in patterns if each not in (removed or ())), *(added or ()))))
+
+
+def tuned(
+    settings: MirrorSettings,
+    acls: bool | None,
+    quotas: bool | None,
+    throttle: str | None,
+    replicas: int | None,
+    refresh: str | None,
+) -> MirrorSettings:
+    """The settings with the options that are given. Raises OperationError."""
+    return replace(
+        settings,
+        acls=settings.acls if acls is None else acls,
+        quotas=settings.quotas if quotas is None else quotas,
+        throttle=None if throttle == "none" else throttle_rate(throttle) or settings.throttle,
+        replication_factor=replicas or settings.replication_factor,
+        refresh_ms=settings.refresh_ms if refresh is None else parse_duration_ms(refresh),
+    )

@@ -1,0 +1,192 @@
+"""The tables and lines of `kraft mirrors`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from cli.terminal.tables import Block, Cell, Fields, Heading, Remark, Styled, Table, age, count
+from kafkawire.private.mirrors import MirrorSettings, MirrorState
+from kraft.admin.operations.mirrors.comparison import Verification
+from kraft.admin.operations.mirrors.creation import MirrorCreation
+from kraft.admin.operations.mirrors.obstacles import Obstacle, some_of
+from kraft.admin.operations.mirrors.promotion import PromotionReport
+from kraft.admin.operations.mirrors.reversal import ReversalPlan
+from kraft.admin.operations.mirrors.set_aside import set_aside_name
+from kraft.admin.operations.mirrors.status import MirroredTopic, MirrorList, MirrorStatus
+from kraft.admin.operations.mirrors.truncation import TopicCut
+from kraft.admin.operations.safe_text import counted
+from kraft.admin.operations.units import format_duration, format_size
+
+_SHOWN: Final = 20
+"""Items of a list in prose. JSON has all items."""
+
+
+def listing(found: MirrorList) -> Iterator[Block]:
+    """A row for each mirror."""
+    rows = [
+        (
+            *(each.name, each.state, each.source, count(len(each.topics)), count(each.lag), age(each.lag_ms)),
+            count(len(each.problems), "red" if each.problems else ""),
+        )
+        for each in found.mirrors
+    ]
+    header = ("mirror", "state", "source", "topics", "lag", "behind", "problems")
+    yield Table(header, rows, Remark("No mirrors. `kraft mirrors create` makes one."), optional=("source",))
+
+
+def settings_fields(settings: MirrorSettings) -> dict[str, Cell]:
+    """A label and a value for each setting."""
+    return {
+        "topics": ", ".join(settings.topics) or None,
+        "excluded": ", ".join(settings.excluded) or None,
+        "groups": ", ".join(settings.groups) or None,
+        "ACLs": settings.acls,
+        "quotas": settings.quotas,
+        "throttle": settings.throttle and f"{format_size(settings.throttle)}/s",
+        "replicas": settings.replication_factor,
+        "refresh": format_duration(settings.refresh_ms),
+    }
+
+
+def description(
+    status: MirrorStatus, obstacles: Sequence[Obstacle], *, has_partitions: bool
+) -> Iterator[Block]:
+    """A mirror with its topics, groups and obstacles."""
+    login = ", ".join(filter(None, ("TLS" * status.uses_tls, status.mechanism, status.username)))
+    source = f"{status.source} (cluster {status.source_cluster_id})"
+    own = {"mirror": status.name, "state": status.state, "source": source, "login": login or None}
+    yield from (Fields({**own, **settings_fields(status.settings)}), "", _topics(status.topics))
+    if has_partitions:
+        yield from _partitions(status.topics)
+    if status.groups:
+        rows = [
+            (each.group_id, "queue" if each.is_queue else "group", each.state.value, each.is_active_at_source)
+            for each in status.groups
+        ]
+        yield from ("", Table(("group", "kind", "offsets", "active at source"), rows))
+    if obstacles or any(each.state is MirrorState.MIRRORING for each in status.topics):
+        yield from _verdict(obstacles)
+    elif status.problems:
+        yield from _with_remedies("Problems", [(each.summary, each.remedy) for each in status.problems])
+
+
+def _topics(topics: Sequence[MirroredTopic]) -> Table:
+    rows = [
+        (each.name, each.state.value, count(each.partition_count), count(each.lag), age(each.lag_ms))
+        for each in topics
+    ]
+    return Table(("topic", "state", "partitions", "lag", "behind"), rows, "No topic is being copied.")
+
+
+def _partitions(topics: Sequence[MirroredTopic]) -> Iterator[Block]:
+    if copied := [
+        (
+            topic.name,
+            each.partition,
+            each.leader,
+            each.end,
+            each.source_end,
+            count(each.lag),
+            age(each.lag_ms),
+        )
+        for topic in topics
+        for each in topic.partitions
+    ]:
+        yield from ("", Table(("topic", "partition", "leader", "end", "source end", "lag", "behind"), copied))
+    if stopped := [(topic.name, *each) for topic in topics for each in sorted(topic.stop_offsets.items())]:
+        yield from ("", Table(("topic", "partition", "promoted at offset"), stopped))
+
+
+def _verdict(obstacles: Sequence[Obstacle], title: str = "In the way of a promotion") -> Iterator[Block]:
+    if not obstacles:
+        yield from ("", Styled("Nothing stands in the way of a promotion.", "green"))
+    yield from _with_remedies(title, [(each.reason, each.remedy) for each in obstacles])
+
+
+def _with_remedies(title: str, items: Sequence[tuple[str, str]]) -> Iterator[Block]:
+    if items:
+        yield Heading(title)
+    for reason, remedy in items[:_SHOWN]:
+        yield from (Styled(reason, "yellow"), f"  {remedy}")
+    if len(items) > _SHOWN:
+        yield f"and {len(items) - _SHOWN:,} more; see --output json"
+
+
+def creation(plan: MirrorCreation, *, is_done: bool) -> Iterator[Block]:
+    """The topics of a new mirror, and all that stays at the source."""
+    rows = [(each.name, count(each.partitions), ",".join(each.left_out) or None) for each in plan.topics]
+    yield Table(("topic", "partitions", "configs left out"), rows, "No topics yet.")
+    yield from _with_remedies("Problems", [(each.summary, each.remedy) for each in plan.problems])
+    left = [(f"{each.kind}: {some_of(each.names, _SHOWN)}", each.remedy) for each in plan.left_behind]
+    yield from _with_remedies("Will not come along", left)
+    if is_done:
+        yield from ("", f"Created mirror {plan.name}. `kraft mirrors describe {plan.name}` shows its lag.")
+
+
+def promotion_preview(report: PromotionReport, *, is_forced: bool) -> Iterator[Block]:
+    """The topics that a promotion would open."""
+    yield _topics(report.topics)
+    if report.obstacles or not is_forced:
+        yield from _verdict(report.obstacles, "--force ignores" if is_forced else "The promotion would wait")
+
+
+def promotion(report: PromotionReport) -> Iterator[Block]:
+    """The outcome of a promotion."""
+    names = [each.name for each in report.topics]
+    yield (
+        f"Promoted {some_of(names)}. Producers may write here now."
+        if names
+        else "No topic was left to promote."
+    )
+    if report.late:
+        rows = [
+            (each.topic, each.partition, each.start, count(each.end - each.start, "red"))
+            for each in report.late
+        ]
+        yield from (
+            Heading("Only at the source"),
+            Table(("topic", "partition", "from offset", "records"), rows),
+        )
+
+
+def verification(found: Verification) -> Iterator[Block]:
+    """The counts of each topic, and the differences."""
+    rows = [(each.name, count(each.equal), count(each.skipped), count(each.lag)) for each in found.topics]
+    yield from (Table(("topic", "equal", "deleted or compacted", "not copied yet"), rows, "No topics."), "")
+    differences = [(topic.name, *each) for topic in found.topics for each in topic.differences.items()]
+    yield Table(("topic", "partition", "differs at offset"), differences, "No differences.")
+
+
+def cuts(topics: Sequence[TopicCut], *, will_save: bool, empty: str) -> Iterator[Block]:
+    """The offsets that cuts remove, and the topics that keep their records."""
+    rows = [
+        (topic.topic, each.partition, each.offset, count(len(each.removed)))
+        for topic in topics
+        for each in topic.partitions
+        if each.offset < each.end
+    ]
+    yield Table(("topic", "partition", "cut at", "offsets removed"), rows, empty)
+    for topic in topics:
+        if topic.saved_in:
+            yield f"Saved {counted(topic.saved, 'record')} in {topic.saved_in}."
+        elif will_save and any(each.removed for each in topic.partitions):
+            yield f"would first save the records in {set_aside_name(topic.topic)}"
+
+
+def reversal_preview(plan: ReversalPlan, old: str, *, will_save: bool) -> Iterator[Block]:
+    """The steps of a reversal."""
+    if plan.cuts:
+        yield f"would close {some_of([each.topic for each in plan.cuts])} to producers at {old}"
+    if plan.promotes:
+        yield "would wait until nothing is missing here, and promote this cluster"
+    yield from (f"would let {old} follow this cluster", "")
+    yield from cuts(
+        plan.cuts, will_save=will_save, empty=f"By its offsets, {old} has no records to set aside."
+    )
+
+
+def reversal(plan: ReversalPlan, old: str) -> Iterator[Block]:
+    """The outcome of a reversal."""
+    yield from cuts(plan.cuts, will_save=False, empty="No record was cut.")
+    yield f"{old} now follows this cluster, as mirror {plan.name}."

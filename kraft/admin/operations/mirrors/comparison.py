@@ -1,0 +1,125 @@
+"""Compares a mirror's topics with their sources, by the checksums of the batches."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import NamedTuple
+
+import msgspec
+
+from kafkawire.private.mirrors import COMPARE_MIRROR, ComparedRange, MirrorState, RangeComparison
+from kraft.admin.operations.errors import FailureKind, OperationError
+from kraft.admin.operations.mirrors.calls import ask
+from kraft.admin.operations.mirrors.status import describe_mirror
+from kraft.admin.operations.records.known_topics import known_topic
+from kraft.admin.operations.requests import retry_while_unavailable
+from kraft.admin.operations.target import Target
+from kraft.admin.operations.topics.lookup import require_topics
+from kraft.admin.operations.topics.offsets import EARLIEST, LATEST, list_offsets
+
+Probe = Callable[[int], Awaitable[RangeComparison]]
+"""Compares the batch at one offset."""
+
+
+class VerifiedTopic(msgspec.Struct, frozen=True):
+    """Counts of offsets, as in RangeComparison. `differences` has the first differing offset by partition."""
+
+    name: str
+    equal: int
+    skipped: int
+    lag: int | None
+    differences: dict[int, int]
+
+
+class Verification(msgspec.Struct, frozen=True):
+    """The comparison of a mirror's topics."""
+
+    name: str
+    topics: tuple[VerifiedTopic, ...]
+
+
+class CommonEnd(NamedTuple):
+    """The end of the records that show no difference. The end `is_proven` if the batch before it is equal."""
+
+    offset: int
+    is_proven: bool
+
+
+async def offset_ranges(target: Target, names: Iterable[str]) -> dict[str, dict[int, range]]:
+    """The offsets from the log start to the high watermark, by topic and partition. Raises OperationError."""
+    topics = await require_topics(target, names)
+    starts = (await list_offsets(target, topics, EARLIEST)).complete()
+    ranges: dict[str, dict[int, range]] = {}
+    for (name, index), end in sorted((await list_offsets(target, topics, LATEST)).complete().items()):
+        ranges.setdefault(name, {})[index] = range(starts[name, index], end)
+    return ranges
+
+
+async def verify_mirror(
+    target: Target, name: str, words: Sequence[str], on_progress: Callable[[int, int], None]
+) -> Verification:
+    """Compare all copied records. `on_progress` gets the done and all offsets. Raises OperationError."""
+    topics = (await describe_mirror(target, name)).select(words)
+    ranges = await offset_ranges(target, (each.name for each in topics))
+    for topic in topics:
+        if topic.state is MirrorState.STOPPING:
+            reason = f"topic {topic.name!r} is being promoted"
+            raise OperationError(FailureKind.CONFLICT, reason, "Try again after the promotion.")
+        if topic.state is not MirrorState.MIRRORING:
+            own = ranges[topic.name]
+            ranges[topic.name] = {
+                index: range(own[index].start, end) for index, end in topic.stop_offsets.items()
+            }
+    done, total, verified = 0, sum(len(span) for each in ranges.values() for span in each.values()), []
+    for topic in topics:
+        equal, skipped, differences = 0, 0, dict[int, int]()
+        for index, span in sorted(ranges[topic.name].items()):
+            offset = span.start
+            while offset < span.stop and index not in differences:
+                result = await _compare(target, ComparedRange(name, topic.name, index, offset, span.stop))
+                equal, skipped, offset = equal + result.equal, skipped + result.skipped, result.next_offset
+                if result.differs:
+                    differences[index] = offset
+                on_progress(done + offset - span.start, total)
+            done += len(span)
+        verified.append(VerifiedTopic(topic.name, equal, skipped, topic.lag, differences))
+    return Verification(name, tuple(verified))
+
+
+def probe_of(target: Target, name: str, topic: str, partition: int) -> Probe:
+    """The probe of a partition of the mirror `name`. The probe raises OperationError."""
+    return lambda offset: _compare(target, ComparedRange(name, topic, partition, offset, offset + 1, 1))
+
+
+async def find_common_end(probe: Probe, end: int) -> CommonEnd:
+    """Bisect the offsets below `end`. Parted logs never agree again, so equal ends take one probe."""
+    common, offset = CommonEnd(0, is_proven=True), end - 1
+    while common.offset < end:
+        result = await probe(offset)
+        if result.differs:
+            end = offset
+        else:
+            common = CommonEnd(offset + 1, is_proven=result.equal > 0)
+        offset = (common.offset + end) // 2
+    return common
+
+
+async def _compare(target: Target, asked: ComparedRange) -> RangeComparison:
+    """Ask the partition's leader, and follow a change of the leader."""
+
+    async def attempt() -> RangeComparison:
+        topic = target.cluster.topics.get(asked.topic)
+        if topic is None or asked.partition >= len(topic.partitions):
+            topic = await known_topic(target, asked.topic)
+        try:
+            return await ask(target, COMPARE_MIRROR, asked, topic.partitions[asked.partition].leader)
+        except OperationError:
+            await known_topic(target, asked.topic)
+            raise
+
+    try:
+        return await retry_while_unavailable(target, attempt)
+    except OperationError as error:
+        if error.kind is FailureKind.UNAVAILABLE:
+            error.next_step = f"See `kraft mirrors describe {asked.name}`."
+        raise

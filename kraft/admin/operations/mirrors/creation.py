@@ -1,0 +1,73 @@
+"""Previews and creates a mirror. Each function raises OperationError."""
+
+from __future__ import annotations
+
+from fnmatch import fnmatchcase
+
+import msgspec
+from msgspec.structs import replace
+
+from kafkawire.private.mirrors import MirrorSettings, MirrorSource, PlannedTopic
+from kraft.admin.operations.errors import FailureKind, OperationError
+from kraft.admin.operations.mirrors.calls import wait_until_listed
+from kraft.admin.operations.mirrors.changes import put_mirror
+from kraft.admin.operations.mirrors.left_behind import LeftBehind, find_left_behind
+from kraft.admin.operations.mirrors.problems import Problem, with_remedies
+from kraft.admin.operations.mirrors.source import source_warnings
+from kraft.admin.operations.mirrors.status import describe_mirror, read_listing
+from kraft.admin.operations.target import Target
+
+
+class MirrorCreation(msgspec.Struct, frozen=True):
+    """A new mirror with the topics that the mirror takes."""
+
+    name: str
+    source: str
+    source_cluster_id: str
+    settings: MirrorSettings
+    topics: tuple[PlannedTopic, ...]
+    problems: tuple[Problem, ...]
+    left_behind: tuple[LeftBehind, ...]
+    warnings: tuple[str, ...]
+
+
+async def plan_mirror(
+    target: Target, name: str, settings: MirrorSettings, source: MirrorSource, cluster: Target
+) -> MirrorCreation:
+    """Let a broker look at the source. `cluster` is the caller's own way to the source, which may fail."""
+    if any(each.name == name for each in (await read_listing(target)).mirrors):
+        advice = f"Choose another name, or use `kraft mirrors alter {name}`."
+        raise OperationError(FailureKind.CONFLICT, f"mirror {name!r} exists", advice)
+    plan = await put_mirror(target, name, settings, source, validate_only=True)
+    left_behind, gaps = await find_left_behind(cluster, settings, plan)
+    found = {each.name for each in plan.topics} | {each.topic for each in plan.problems if each.topic}
+    unmatched = (
+        f"the source shows no topic for {pattern!r}. The mirror copies such a topic when it appears."
+        for pattern in settings.topics
+        if pattern not in found and not any(fnmatchcase(each, pattern) for each in found)
+    )
+    return MirrorCreation(
+        name,
+        source.bootstrap,
+        plan.source_cluster_id,
+        settings,
+        plan.topics,
+        with_remedies(name, plan.problems),
+        left_behind,
+        (*source_warnings(source), *unmatched, *gaps),
+    )
+
+
+async def wait_for_topics(target: Target, plan: MirrorCreation) -> MirrorCreation:
+    """Have a stored mirror create its topics now. Returns the topics that exist, and the problems."""
+    status = await describe_mirror(target, plan.name, refreshes=True)
+    troubled = {each.topic for each in status.problems}
+    names = {each.name for each in status.topics}
+    if None not in troubled:
+        names |= {each.name for each in plan.topics} - troubled
+    await wait_until_listed(
+        target, lambda listing: names <= {each.name for each in listing.topics}, f"mirror {plan.name!r}"
+    )
+    return replace(
+        plan, topics=tuple(each for each in plan.topics if each.name in names), problems=status.problems
+    )

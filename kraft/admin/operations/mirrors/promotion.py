@@ -1,0 +1,155 @@
+"""Promotes mirrored topics: waits until nothing is missing, and opens the topics for producers."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from kafkawire.private.mirrors import STOP_MIRROR_TOPICS, MirrorListing, MirrorState, MirrorTopics
+from kraft.admin.operations.errors import FailureKind, OperationError
+from kraft.admin.operations.mirrors.calls import ask, change_topics, wait_until_listed
+from kraft.admin.operations.mirrors.obstacles import (
+    Obstacle,
+    copied_partitions,
+    find_obstacles,
+    forced_losses,
+    some_of,
+)
+from kraft.admin.operations.mirrors.status import MirroredTopic, MirrorStatus, describe_mirror
+from kraft.admin.operations.requests import retry_while_unavailable
+from kraft.admin.operations.target import Target
+
+LOOK_INTERVAL: Final = 0.5
+"""Seconds between two looks at the source."""
+
+
+class LateRecords(msgspec.Struct, frozen=True):
+    """Offsets from `start` up to `end` that the source has, and the promoted copy lacks."""
+
+    topic: str
+    partition: int
+    start: int
+    end: int
+
+
+class PromotionReport(msgspec.Struct, frozen=True):
+    """The topics of a promotion, without those that were promoted earlier."""
+
+    name: str
+    topics: tuple[MirroredTopic, ...] = ()
+    obstacles: tuple[Obstacle, ...] = ()
+    warnings: tuple[str, ...] = ()
+    late: tuple[LateRecords, ...] = ()
+
+
+class Promotion:
+    """The promotion of the topics with the names or patterns `words`, or else of the whole mirror.
+
+    Call `look`, `wait`, `stop` and `check_source`. Each renews `report`, and raises OperationError.
+    A promotion that `is_forced` never asks the source.
+    """
+
+    def __init__(
+        self, target: Target, name: str, words: Sequence[str] = (), *, is_forced: bool = False
+    ) -> None:
+        self.report = PromotionReport(name)
+        self._target = target
+        self._name = name
+        self._words = words
+        self._is_forced = is_forced
+        self._earlier: set[str] = set()
+        """The topics that were promoted before the last look."""
+        self._now = asyncio.get_running_loop().time
+        self._next_look = self._now()
+
+    async def look(self) -> None:
+        """Find the obstacles. Only a second look can tell that the source still takes writes."""
+        await asyncio.sleep(self._next_look - self._now())
+        self._next_look = self._now() + LOOK_INTERVAL
+        status = await describe_mirror(self._target, self._name, refreshes=not self._is_forced)
+        self._earlier = {each.name for each in status.topics if each.state is MirrorState.STOPPED}
+        chosen = status.select(self._words)
+        if self._words:  # a pattern must not take a topic that appears after the checks
+            self._words = [each.name for each in chosen]
+        topics = tuple(each for each in chosen if each.name not in self._earlier)
+        warnings = forced_losses(topics) if self._is_forced else self._activity(status, topics)
+        self.report = PromotionReport(
+            self._name, topics, find_obstacles(status, self._words), tuple(warnings)
+        )
+
+    def _activity(self, status: MirrorStatus, topics: Sequence[MirroredTopic]) -> Iterator[str]:
+        before = copied_partitions(self.report.topics)
+        ends = {name: each.source_end for name, each in before.items() if each.source_end is not None}
+        if written := [
+            topic.name
+            for topic in topics
+            if any(
+                (each.source_end or 0) > ends.get(f"{topic.name}-{each.partition}", 2**63)
+                for each in topic.partitions
+            )
+        ]:
+            yield f"the source still takes writes in {some_of(written)}. Later records stay there."
+        names = {each.name for each in topics}
+        if active := [
+            each.group_id for each in status.groups if each.is_active_at_source and names & {*each.topics}
+        ]:
+            yield f"the source still has members of {some_of(active)}. Later commits stay there."
+
+    async def wait(self, seconds: float, on_look: Callable[[PromotionReport], None]) -> None:
+        """Look at least once more, and until no obstacle is left."""
+        deadline = self._now() + seconds
+        while not self._is_forced:
+            await self.look()
+            on_look(self.report)
+            if not self.report.obstacles:
+                return
+            if self._now() >= deadline:
+                first = self.report.obstacles[0]
+                raise OperationError(
+                    FailureKind.CONFLICT, first.reason, f"{first.remedy} Nothing was promoted."
+                )
+
+    async def stop(self) -> None:
+        """Promote without any check. Returns when every broker takes records."""
+        target, name, named = self._target, self._name, set(self._words)
+
+        async def request() -> None:
+            if named:
+                await change_topics(target, STOP_MIRROR_TOPICS, name, self._words)
+            else:
+                await ask(target, STOP_MIRROR_TOPICS, MirrorTopics(name))
+
+        def shows(listing: MirrorListing) -> bool:
+            copied = {
+                each.name
+                for each in listing.topics
+                if each.mirror == name and each.state is not MirrorState.STOPPED
+            }
+            if named:
+                return not copied & named
+            return not copied and all(each.is_stopped for each in listing.mirrors if each.name == name)
+
+        await retry_while_unavailable(target, request)
+        await wait_until_listed(target, shows, "the promotion")
+
+    async def check_source(self) -> None:
+        """Read the stop offsets, and find the records that the source has beyond those offsets."""
+        status = await describe_mirror(self._target, self._name, refreshes=not self._is_forced)
+        topics = tuple(each for each in status.select(self._words) if each.name not in self._earlier)
+        warnings, late, unknown = [*self.report.warnings, *self._activity(status, topics)], [], []
+        for topic in () if self._is_forced else topics:
+            ends = {each.partition: each.source_end for each in topic.partitions}
+            for index, stop_offset in sorted(topic.stop_offsets.items()):
+                if (end := ends.get(index)) is None:
+                    unknown.append(f"{topic.name}-{index}")
+                elif end > stop_offset:
+                    late.append(LateRecords(topic.name, index, stop_offset, end))
+        if unknown:
+            warnings.append(f"the source has not said whether {some_of(unknown)} got records meanwhile")
+        self.report = replace(
+            self.report, topics=topics, warnings=tuple(dict.fromkeys(warnings)), late=tuple(late)
+        )

@@ -1,0 +1,195 @@
+"""Reverses a mirror between two kraft-node clusters, so that the old source follows the copy.
+
+1. `attach` gives the old source a mirror of the same name, and closes its topics to producers.
+2. The caller promotes the copy, unless the copy is promoted.
+3. `follow` cuts each topic of the old source where the two sides part, and sets the cut records aside.
+
+The metadata of both clusters hold all progress, so a new `Reversal` continues an interrupted reversal.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from typing import NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from kafkawire.private.mirrors import (
+    ATTACH_MIRROR_TOPICS,
+    ListedTopic,
+    MirrorListing,
+    MirrorSettings,
+    MirrorSource,
+    MirrorState,
+    MirrorTopics,
+)
+from kraft.admin.operations.errors import FailureKind, OperationError, invalid
+from kraft.admin.operations.mirrors.calls import ask, change_topics, wait_until_listed
+from kraft.admin.operations.mirrors.changes import put_mirror
+from kraft.admin.operations.mirrors.comparison import find_common_end, offset_ranges, probe_of
+from kraft.admin.operations.mirrors.obstacles import find_obstacles, some_of
+from kraft.admin.operations.mirrors.set_aside import SUFFIX
+from kraft.admin.operations.mirrors.source import mirror_source, source_warnings
+from kraft.admin.operations.mirrors.status import describe_mirror, find_mirror, read_listing
+from kraft.admin.operations.mirrors.truncation import PartitionCut, TopicCut, apply_cut
+from kraft.admin.operations.target import Target
+from kraft.admin.operations.topics.lookup import fetch_topics
+from kraft.client.cluster import CachedTopic
+
+
+class ReversalPlan(msgspec.Struct, frozen=True):
+    """The mirror that the old source gets. A preview's `cuts` go by the stop offsets alone."""
+
+    name: str
+    settings: MirrorSettings
+    promotes: bool
+    cuts: tuple[TopicCut, ...]
+    warnings: tuple[str, ...]
+
+
+class _Pair(NamedTuple):
+    """A topic on both sides. `state` is the entry of the old source's own mirrors."""
+
+    copy: ListedTopic
+    original: CachedTopic
+    state: ListedTopic | None
+
+    def shared_end(self, index: int, end: int) -> int:
+        """The offset up to which the original's partition was copied, or will be copied."""
+        if self.copy.state is not MirrorState.STOPPED:
+            return end
+        is_same = self.copy.source_topic_id == self.original.topic_id.hex()
+        return min(end, self.copy.stop_offsets.get(index, 0)) if is_same else 0
+
+
+class Reversal:
+    """The reversal of the mirror `name`, by which `new` copies `old`. Methods raise OperationError.
+
+    `old` will read `new` by `login`. The default is the login that `old` has stored, or else that of `new`.
+    """
+
+    def __init__(self, new: Target, old: Target, name: str, login: MirrorSource | None = None) -> None:
+        self._new = new
+        self._old = old
+        self._name = name
+        self._login = login
+
+    async def plan(self) -> ReversalPlan:
+        """Check both clusters, and change nothing."""
+        settings = await self._settings()
+        seen = await put_mirror(self._old, self._name, settings, self._login, validate_only=True)
+        if seen.source_cluster_id != self._new.cluster.cluster_id:
+            reason = f"mirror {self._name!r} at {self._old.address} would copy a third cluster"
+            raise invalid(reason, "Give --source this cluster's address, as the brokers there need it.")
+        status = await describe_mirror(self._new, self._name, refreshes=True)
+        states = {each.state for each in status.topics}
+        if status.problems or status.state == "paused" or MirrorState.PREPARING in states:
+            for each in find_obstacles(status):  # a failed promotion would leave both sides read-only
+                raise OperationError(FailureKind.CONFLICT, each.reason, each.remedy)
+        pairs = await self._pending()
+        warnings = list(source_warnings(self._login) if self._login else ())
+        if newer := [
+            name
+            for name, (copy, _, state) in pairs.items()
+            if state and state.stop_offsets and 0 < (copy.stopped_ms or 0) < (state.stopped_ms or 0)
+        ]:
+            advice = "To keep its records in place, run this command at that cluster instead."
+            warnings.append(f"{self._old.address} has the newer promotion of {some_of(newer)}. {advice}")
+        promotes = status.state != "stopped" or bool(states - {MirrorState.STOPPED})
+        return ReversalPlan(self._name, settings, promotes, await self._cuts(pairs), tuple(warnings))
+
+    async def _settings(self) -> MirrorSettings:
+        """Choose the settings and the login. A mirror that already runs at the old source keeps both."""
+        mirror = find_mirror(await read_listing(self._new), self._name)
+        if self._old.cluster.cluster_id != mirror.source_cluster_id:
+            reason = f"{self._old.address} is not the mirror's source"
+            raise invalid(reason, f"Give --to the cluster of {mirror.source.bootstrap}.")
+        try:
+            known = {each.name: each for each in (await read_listing(self._old)).mirrors}.get(self._name)
+        except OperationError as error:
+            if error.kind is FailureKind.UNSUPPORTED:
+                error.reason = (
+                    f"{self._old.address} is Apache Kafka or an older kraft-node, and has no mirrors"
+                )
+                error.next_step = "Use `kraft copy --follow`; see docs/admin/copy.md#follow-the-source."
+            raise
+        if known is None:
+            self._login = self._login or await mirror_source(self._new)
+        elif not known.is_stopped:
+            return known.settings
+        return replace(
+            mirror.settings,
+            excluded=tuple(dict.fromkeys((*mirror.settings.excluded, f"*{SUFFIX}"))),
+            replication_factor=known.settings.replication_factor if known else None,
+            is_paused=False,
+        )
+
+    async def _pending(self) -> dict[str, _Pair]:
+        """The mirror's topics that the old source has, and that do not follow there yet."""
+        copies = {
+            each.name: each for each in (await read_listing(self._new)).topics if each.mirror == self._name
+        }
+        states = {each.name: each for each in (await read_listing(self._old)).topics}
+        pairs = {}
+        for topic in await fetch_topics(self._old, copies):
+            name, state, count = topic.name, states.get(topic.name), len(topic.partitions)
+            if state and state.state is not MirrorState.STOPPED and state.mirror != self._name:
+                reason = f"topic {name!r} belongs to mirror {state.mirror!r} at {self._old.address}"
+                raise OperationError(FailureKind.CONFLICT, reason, "Promote the topic there first.")
+            if count > copies[name].partitions:
+                reason = f"topic {name!r} has more partitions at {self._old.address}"
+                advice = f"Run `kraft topics alter {name} --partitions {count}` here first."
+                raise OperationError(FailureKind.CONFLICT, reason, advice)
+            if state is None or state.state is not MirrorState.MIRRORING:
+                pairs[name] = _Pair(copies[name], topic, state)
+        return pairs
+
+    async def _cuts(self, pairs: dict[str, _Pair]) -> tuple[TopicCut, ...]:
+        cuts = []
+        for name, ranges in (await offset_ranges(self._old, pairs)).items():
+            partitions = (
+                PartitionCut(index, pairs[name].shared_end(index, span.stop), span.start, span.stop)
+                for index, span in ranges.items()
+            )
+            cuts.append(TopicCut(name, tuple(partitions)))
+        return tuple(cuts)
+
+    async def attach(self, plan: ReversalPlan) -> None:
+        """Take step 1. Returns when every broker of the old source refuses producers."""
+        await put_mirror(self._old, self._name, plan.settings, self._login)
+        await ask(self._old, ATTACH_MIRROR_TOPICS, MirrorTopics(self._name, ()))  # starts a stopped mirror
+        await self._close_topics()
+
+    async def _close_topics(self) -> dict[str, _Pair]:
+        pairs = await self._pending()
+        await change_topics(self._old, ATTACH_MIRROR_TOPICS, self._name, list(pairs))
+        await self._wait_for(pairs, MirrorState.PREPARING, MirrorState.MIRRORING)
+        return pairs
+
+    async def follow(
+        self, on_progress: Callable[[int], None], *, discards: bool = False
+    ) -> tuple[TopicCut, ...]:
+        """Take step 3, also for the topics that have joined since step 1. `on_progress` counts topics."""
+        closed = await self._close_topics()
+        # The old source's mirror takes an empty topic by itself, and that topic then needs no cut.
+        pairs, done = {name: each for name, each in (await self._pending()).items() if name in closed}, []
+        for cut in await self._cuts(pairs):
+            partitions = tuple([await self._compared(cut.topic, each) for each in cut.partitions])
+            done.append(
+                await apply_cut(self._old, self._name, TopicCut(cut.topic, partitions), discards=discards)
+            )
+            on_progress(len(done))
+        await self._wait_for(pairs, MirrorState.MIRRORING)
+        return tuple(done)
+
+    async def _compared(self, topic: str, cut: PartitionCut) -> PartitionCut:
+        """Cut earlier if the old source has lost records after they were copied."""
+        common = await find_common_end(probe_of(self._old, self._name, topic, cut.partition), cut.offset)
+        return replace(cut, offset=common.offset if common.is_proven or common.offset == cut.offset else 0)
+
+    async def _wait_for(self, names: Collection[str], *states: MirrorState) -> None:
+        def shows(listing: MirrorListing) -> bool:
+            return {each.name for each in listing.topics if each.state in states}.issuperset(names)
+
+        await wait_until_listed(self._old, shows, f"the change at {self._old.address}")

@@ -1,0 +1,90 @@
+"""Cuts the partitions that cannot follow their source. Each function raises OperationError."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from kafkawire.private.mirrors import TRUNCATE_MIRROR_TOPIC, MirrorState, ProblemKind, TopicTruncation
+from kraft.admin.operations.mirrors.calls import ask
+from kraft.admin.operations.mirrors.comparison import find_common_end, offset_ranges, probe_of
+from kraft.admin.operations.mirrors.set_aside import set_aside, set_aside_name
+from kraft.admin.operations.mirrors.status import MirrorStatus, describe_mirror
+from kraft.admin.operations.requests import repeat_until
+from kraft.admin.operations.target import Target
+
+_ENDED_BY_CUT: Final = (ProblemKind.DIVERGED, ProblemKind.PASSED, ProblemKind.MISSED_TOMBSTONES)
+
+
+class PartitionCut(msgspec.Struct, frozen=True):
+    """A partition with the offsets from `start` up to `end`, which is copied anew from `offset` on."""
+
+    partition: int
+    offset: int
+    start: int
+    end: int
+
+    @property
+    def removed(self) -> range:
+        """The offsets that the cut removes."""
+        return range(max(self.offset, self.start), self.end)
+
+
+class TopicCut(msgspec.Struct, frozen=True):
+    """The cuts of a topic. After the cuts, `saved` counts the records in the topic `saved_in`."""
+
+    topic: str
+    partitions: tuple[PartitionCut, ...]
+    saved: int = 0
+    saved_in: str | None = None
+
+
+class MirrorTruncation(msgspec.Struct, frozen=True):
+    """The cuts of a mirror's topics."""
+
+    name: str
+    cuts: tuple[TopicCut, ...]
+
+
+async def plan_cuts(target: Target, name: str, words: Sequence[str]) -> MirrorTruncation:
+    """Find the cut for each stuck partition. A difference that compaction hides costs all records."""
+    stuck, cuts = _stuck(await describe_mirror(target, name), words), []
+    for topic, ranges in (await offset_ranges(target, stuck)).items():
+        partitions = []
+        for index, kind in stuck[topic].items():
+            offset, span = 0, ranges[index]
+            if kind is ProblemKind.DIVERGED:
+                common = await find_common_end(probe_of(target, name, topic, index), span.stop)
+                offset = common.offset if common.is_proven else 0
+            partitions.append(PartitionCut(index, offset, span.start, span.stop))
+        cuts.append(TopicCut(topic, tuple(partitions)))
+    return MirrorTruncation(name, tuple(cuts))
+
+
+async def apply_cut(target: Target, name: str, cut: TopicCut, *, discards: bool = False) -> TopicCut:
+    """Set the records aside, unless the caller `discards` them. Then cut, and let the topic follow."""
+    ranges = {each.partition: each.removed for each in cut.partitions}
+    saved = 0 if discards else await set_aside(target, cut.topic, ranges)
+    offsets = {each.partition: each.offset for each in cut.partitions}
+    await ask(target, TRUNCATE_MIRROR_TOPIC, TopicTruncation(name, cut.topic, offsets))
+    return replace(cut, saved=saved, saved_in=set_aside_name(cut.topic) if saved else None)
+
+
+async def wait_for_cuts(target: Target, plan: MirrorTruncation) -> None:
+    """Wait, within the timeout, until no leader reports the problems from before the cuts."""
+    topics = [each.topic for each in plan.cuts]
+    await repeat_until(
+        lambda: describe_mirror(target, plan.name), lambda status: not _stuck(status, topics), target.timeout
+    )
+
+
+def _stuck(status: MirrorStatus, words: Sequence[str]) -> dict[str, dict[int, ProblemKind]]:
+    chosen = {each.name for each in status.select(words) if each.state is MirrorState.MIRRORING}
+    stuck: dict[str, dict[int, ProblemKind]] = {}
+    for each in status.problems:
+        if each.kind in _ENDED_BY_CUT and each.topic in chosen and each.partition is not None:
+            stuck.setdefault(each.topic, {})[each.partition] = each.kind
+    return stuck
