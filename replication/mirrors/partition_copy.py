@@ -192,11 +192,12 @@ class PartitionCopy:
             if not self.is_compared:
                 self._compare(records)
                 return
-            if not records and position.offset == end:
+            if position.offset == end:
                 yield from self._fill(end, now)
             while (
                 self.is_current
                 and self.is_compared
+                and self.replica.log.end_offset < end  # Kafka reads its records after its high watermark
                 and (size := (yield from self._append_run(records, end, now, now_ms)))
             ):
                 records = records[size:]
@@ -262,7 +263,8 @@ class PartitionCopy:
         while (missing := offset - log.end_offset) > 0:
             count = min(missing, LONGEST_PLACEHOLDER)
             self._append(bytearray(placeholder_at(log.end_offset, self._role.epoch, count)), now)
-            self._last = batch_before(log, log.end_offset)
+            # The source's epoch may end within the gap, and the source would report a truncation.
+            self._last, self._source_epoch = batch_before(log, log.end_offset), -1
             self._position = SourcePosition(max(offset, self._source_start), self._source_epoch, FETCH_BYTES)
             yield
 
@@ -322,7 +324,7 @@ def _leading_run(records: memoryview, source_end: int, *, allows_gaps: bool) -> 
     gaps = range(LONGEST_PLACEHOLDER if allows_gaps else 1)
     try:
         for at, header in islice(source_headers(records), BATCHES_PER_STEP):
-            # No checksum covers the offset, but a consumer gets nothing above the high watermark.
+            # No checksum covers the offset, but a batch below the high watermark must come first.
             if header.next_offset > source_end or not check_crc(records, at, header):
                 raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "the source's batch is damaged")  # noqa: TRY301
             if run and header.base_offset - run[-1][1].next_offset not in gaps:

@@ -124,6 +124,21 @@ def test_a_bad_batch_stops_the_copy_until_the_source_has_a_good_one(bad, kind):
     assert bench.offsets(1) == [0, 1]
 
 
+@pytest.mark.parametrize("end", [0, 1])
+def test_records_above_the_responses_high_watermark_wait_for_the_next_fetch(end):
+    bench = Mirrored()
+    assert bench.answer(batch(0, b"a") + batch(1, b"b"), end=end) is None
+    assert bench.copy.position(bench.now).offset == end
+
+
+def test_a_copy_that_ends_in_a_gap_claims_no_epoch_of_the_source():
+    bench = Mirrored(cleanup_policy="compact")
+    bench.answer(batch(0, b"a"), end=1)
+    next(bench.copy.take(memoryview(batch(5, b"b")), 0, 6, bench.now, WALL_MS))
+    bench.copy.doubt()
+    assert bench.copy.position(bench.now)[:2] == (5, -1)
+
+
 def test_a_divergence_outlasts_leaders_and_ends_with_one_truncation():
     bench = Mirrored()
     bench.answer(batch(0, b"a") + batch(1, b"lost"), end=2)
