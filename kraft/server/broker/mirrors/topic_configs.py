@@ -11,6 +11,8 @@ from metadata.controller.settings.min_isr import MIN_ISR
 
 _OF_THE_SOURCE: Final = ("leader.replication.", "follower.replication.", "remote.", "local.retention.")
 """Keys on the source's brokers and tiered storage."""
+_OF_DURABILITY: Final = ("flush.messages", "flush.ms", "unclean.leader.election.enable")
+"""Keys whose lower value is safer."""
 _OLD_TIMESTAMP_LIMIT: Final = "message.timestamp.difference.max.ms"
 _TIMESTAMP_LIMITS: Final = ("message.timestamp.before.max.ms", "message.timestamp.after.max.ms")
 
@@ -46,10 +48,18 @@ def plan_configs(source: Iterable[SourceConfig], layers: ConfigLayers) -> Config
         elif name == MIN_ISR:
             min_isr = int(text)
         else:
-            wanted = text if is_own or value != value_of(TOPIC_KEYS[name], defaults) else None
+            wanted = text if is_own or _replaces_default(name, value, defaults) else None
             if wanted != layers.topic.get(name):
                 changes[name] = wanted
     return ConfigPlan(changes, tuple(left_out), min_isr)
+
+
+def _replaces_default(name: str, inherited: object, defaults: ConfigLayers) -> bool:
+    """Whether the source's default counts. It never makes a copy less durable than this cluster's topics."""
+    default = value_of(TOPIC_KEYS[name], defaults)
+    if name in _OF_DURABILITY and isinstance(inherited, int) and isinstance(default, int):
+        return inherited < default
+    return inherited != default
 
 
 def _accepted(name: str, text: str) -> object:
