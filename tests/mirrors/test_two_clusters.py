@@ -134,6 +134,28 @@ async def test_groups_follow_until_they_move_and_queues_follow(source, copy):
     assert [each["start_offset"] for each in (await copy.json("queues describe mail"))["partitions"]] == [2]
 
 
+async def test_a_group_without_a_coordinator_at_the_source_is_not_taken_for_deleted(copy, tmp_path):
+    async def shown():
+        (progress,) = await copy.refresh()
+        return [each.group_id for each in progress.groups], [each.detail for each in progress.problems]
+
+    settings = {"offsets.topic.num.partitions": "1", "offsets.topic.replication.factor": "1"}
+    async with running_side(tmp_path / "source", brokers=2, settings=settings) as source:
+        await source.kraft("topics create orders -p 1 --replication-factor 2")
+        await source.kraft("groups reset billing --topic orders --to beginning --execute")
+        await copy.mirror(source)
+        await until(shown, (["billing"], []).__eq__)
+
+        coordinator = source.nodes.processes[(await source.client.leader("__consumer_offsets", 0)).node_id]
+        await coordinator.kill()
+        await until(shown, lambda found: "coordinator of group 'billing'" in " ".join(found[1]))
+
+        await coordinator.start(PATIENCE)
+        await until(shown, (["billing"], []).__eq__)
+        await source.kraft("groups delete billing --execute")
+        await until(shown, ([], []).__eq__)
+
+
 async def test_acls_and_quotas_follow_and_spare_the_clusters_own(source, copy):
     async def shown():
         await copy.refresh()

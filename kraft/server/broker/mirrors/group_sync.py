@@ -30,10 +30,13 @@ from metadata.records import MirrorRecord
 GROUPS_AT_ONCE: Final = 50
 """Groups whose requests are in flight together. Kafka before 3.0 takes one group in each request."""
 OFFSETS_PER_DECISION: Final = 100
+MAX_KNOWN_GROUPS: Final = 100_000
 _PENDING: Final = -2
 """Stands for an offset that the source cannot tell now, as during the group's transaction."""
 
 _Listed = ListGroupsResponse.ListedGroup
+KnownGroups = dict[str, _Listed]
+"""The groups of earlier rounds. No broker lists a group while its coordinator fails over, or is away."""
 
 
 class GroupSurvey:
@@ -51,21 +54,32 @@ class GroupSurvey:
         self._topics: dict[str, TopicImage] = {}
         self._since_ms: dict[str, int] = {}
 
-    async def run(self) -> None:
-        """Copy, and fill `groups` and `problems`. Raises KafkaError."""
+    async def run(self, known: KnownGroups) -> None:
+        """Copy, fill `groups` and `problems`, and update `known`. Raises KafkaError."""
         await self._find_topics()
-        for broker_id in tuple(self._source.client.brokers) if self._topics else ():
-            try:
-                for listed in in_chunks(await self._list(broker_id), GROUPS_AT_ONCE):
-                    found = await asyncio.gather(*(self._offsets(broker_id, each) for each in listed))
-                    names = dict.fromkeys(each.topic for offsets in found for each in offsets)
-                    ranges = await self._context.ranges(self._topics[name] for name in names)
-                    pairs = zip(listed, found, strict=True)
-                    await asyncio.gather(
-                        *(self._copy(group, offsets, ranges) for group, offsets in pairs if offsets)
-                    )
-            except SourceError as error:
-                self.problems.append(error.problem)
+        if not self._topics:
+            return
+        unlisted = dict(known)
+        for broker_id in tuple(self._source.client.brokers):
+            listed = await self._list(broker_id)
+            for each in listed:
+                unlisted.pop(each.group_id, None)
+                if len(known) < MAX_KNOWN_GROUPS:
+                    known[each.group_id] = each
+            for groups in in_chunks(list(filter(self._is_ours, listed)), GROUPS_AT_ONCE):
+                found = await asyncio.gather(*(self._listed_offsets(broker_id, each) for each in groups))
+                await self._copy_all(groups, found)
+        for groups in in_chunks(list(unlisted.values()), GROUPS_AT_ONCE):
+            found = await asyncio.gather(*(self._unlisted_offsets(each, known) for each in groups))
+            await self._copy_all(groups, found)
+            if self.problems:  # each further chunk might wait for the same absent broker
+                break
+
+    async def _copy_all(self, groups: Sequence[_Listed], found: Sequence[list[NewOffset]]) -> None:
+        names = dict.fromkeys(each.topic for offsets in found for each in offsets)
+        ranges = await self._context.ranges(self._topics[name] for name in names)
+        pairs = zip(groups, found, strict=True)
+        await asyncio.gather(*(self._copy(group, offsets, ranges) for group, offsets in pairs if offsets))
 
     async def _find_topics(self) -> None:
         """The offsets in a recreated topic, or in a partition that has diverged, mean other records."""
@@ -87,38 +101,56 @@ class GroupSurvey:
         return state is not None and offset.partition not in state.failures and offset.offset != -1
 
     async def _list(self, broker_id: int) -> list[_Listed]:
-        """The groups of a source's broker that this broker coordinates here, or that nobody does."""
-        response: ListGroupsResponse = await self._source.call(
-            ApiKey.LIST_GROUPS, ListGroupsRequest(), broker_id
-        )
-        check(response.error_code, "the list of groups")
-        context = self._context
-        covered = [each for each in response.groups if self._mirror.settings.covers_group(each.group_id)]
-        if covered:
-            await context.internal_topics.ensure(CONSUMER_OFFSETS)
-
-        def is_ours(group: _Listed) -> bool:
-            partition = context.image.topics.partition(
-                CONSUMER_OFFSETS, context.groups.partition_of(group.group_id)
-            )
-            return partition is None or partition.leader in (-1, context.base.identity.node_id)
-
-        return list(filter(is_ours, covered))
-
-    async def _offsets(self, broker_id: int, group: _Listed) -> list[NewOffset]:
+        """The mirror's groups at a broker of the source."""
         try:
-            ask = self._start_offsets if _is_queue(group) else self._committed_offsets
-            return list(filter(self._is_copied, await ask(broker_id, group.group_id)))
+            response = await self._source.call(ApiKey.LIST_GROUPS, ListGroupsRequest(), broker_id)
+            check(response.error_code, "the list of groups")
         except SourceError as error:
             self.problems.append(error.problem)
             return []
+        covered = [each for each in response.groups if self._mirror.settings.covers_group(each.group_id)]
+        if covered:
+            await self._context.internal_topics.ensure(CONSUMER_OFFSETS)
+        return covered
+
+    def _is_ours(self, group: _Listed) -> bool:
+        """Whether this broker coordinates the group here, or nobody does."""
+        context = self._context
+        index = context.groups.partition_of(group.group_id)
+        partition = context.image.topics.partition(CONSUMER_OFFSETS, index)
+        return partition is None or partition.leader in (-1, context.base.identity.node_id)
+
+    async def _listed_offsets(self, broker_id: int, group: _Listed) -> list[NewOffset]:
+        try:
+            return await self._offsets(broker_id, group)
+        except SourceError as error:
+            self.problems.append(error.problem)
+            return []
+
+    async def _unlisted_offsets(self, group: _Listed, known: KnownGroups) -> list[NewOffset]:
+        """Ask the group's coordinator. Forget a group that is deleted, or that the ACLs hide."""
+        offsets: list[NewOffset] = []
+        try:
+            if self._mirror.settings.covers_group(group.group_id):
+                offsets = await self._offsets(await self._source.coordinator_of(group.group_id), group)
+        except SourceError as error:
+            if error.problem.kind is not ProblemKind.DENIED:
+                self.problems.append(error.problem)
+                return []
+        if not offsets:
+            del known[group.group_id]
+        return offsets if self._is_ours(group) else []
+
+    async def _offsets(self, broker_id: int, group: _Listed) -> list[NewOffset]:
+        ask = self._start_offsets if _is_queue(group) else self._committed_offsets
+        return list(filter(self._is_copied, await ask(broker_id, group.group_id)))
 
     async def _committed_offsets(self, broker_id: int, group_id: str) -> list[NewOffset]:
         asked = OffsetFetchRequest.OffsetFetchRequestGroup(group_id, topics=None)
         request = OffsetFetchRequest(groups=[asked], require_stable=self._is_final)
         found = []
         for group in (await self._source.call(ApiKey.OFFSET_FETCH, request, broker_id)).groups:
-            check(group.error_code, f"the offsets of group {group_id!r}")
+            _check_group(group.error_code, f"the offsets of group {group_id!r}")
             found += [
                 NewOffset(
                     topic.name,
@@ -138,7 +170,7 @@ class GroupSurvey:
         for group in (
             await self._source.call(ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, request, broker_id)
         ).groups:
-            check(group.error_code, f"the offsets of queue {group_id!r}")
+            _check_group(group.error_code, f"the offsets of queue {group_id!r}")
             found += [
                 NewOffset(
                     topic.topic_name,
@@ -203,6 +235,11 @@ class GroupSurvey:
         if due:
             await context.share_groups.reset(group_id, due)
         return has_moved
+
+
+def _check_group(code: int, subject: str) -> None:
+    if code != ErrorCode.GROUP_ID_NOT_FOUND:  # a deleted group has no offsets
+        check(code, subject)
 
 
 def _is_queue(group: _Listed) -> bool:

@@ -25,7 +25,7 @@ from kraft.process.events import Events
 from kraft.server.broker.mirrors.access_sync import AccessSync
 from kraft.server.broker.mirrors.context import MirrorContext
 from kraft.server.broker.mirrors.copies import Copies
-from kraft.server.broker.mirrors.group_sync import GroupSurvey
+from kraft.server.broker.mirrors.group_sync import GroupSurvey, KnownGroups
 from kraft.server.broker.mirrors.reports import Reports
 from kraft.server.broker.mirrors.source import (
     EARLIEST,
@@ -57,6 +57,7 @@ class Mirror:
         self._copies = Copies(context, self.source)
         self._reports = Reports(context, record.name, self._copies)
         self._groups: Sequence[GroupProgress] = ()
+        self._known_groups: KnownGroups = {}
         self._sync_problems: Sequence[MirrorProblem] = ()
         self._syncing = asyncio.Lock()
         self._sync_due = asyncio.Event()
@@ -108,7 +109,7 @@ class Mirror:
                     await access.run()
             if record.is_running:
                 with _noted_in(groups.problems):
-                    await groups.run()
+                    await groups.run(self._known_groups)
             self._groups = groups.groups
             self._sync_problems = [*topics.problems, *access.problems, *groups.problems]
 

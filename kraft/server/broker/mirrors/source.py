@@ -14,6 +14,7 @@ from kafkawire.frequent.fetch_client import FetchResponse, Received
 from kafkawire.frequent.metadata_client import MetadataRequest, MetadataResponse
 from kafkawire.private.mirrors import LIST_MIRRORS, MirrorProblem, MirrorSource, MirrorState, ProblemKind
 from kafkawire.protocol.cluster.private_call import PrivateCallRequest
+from kafkawire.protocol.groups.find_coordinator import FindCoordinatorRequest
 from kafkawire.protocol.records.list_offsets import ListOffsetsRequest
 from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.connections import CONNECTION_FAILURES, failure_reason
@@ -139,6 +140,14 @@ class SourceCluster:
         self.client.take_brokers(response)
         self.client.take_topics(response)
         return response
+
+    async def coordinator_of(self, group_id: str) -> int:
+        """The id of the broker that coordinates a group."""
+        request = FindCoordinatorRequest(coordinator_keys=[group_id])
+        for found in (await self.call(ApiKey.FIND_COORDINATOR, request)).coordinators:
+            check(found.error_code, f"to name the coordinator of group {group_id!r}")
+            return int(found.node_id)
+        return -1
 
     async def offsets(
         self, partitions: Iterable[SourcePartition], timestamp: int
