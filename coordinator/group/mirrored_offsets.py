@@ -6,13 +6,13 @@ source arrives, and a group that has moved here is never rewound, even while the
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from typing import Final
 
 import msgspec
 
 from coordinator.group.commands import NewOffset
-from coordinator.group.formats import CommittedOffset
+from coordinator.group.formats import CommittedOffset, OffsetKey
 
 MIRRORED: Final = -2
 """The stored leader epoch of a copied offset. Clients get -1: the source's epochs mean nothing here."""
@@ -31,6 +31,7 @@ class MirrorOffsets(msgspec.Struct, frozen=True):
 def due_offsets(
     command: MirrorOffsets,
     stored: Mapping[str, Mapping[int, CommittedOffset]],
+    pending: Container[OffsetKey],
     in_use: Callable[[str], bool],
     now_ms: int,
 ) -> tuple[tuple[NewOffset, ...], bool]:
@@ -40,7 +41,9 @@ def due_offsets(
         known = stored.get(each.topic, {}).get(each.partition)
         if known is not None and known.committed_ms < command.since_ms[each.topic]:
             known = None
-        if in_use(each.topic) or (known is not None and known.leader_epoch != MIRRORED):
+        # A copied offset would win over an earlier commit whose transaction is still open.
+        is_pending = OffsetKey(command.group_id, each.topic, each.partition) in pending
+        if is_pending or in_use(each.topic) or (known is not None and known.leader_epoch != MIRRORED):
             has_moved = True
         elif (
             known is None

@@ -8,7 +8,7 @@ record of the same commit, and inherits its id. After compaction of the ordinary
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from typing import Final
 
 from msgspec.structs import replace
@@ -139,6 +139,10 @@ class Offsets:
     def by_topic(self, group_id: str) -> Mapping[str, Mapping[int, CommittedOffset]]:
         """A live view of a group's offsets, by topic and partition."""
         return self._groups.get(group_id, {})
+
+    def pending_of(self, group_id: str) -> Container[OffsetKey]:
+        """The group's offsets in open transactions."""
+        return self._unstable.get(group_id, ())
 
     def keys_of(self, group_id: str) -> Iterator[OffsetKey]:
         """The committed and pending offsets of a group, each once."""

@@ -269,7 +269,8 @@ class GroupShard:
         group_id, out = command.group_id, Effects()
         self._refuse_share(group_id)
         in_use = self._topics_in_use(group_id) if self._is_consumers(group_id) else lambda _topic: False
-        due, has_moved = due_offsets(command, self.offsets.by_topic(group_id), in_use, now_ms)
+        stored, pending = self.offsets.by_topic(group_id), self.offsets.pending_of(group_id)
+        due, has_moved = due_offsets(command, stored, pending, in_use, now_ms)
         for code in filter(None, self.offsets.commit(CommitOffsets(group_id, due), out, now_ms)):
             raise KafkaError(code)
         return ShardDecision(tuple(out.records), has_moved)

@@ -9,8 +9,9 @@ from typing import Any
 import pytest
 
 from coordinator.decision import TransactionOwner
-from coordinator.group.commands import DeleteOffsets
+from coordinator.group.commands import DeleteOffsets, NewOffset
 from coordinator.group.formats import encode_offset_key
+from coordinator.group.mirrored_offsets import MirrorOffsets
 from coordinator.group.topics import KnownTopic
 from kafkawire.errors import ErrorCode
 from kafkawire.records import ControlType
@@ -105,6 +106,13 @@ def test_a_later_plain_commit_is_newer_than_the_transaction(groups: Any) -> None
     groups.commit(offset=12)
     groups.end_transaction(ControlType.COMMIT, 77)
     assert groups.committed() == 12
+
+
+def test_a_mirror_does_not_undo_the_first_transaction_of_a_moved_group(groups: Any) -> None:
+    groups.commit(offset=9, producer=TransactionOwner(77, 0))
+    groups.do(groups.shard.mirror, MirrorOffsets("g", (NewOffset("t", 0, 5, -1, ""),), {"t": 0}))
+    groups.end_transaction(ControlType.COMMIT, 77)
+    assert groups.committed() == 9
 
 
 def test_a_group_that_only_transactions_know_appears_with_the_commit(groups: Any) -> None:
