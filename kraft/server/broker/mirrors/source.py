@@ -20,9 +20,12 @@ from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.connections import CONNECTION_FAILURES, failure_reason
 from kraft.client.errors import SecurityError, SettingsError
 from kraft.server.broker.mirrors.login import security_for
+from replication.mirrors.partition_copy import FETCH_BYTES
 
 REQUEST_TIMEOUT: Final = 10.0
 EARLIEST, LATEST = -2, -1
+SMALLEST_FETCH: Final = 4096
+LARGEST_FETCH: Final = 2 * FETCH_BYTES
 _LONGEST_DETAIL: Final = 400
 _T = TypeVar("_T")
 _Topic = ListOffsetsRequest.ListOffsetsTopic
@@ -80,11 +83,30 @@ def records_of(result: FetchResult) -> memoryview:
     return result.records.view if isinstance(result.records, Received) else memoryview(b"")
 
 
+class FetchLimit:
+    """The size of a fetch that the source's quota lets through.
+
+    Kafka drops a whole response that exceeds the quota. So a large fetch would starve beside small fetches.
+    """
+
+    def __init__(self) -> None:
+        self.max_bytes = LARGEST_FETCH
+
+    def note(self, response: FetchResponse) -> None:
+        """Shrink after a dropped response, and grow with the bytes that arrive."""
+        if response.throttle_ms and not response.results:
+            self.max_bytes = max(SMALLEST_FETCH, self.max_bytes // 4)
+        elif self.max_bytes < LARGEST_FETCH:
+            arrived = sum(len(records_of(each)) for each in response.results)
+            self.max_bytes = min(LARGEST_FETCH, self.max_bytes + arrived // 8)
+
+
 class SourceCluster:
     """The source. Methods raise SourceError. An empty `cluster_id` is set by the first response."""
 
     def __init__(self, mirror: str, source: MirrorSource, cluster_id: str) -> None:
         self.cluster_id = cluster_id
+        self.fetch_limit = FetchLimit()
         self._client_id = f"kraft-mirror-{mirror[:100]}"
         self._source = source
         self._client: ClusterClient | None = None
@@ -174,9 +196,11 @@ class SourceCluster:
         """Fetch once from the partition's known leader, without a wait."""
         if (leader := self.client.known_leader(topic, index)) is None:
             raise SourceError(ProblemKind.UNREACHABLE, f"the source has no leader for {topic}-{index}")
+        max_bytes = min(max_bytes, self.fetch_limit.max_bytes)
         partition = FetchPartition(topic, index, leader.epoch, offset, -1, -1, max_bytes)
         request = FetchRequest(-1, 0, 0, max_bytes, 0, 0, -1, [partition], [], "")
         response: FetchResponse = await self.call(ApiKey.FETCH, request, leader.node_id)
+        self.fetch_limit.note(response)
         if not response.results:  # a quota of the source
             raise SourceError(ProblemKind.UNREACHABLE, "the source throttles the mirror")
         return response.results[0]

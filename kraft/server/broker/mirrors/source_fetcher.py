@@ -16,6 +16,7 @@ from kraft.client.connections import WITH_TOPIC_IDS, Connection, StallTimer
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.mirrors.source import (
     EARLIEST,
+    LARGEST_FETCH,
     LATEST,
     REQUEST_TIMEOUT,
     SourceCluster,
@@ -27,12 +28,11 @@ from kraft.server.broker.mirrors.source import (
 from kraft.server.stepping.budgets import PASS_BUDGET
 from logstore.disk.storage import StorageError
 from replication.fetches.throttles import THROTTLE_PAUSE, ByteBudget
-from replication.mirrors.partition_copy import FETCH_BYTES, PartitionCopy, SourcePosition
+from replication.mirrors.partition_copy import PartitionCopy, SourcePosition
 
 MAX_WAIT: Final = 0.5
 FOLLOWERS_WAIT: Final = 0.01
 """The wait of a fetch that leaves out a partition whose followers are behind."""
-MAX_BYTES: Final = 2 * FETCH_BYTES
 _FIRST_WITH_IDS: Final = 13
 _OF_DISKS: Final = (ErrorCode.CORRUPT_MESSAGE, ErrorCode.KAFKA_STORAGE_ERROR)
 
@@ -50,10 +50,10 @@ class CopiedBytes:
     def allowance(self, now: float) -> int:
         """The bytes of the next fetch; 0 while the fetchers must pause."""
         if self.rate is None:
-            return MAX_BYTES
+            return LARGEST_FETCH
         if self._budget.is_overdrawn(self.rate, now):
             return 0
-        return min(MAX_BYTES, int(self.rate * THROTTLE_PAUSE) + 1)
+        return min(LARGEST_FETCH, int(self.rate * THROTTLE_PAUSE) + 1)
 
     def add(self, size: int, now: float) -> None:
         self.total += size
@@ -128,6 +128,7 @@ class SourceFetcher:
                 response: FetchResponse = await self._send(connection, wanted, wait, max_bytes)
         finally:
             timer.cancel()
+        self._source.fetch_limit.note(response)
         if response.error_code:  # such as an evicted session
             self._session_id = self._session_epoch = 0
             await asyncio.sleep(THROTTLE_PAUSE)
@@ -162,7 +163,7 @@ class SourceFetcher:
             replica_id=-1,
             max_wait_ms=int(wait * 1000),
             min_bytes=1,
-            max_bytes=max_bytes,
+            max_bytes=min(max_bytes, self._source.fetch_limit.max_bytes),
             isolation_level=0,
             session_id=self._session_id,
             session_epoch=self._session_epoch,
