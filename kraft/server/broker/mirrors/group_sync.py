@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from coordinator.group.commands import NewOffset
 from coordinator.group.mirrored_offsets import MirrorOffsets
@@ -21,7 +21,14 @@ from kafkawire.protocol.groups.offset_fetch import OffsetFetchRequest
 from kafkawire.protocol.share_groups.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
 from kraft.server.broker.mirrors.context import MirrorContext
 from kraft.server.broker.mirrors.copies import is_recreated
-from kraft.server.broker.mirrors.source import SourceCluster, SourceError, check, in_chunks
+from kraft.server.broker.mirrors.source import (
+    LATEST,
+    SourceCluster,
+    SourceError,
+    SourcePartition,
+    check,
+    in_chunks,
+)
 from kraft.server.broker.monitoring.high_watermarks import OffsetRange
 from metadata.image import CONSUMER_OFFSETS, SHARE_GROUP_STATE, TopicImage
 from metadata.levels import require_share_groups
@@ -39,6 +46,13 @@ KnownGroups = dict[str, _Listed]
 """The groups of earlier rounds. No broker lists a group while its coordinator fails over, or is away."""
 
 
+class _QueuePosition(NamedTuple):
+    """A queue in one partition of the source. -1 stands for an unknown value."""
+
+    start: int
+    lag: int
+
+
 class GroupSurvey:
     """One round. With `is_final`, a group with an open transaction counts as behind."""
 
@@ -53,6 +67,8 @@ class GroupSurvey:
         self._is_final = is_final
         self._topics: dict[str, TopicImage] = {}
         self._since_ms: dict[str, int] = {}
+        self._finished: dict[tuple[str, SourcePartition], int] = {}
+        """The highest start offset that each queue can have at the source."""
 
     async def run(self, known: KnownGroups) -> None:
         """Copy, fill `groups` and `problems`, and update `known`. Raises KafkaError."""
@@ -165,23 +181,30 @@ class GroupSurvey:
         return found
 
     async def _start_offsets(self, broker_id: int, group_id: str) -> list[NewOffset]:
+        """Kafka stores a start offset only with the next acknowledgement, so the offset may be stale.
+
+        A drained queue starts at an end that the partition had before the lag was 0.
+        """
+        before = await self._queue(broker_id, group_id)
+        ends = await self._source.offsets(before, LATEST)
+        found = []
+        for key, (start, lag) in (await self._queue(broker_id, group_id)).items():
+            if key in ends and key in before and before[key].lag >= 0:
+                self._finished[group_id, key] = ends[key] - before[key].lag
+            is_drained = start >= 0 and lag == 0
+            found.append(NewOffset(*key, ends.get(key, _PENDING) if is_drained else start, -1, ""))
+        return found
+
+    async def _queue(self, broker_id: int, group_id: str) -> dict[SourcePartition, _QueuePosition]:
         asked = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup(group_id, None)
-        request, found = DescribeShareGroupOffsetsRequest([asked]), []
-        for group in (
-            await self._source.call(ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, request, broker_id)
-        ).groups:
+        request, found = DescribeShareGroupOffsetsRequest([asked]), {}
+        response = await self._source.call(ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, request, broker_id)
+        for group in response.groups:
             _check_group(group.error_code, f"the offsets of queue {group_id!r}")
-            found += [
-                NewOffset(
-                    topic.topic_name,
-                    each.partition_index,
-                    _PENDING if each.error_code else each.start_offset,
-                    -1,
-                    "",
-                )
-                for topic in group.topics
-                for each in topic.partitions
-            ]
+            for topic in group.topics:
+                for each in topic.partitions if topic.topic_name in self._topics else ():
+                    position = (_PENDING, -1) if each.error_code else (each.start_offset, each.lag)
+                    found[topic.topic_name, each.partition_index] = _QueuePosition(*position)
         return found
 
     async def _copy(
@@ -229,7 +252,8 @@ class GroupSurvey:
         for each, stored in zip(offsets, await context.share_groups.offsets(group_id, keys), strict=True):
             if stored.error:
                 raise KafkaError(stored.error)
-            has_moved |= stored.start_offset > each.offset
+            finished = self._finished.get((group_id, (each.topic, each.partition)), 0)
+            has_moved |= stored.start_offset > max(each.offset, finished)
             if stored.start_offset < each.offset and (topic := context.groups.topics.get(each.topic)):
                 due.setdefault(topic, {})[each.partition] = each.offset
         if due:
