@@ -353,6 +353,7 @@ async def reverse(
     session.done(f"{there} refuses producers, and the same command continues the reversal")
     if promotes:
         await _promote_for_reversal(session, name, there, wait_ms)
+        session.note("This cluster is promoted. Producers may write here now.")
     with session.progress("reversing", len(names), "topics") as bar:
         plan = replace(plan, cuts=await reversal.follow(bar.update, discards=discard))
     session.show(plan, lambda: views.reversal(plan, there), names)

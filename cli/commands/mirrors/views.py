@@ -180,6 +180,8 @@ def reversal_preview(plan: ReversalPlan, old: str, *, will_save: bool) -> Iterat
         yield f"would close {some_of([each.topic for each in plan.cuts])} to producers at {old}"
     if plan.promotes:
         yield "would wait until nothing is missing here, and promote this cluster"
+    if plan.new_topics:
+        yield f"would copy {some_of(plan.new_topics)} in full, as new topics of {old}"
     yield from (f"would let {old} follow this cluster", "")
     yield from cuts(
         plan.cuts, will_save=will_save, empty=f"By its offsets, {old} has no records to set aside."

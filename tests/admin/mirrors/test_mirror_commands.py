@@ -125,7 +125,11 @@ async def test_a_reversal_sets_records_aside_and_can_be_reversed(old, new, name)
     await (await open_transaction(old.target, name, name)).close()
     await old.write(name, "hidden")
     reverse = f"mirrors reverse {name} --to {old.address}"
-    assert f"{name} 0 2 3" in (await new(reverse)).rows
+    await new(f"topics create -p 1 {name}-since")
+    preview = await new(reverse)
+    assert f"{name} 0 2 3" in preview.rows
+    assert f"would copy {name}-since in full" in preview.stdout
+    await new(f"topics delete {name}-since")
     assert f"Saved 3 records in {name}.set-aside." in (await new(f"{reverse} {EXECUTE}")).rows
     await old.has(name, FIRST | {3: "new"})
     assert (await new.json(f"{reverse} {EXECUTE}"))["cuts"] == []

@@ -39,11 +39,15 @@ from kraft.client.cluster import CachedTopic
 
 
 class ReversalPlan(msgspec.Struct, frozen=True):
-    """The mirror that the old source gets. A preview's `cuts` go by the stop offsets alone."""
+    """The mirror that the old source gets. A preview's `cuts` go by the stop offsets alone.
+
+    `new_topics` match the mirror's patterns, and the old source lacks them.
+    """
 
     name: str
     settings: MirrorSettings
     promotes: bool
+    new_topics: tuple[str, ...]
     cuts: tuple[TopicCut, ...]
     warnings: tuple[str, ...]
 
@@ -97,7 +101,9 @@ class Reversal:
             advice = "To keep its records in place, run this command at that cluster instead."
             warnings.append(f"{self._old.address} has the newer promotion of {some_of(newer)}. {advice}")
         promotes = status.state != "stopped" or bool(states - {MirrorState.STOPPED})
-        return ReversalPlan(self._name, settings, promotes, await self._cuts(pairs), tuple(warnings))
+        planned = {each.name for each in seen.topics}
+        lacking = tuple(sorted(planned - {each.name for each in await fetch_topics(self._old, planned)}))
+        return ReversalPlan(self._name, settings, promotes, lacking, await self._cuts(pairs), tuple(warnings))
 
     async def _settings(self) -> MirrorSettings:
         """Choose the settings and the login. A mirror that already runs at the old source keeps both."""
