@@ -164,8 +164,11 @@ groups:
         annotations:
           summary: "{{ $labels.consumergroup }} has an offset outside the log of {{ $labels.topic }}, and misses records. Run kraft groups describe."
 
+      # The workers of a mirrored topic run at the source.
       - alert: KafkaQueueWithoutWorkers
-        expr: sum by (job, queue) (kraft_queue_depth) > 0 and max by (job, queue) (kraft_queue_workers) == 0
+        expr: |
+          sum by (job, queue) (kraft_queue_depth unless on (job, topic) kraft_mirror_lag_seconds) > 0
+          and max by (job, queue) (kraft_queue_workers) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -196,6 +199,28 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Tasks of {{ $labels.queue }} have failed. Run kraft queues dead-letters."
+
+      - alert: KafkaMirrorProblem
+        expr: max by (job, mirror, kind) (kraft_mirror_problems) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} does not follow its source: {{ $labels.kind }}. Run kraft mirrors describe."
+
+      # Adapt the seconds to the records that you can afford to lose with the source.
+      - alert: KafkaMirrorLags
+        expr: max by (job, mirror) (kraft_mirror_lag_seconds) > 60 and max by (job, mirror) (kraft_mirror_paused) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} is more than a minute behind. Run kraft mirrors describe."
+
+      - alert: KafkaMirrorPaused
+        expr: max by (job, mirror) (kraft_mirror_paused) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} has been paused for an hour. Run kraft mirrors resume."
 
       - alert: KafkaCertificateExpiresSoon
         expr: min by (job, instance, subject) (kraft_certificate_expiry_timestamp_seconds) - time() < 30 * 86400

@@ -341,6 +341,12 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: kraft_mirror_lag_seconds{job="kafka",mirror="old",topic="copied",partition="0"}
+        values: 0x60
+      - series: kraft_queue_depth{job="kafka",queue="standby",topic="copied",partition="0"}
+        values: 5x60
+      - series: kraft_queue_workers{job="kafka",queue="standby"}
+        values: 0x60
       - series: kraft_queue_depth{job="kafka",queue="resize",topic="images",partition="0"}
         values: 3x30
       - series: kraft_queue_workers{job="kafka",queue="resize"}
@@ -398,6 +404,50 @@ tests:
           - exp_labels: {severity: warning, job: kafka, queue: resize}
             exp_annotations:
               summary: "Tasks of resize have failed. Run kraft queues dead-letters."
+
+  - interval: 1m
+    input_series:
+      - series: kraft_mirror_problems{job="kafka",instance="a",mirror="old",kind="login"}
+        values: 0 1 0x5 1x10
+      - series: kraft_mirror_problems{job="kafka",instance="b",mirror="old",kind="login"}
+        values: 0 0 0x5 1x10
+    alert_rule_test:
+      - {alertname: KafkaMirrorProblem, eval_time: 1m}
+      - alertname: KafkaMirrorProblem
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kafka, mirror: old, kind: login}
+            exp_annotations:
+              summary: "Mirror old does not follow its source: login. Run kraft mirrors describe."
+
+  - interval: 1m
+    input_series:
+      - series: kraft_mirror_lag_seconds{job="kafka",mirror="old",topic="orders",partition="0"}
+        values: 1x10 60+60x30
+      - series: kraft_mirror_paused{job="kafka",mirror="old"}
+        values: 0x10 1x15 0x15
+    alert_rule_test:
+      - {alertname: KafkaMirrorLags, eval_time: 10m}
+      - {alertname: KafkaMirrorLags, eval_time: 25m}
+      - alertname: KafkaMirrorLags
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kafka, mirror: old}
+            exp_annotations:
+              summary: "Mirror old is more than a minute behind. Run kraft mirrors describe."
+
+  - interval: 1m
+    input_series:
+      - series: kraft_mirror_paused{job="kafka",mirror="old"}
+        values: 1x70
+    alert_rule_test:
+      - {alertname: KafkaMirrorPaused, eval_time: 50m}
+      - alertname: KafkaMirrorPaused
+        eval_time: 65m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kafka, mirror: old}
+            exp_annotations:
+              summary: "Mirror old has been paused for an hour. Run kraft mirrors resume."
 
   - interval: 1m
     input_series:

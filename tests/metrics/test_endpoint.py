@@ -16,6 +16,7 @@ from kraft.server.metrics.catalogue import (
     CertificateMetrics,
     ClusterMetrics,
     LoginMetrics,
+    MirrorMetrics,
     QueueMetrics,
     metrics_of,
 )
@@ -28,10 +29,12 @@ from kraft.server.stepping.budgets import SCRAPED_ITEMS_PER_STEP
 from tests.metrics.scraping import Samples
 
 HERE = Path(__file__).parent
-PLAIN_SECTIONS = [each for each in SECTIONS if each not in {CertificateMetrics, LoginMetrics, QueueMetrics}]
+PLAIN_SECTIONS = [
+    each for each in SECTIONS if each not in {CertificateMetrics, LoginMetrics, QueueMetrics, MirrorMetrics}
+]
 """tests/cli/test_certificate_expiry.py has a node with certificates, and tests/security/sasl/ has logins.
 
-tests/admin/queues/ has queues.
+tests/admin/queues/ has queues, and tests/admin/mirror_views/ has mirrors.
 """
 CATALOGUE = [metric for section in PLAIN_SECTIONS for metric in metrics_of(section).values()]
 

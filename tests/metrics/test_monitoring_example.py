@@ -19,6 +19,7 @@ from kraft.client.cluster import ClusterClient
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import HOST, ClusterPlan, LocalCluster, plan_cluster
 from kraft.server.metrics.catalogue import CertificateMetrics
+from tests.admin.mirror_views.scenes import Sites, own_site
 from tests.admin.queues.scenes import create_queue, worker
 from tests.metrics.scraping import SETTINGS, ScrapedCluster
 from tests.waiting import PATIENCE, until
@@ -101,6 +102,9 @@ async def test_every_query_has_data_and_a_killed_broker_raises_alerts(tmp_path: 
         target = await working.enter_async_context(Target(plan.bootstrap, timeout=PATIENCE))
         await create_queue(target, "resize", "orders", "dlq.resize")
         await (await working.enter_async_context(worker(target, "resize", "orders"))).take(1)
+        sites = Sites(await own_site(working, tmp_path / "source"), target)
+        await sites.fill("mirrored")
+        await sites.put()
         in_alerts = re.findall(r"(?:kafka|kraft)_\w+", " ".join(rule["expr"] for rule in alert_rules()))
         for expression in (
             "sum(up) == 3",
@@ -111,6 +115,7 @@ async def test_every_query_has_data_and_a_killed_broker_raises_alerts(tmp_path: 
             print(expression)
             await until(partial(query, f"last_over_time(({expression})[5m:1s])"))
 
+        await sites.put(is_paused=True)
         await working.aclose()
         nodes.processes[2].send_signal(signal.SIGSTOP)
         del cluster.urls[2]

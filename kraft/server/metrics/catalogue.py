@@ -439,6 +439,35 @@ class QueueMetrics:
     )
 
 
+class MirrorMetrics:
+    """Mirrors.
+
+    Scope `partitions`, on each broker of a cluster with mirrors. A partition's leader has its lag, until the
+    promotion. An unknown lag has no series.
+    """
+
+    LAG = plain(
+        "kraft_mirror_lag",
+        "The source's last known end minus the copy's high watermark.",
+        "mirror",
+        *_PARTITION,
+    )
+    LAG_TIME = plain(
+        "kraft_mirror_lag_seconds",
+        "Time since the copy was last complete, or else the age of its newest record.",
+        "mirror",
+        *_PARTITION,
+    )
+    COPIED = plain("kraft_mirror_copied_bytes_total", "Bytes that this broker has copied.", "mirror")
+    PROBLEMS = plain(
+        "kraft_mirror_problems",
+        "Problems that this broker sees, as in `kraft mirrors describe`.",
+        "mirror",
+        "kind",
+    )
+    PAUSED = plain("kraft_mirror_paused", "1 if the mirror is paused.", "mirror")
+
+
 SECTIONS: Final = (
     NodeMetrics,
     CertificateMetrics,
@@ -454,6 +483,7 @@ SECTIONS: Final = (
     ClusterMetrics,
     GroupMetrics,
     QueueMetrics,
+    MirrorMetrics,
 )
 
 

@@ -23,6 +23,7 @@ from kraft.server.metrics.collectors.clients import collect_clients
 from kraft.server.metrics.collectors.controller import ControllerCollector, collect_cluster
 from kraft.server.metrics.collectors.groups import collect_groups
 from kraft.server.metrics.collectors.logins import collect_logins
+from kraft.server.metrics.collectors.mirrors import collect_mirrors
 from kraft.server.metrics.collectors.process import LoopCollector, collect_process
 from kraft.server.metrics.collectors.quorum import ObserverCollector, VoterCollector
 from kraft.server.metrics.collectors.quotas import collect_quotas
@@ -81,6 +82,7 @@ class Exporter:
             if broker.listeners.logins is not None:
                 node.collectors.append(partial(collect_logins, broker.listeners.logins.report))
             partitions.collectors.append(partial(collect_partitions, broker.replicas))
+            partitions.collectors.append(partial(collect_mirrors, broker))
             groups.collectors.append(partial(collect_groups, broker))
             clients.collectors.append(partial(collect_clients, broker.context))
 

@@ -16,10 +16,11 @@ from kraft.admin.operations.topics.changes import create_topic
 from kraft.admin.operations.topics.listing import list_topics
 from kraft.admin.operations.topics.mirrored import read_only_topics, visible_mirrors
 from kraft.launch.local_cluster import plan_cluster
-from tests.admin.console.conftest import OWN_SETTINGS
-from tests.metrics.scraping import ScrapedCluster
+from tests.metrics.scraping import SETTINGS, ScrapedCluster
 from tests.own_nodes import OwnNodes
 from tests.waiting import PATIENCE, until
+
+OWN_SETTINGS = SETTINGS | {"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"}
 
 
 class Site(Target):

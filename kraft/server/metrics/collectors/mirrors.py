@@ -1,0 +1,34 @@
+"""Collects a broker's share of each mirror."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from kafkawire.private.mirrors import ProblemKind
+from kraft.server.broker.broker import BrokerServer
+from kraft.server.metrics.catalogue import MirrorMetrics
+from kraft.server.metrics.exposition import Exposition, label
+
+
+async def collect_mirrors(broker: BrokerServer, out: Exposition) -> None:
+    """Add the series of the mirrors. An unknown lag has no series."""
+    mirrors = broker.metadata.image.mirrors
+    for name, progress in broker.context.mirrors.progress().items():
+        if name not in mirrors:
+            continue
+        out.add(MirrorMetrics.PAUSED, mirrors[name].settings.is_paused, name)
+        out.add(MirrorMetrics.COPIED, progress.copied_bytes, name)
+        problems = Counter(each.kind for each in progress.problems)
+        for kind in ProblemKind:
+            out.add(MirrorMetrics.PROBLEMS, problems[kind], name, kind.value)
+        named = label("mirror", name)
+        async for chunk in out.chunks(progress.partitions):
+            rows = [(f'{named},topic="{each.topic}",partition="{each.partition}"', each) for each in chunk]
+            await out.add_rows(
+                [MirrorMetrics.LAG],
+                [(key, [max(0, it.source_end - it.end)]) for key, it in rows if it.source_end is not None],
+            )
+            await out.add_rows(
+                [MirrorMetrics.LAG_TIME],
+                [(key, [it.lag_ms / 1000]) for key, it in rows if it.lag_ms is not None],
+            )
