@@ -5,15 +5,17 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
-from cli.commands.as_code.inputs import FileOptions, Files, Prune, password_of, wanted_resources
+from cli.commands.as_code.inputs import FileOptions, Files, Prune, password_of, source_of, wanted_resources
 from cli.commands.as_code.plan_views import show_plan, tally
 from cli.commands.cluster.options import Throttle, throttle_rate
 from cli.commands.cluster.reassign import execute_moves
 from cli.frame.changes import Impact
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
+from kafkawire.private.mirrors import MirrorSource
 from kraft.admin.operations.as_code.applying import Caller, apply_plan
 from kraft.admin.operations.as_code.comparison import Action
+from kraft.admin.operations.as_code.mirror_entries import SOURCE
 from kraft.admin.operations.as_code.planning import ClusterPlan, plan_cluster
 from kraft.admin.operations.as_code.resources import Kind
 from kraft.admin.operations.errors import OperationError
@@ -40,7 +42,7 @@ async def apply(
     prune: Prune = False,
     throttle: Throttle = None,
 ) -> None:
-    """Make the cluster match YAML files of topics, configs, users, ACLs and quotas.
+    """Make the cluster match YAML files of topics, configs, users, ACLs, quotas and mirrors.
 
     Shows the plan, and carries it out with --execute. Deletes only with --prune.
     A new replication factor moves replicas, at the rate of --throttle.
@@ -48,28 +50,35 @@ async def apply(
     wanted, rate = wanted_resources(session.terminal, files, more), throttle_rate(throttle)
     await session.connect(retry=True)
     plan = session.previewed(await plan_cluster(session.target, wanted, prune=prune, may_read_only=False))
-    passwords, missing = _passwords(plan)
+    passwords, sources, missing = await _secrets(plan)
     show_plan(session, plan, list(map(str, missing)) if session.is_preview else ())
     for obstacle in plan.obstacles if session.is_preview else (*plan.obstacles, *missing):
         raise obstacle
     action = tally(Counter((each.action, each.resource.kind) for each in plan.steps))
     if plan.steps and session.proceeds(action, Impact.DESTROYS if plan.destroys else Impact.ALTERS):
-        await _carry_out(session, plan, passwords, rate)
+        await _carry_out(session, plan, passwords, sources, rate)
 
 
-def _passwords(plan: ClusterPlan) -> tuple[dict[str, str], list[OperationError]]:
-    """The passwords that the plan needs, by user, and an error for each missing password."""
-    passwords, missing = {}, []
-    for step in plan.of(Kind.USER, Action.CREATE, Action.ALTER):
+async def _secrets(plan: ClusterPlan) -> tuple[dict[str, str], dict[str, MirrorSource], list[OperationError]]:
+    """The users' passwords and the mirrors' sources for the plan, and an error for each missing secret."""
+    passwords, sources, missing = {}, {}, []
+    for _, resource, values in (each for each in plan.steps if each.action is not Action.DELETE):
         try:
-            passwords[step.resource.name] = password_of(step.resource)
+            if resource.kind is Kind.USER:
+                passwords[resource.name] = password_of(resource)
+            elif resource.kind is Kind.MIRROR and any(each.key == SOURCE for each in values):
+                sources[resource.name] = await source_of(resource)
         except OperationError as error:
             missing.append(error)
-    return passwords, missing
+    return passwords, sources, missing
 
 
 async def _carry_out(
-    session: Invocation, plan: ClusterPlan, passwords: dict[str, str], rate: int | None
+    session: Invocation,
+    plan: ClusterPlan,
+    passwords: dict[str, str],
+    sources: dict[str, MirrorSource],
+    rate: int | None,
 ) -> None:
     finished: Counter[tuple[Action, Kind]] = Counter()
 
@@ -81,5 +90,5 @@ async def _carry_out(
         if moves:
             await execute_moves(session, moves, rate, elect=False)
 
-    await apply_plan(session.target, plan, Caller(passwords, move, done))
+    await apply_plan(session.target, plan, Caller(passwords, move, done, sources))
     session.note(f"Done: {tally(finished, past=True)}.")

@@ -9,13 +9,17 @@ from typing import Annotated, BinaryIO, Final
 
 import typer
 
-from cli.contexts.client_settings import read_text
+from cli.contexts.client_settings import ADDRESS, of_connections, parse_client_file, read_text
 from cli.terminal.streams import Terminal
 from kafkawire.codec.properties import decode_text
+from kafkawire.private.mirrors import MirrorSource
 from kraft.admin.operations.as_code.entries import at
 from kraft.admin.operations.as_code.files import read_inventory
-from kraft.admin.operations.as_code.resources import Inventory, Resource
+from kraft.admin.operations.as_code.mirror_entries import SOURCE
+from kraft.admin.operations.as_code.resources import Inventory, PasswordSource, Resource
 from kraft.admin.operations.errors import invalid
+from kraft.admin.operations.mirrors.source import mirror_source
+from kraft.admin.operations.target import Target
 
 MAX_FILE_BYTES: Final = 32 * 1024 * 1024
 
@@ -76,12 +80,23 @@ def password_of(user: Resource) -> str:
         raise user.place.mistake(f"user {user.name} needs a password", "Add password_env or password_file.")
     if source.is_file:
         with at(source.place):
-            password = read_text(Path(source.place.file).parent / os.path.expanduser(source.name)).partition(
-                "\n"
-            )[0]
+            password = read_text(_path(source)).partition("\n")[0]
     else:
         password = os.environ.get(source.name, "")
     if not password:  # the name is not quoted: a password may stand there by mistake
         advice = "Write it into the file's first line." if source.is_file else "Set its password_env."
         raise source.place.mistake(f"user {user.name} needs a password", advice)
     return password
+
+
+async def source_of(mirror: Resource) -> MirrorSource:
+    """The mirror's address, with the login of its `source_config`. Raises OperationError."""
+    login, settings = mirror.password, {}
+    with at(login.place if login else mirror.place):
+        if login is not None:
+            settings = of_connections(parse_client_file(read_text(_path(login)), _path(login)))
+        return await mirror_source(Target(settings | {ADDRESS: mirror.values[SOURCE]}))
+
+
+def _path(source: PasswordSource) -> Path:
+    return Path(source.place.file).parent / os.path.expanduser(source.name)

@@ -5,27 +5,35 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
+from kafkawire.private.mirrors import MirrorSource
 from kraft.admin.operations.access import acls, quotas, users
 from kraft.admin.operations.as_code.comparison import Action, Step
+from kraft.admin.operations.as_code.mirror_entries import mirror_settings
 from kraft.admin.operations.as_code.planning import ClusterPlan, TopicWork, located, plan_factor, topic_work
 from kraft.admin.operations.as_code.resources import CONFIG_SCOPES, Kind
 from kraft.admin.operations.cluster.partitions import decision_batches
 from kraft.admin.operations.configs.changes import alter_configs
 from kraft.admin.operations.configs.reading import ConfigScope
 from kraft.admin.operations.errors import OperationError
+from kraft.admin.operations.mirrors.changes import delete_mirror, put_mirror
 from kraft.admin.operations.reassignment.status import PartitionMove
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.batches import add_partitions, create_topics
 from kraft.admin.operations.topics.lookup import wait_for_topic
+from kraft.admin.operations.topics.mirrored import visible_mirrors
 from kraft.admin.operations.topics.removal import apply_topic_deletion
 
 
 class Caller(NamedTuple):
-    """The caller's part: `passwords` by user, carrying out moves, and noting the steps that are `done`."""
+    """The caller's part: `passwords` by user, carrying out moves, and noting the steps that are `done`.
+
+    `sources` has the source of each mirror that is new, or that gets a new address.
+    """
 
     passwords: Mapping[str, str]
     move: Callable[[Sequence[PartitionMove]], Awaitable[None]]
     done: Callable[[Action, Kind, int], None]
+    sources: Mapping[str, MirrorSource] = {}
 
 
 async def apply_plan(target: Target, plan: ClusterPlan, caller: Caller) -> None:
@@ -38,6 +46,7 @@ async def apply_plan(target: Target, plan: ClusterPlan, caller: Caller) -> None:
     for batch in decision_batches(plan.acls(Action.CREATE)):
         await acls.create_acls(target, batch)
         caller.done(Action.CREATE, Kind.ACL, len(batch))
+    await _take_each(target, plan, (Kind.MIRROR,), tuple(Action), caller)
     for topic in plan.doomed_topics:
         await apply_topic_deletion(target, topic)
         caller.done(Action.DELETE, Kind.TOPIC, 1)
@@ -77,16 +86,29 @@ async def _take_each(
 ) -> None:
     for step in (each for kind in kinds for each in plan.of(kind, *actions)):
         try:
-            await _take(target, step, caller.passwords)
+            await _take(target, step, caller)
         except OperationError as error:
             raise located(error, step.resource) from None
         caller.done(step.action, step.resource.kind, 1)
 
 
-async def _take(target: Target, step: Step, passwords: Mapping[str, str]) -> None:
+async def _change_mirror(target: Target, step: Step, source: MirrorSource | None) -> None:
+    """A paused mirror stays paused."""
+    name = step.resource.name
+    if step.action is Action.DELETE:
+        await delete_mirror(target, name)
+        return
+    paused = {each.name for each in (await visible_mirrors(target)).mirrors if each.settings.is_paused}
+    settings = mirror_settings(step.resource.values, is_paused=name in paused)
+    await put_mirror(target, name, settings, source)
+
+
+async def _take(target: Target, step: Step, caller: Caller) -> None:
     resource = step.resource
     if resource.kind in CONFIG_SCOPES:
         await alter_configs(target, CONFIG_SCOPES[resource.kind], {resource.name: step.new_configs})
+    elif resource.kind is Kind.MIRROR:
+        await _change_mirror(target, step, caller.sources.get(resource.name))
     elif isinstance(resource.subject, quotas.QuotaHolder):
         limits = {each.key: float(each.after or each.before or 0) for each in step.values}
         change = quotas.apply_quota_deletion if step.action is Action.DELETE else quotas.set_quotas
@@ -100,4 +122,4 @@ async def _take(target: Target, step: Step, passwords: Mapping[str, str]) -> Non
             if step.action is Action.DELETE:
                 await users.delete_credential(target, credential)
             else:
-                await users.set_credential(target, credential, passwords[resource.name])
+                await users.set_credential(target, credential, caller.passwords[resource.name])

@@ -46,7 +46,7 @@ class ValueChange(msgspec.Struct, frozen=True):
 
 
 class Step(NamedTuple):
-    """A change of one resource. Of all kinds but topics and ACLs, DELETE removes only the `values`."""
+    """A change of one resource. Of all kinds but topics, ACLs and mirrors, DELETE removes only `values`."""
 
     action: Action
     resource: Resource
@@ -98,15 +98,19 @@ def _step(wanted: Resource, present: Resource | None) -> Step | None:
         return Step(Action.CREATE, wanted, tuple(values))
     if present is not None and wanted.kind is Kind.TOPIC:
         values += (each for each in _unlisted(present, wanted) if each.key not in COUNTS)
+    if present is not None and wanted.kind is Kind.MIRROR:
+        values += _unlisted(present, wanted)
     return Step(Action.ALTER, wanted, tuple(values)) if values else None
 
 
 def _agree(kind: Kind, present: str, wanted: str) -> bool:
+    if kind is Kind.MIRROR:
+        return present == wanted
     return present == HIDDEN or (kind is Kind.USER and not wanted) or is_same_value(present, wanted)
 
 
 def _deletion(present: Resource, wanted: Resource | None) -> Step | None:
-    if present.kind in (Kind.TOPIC, Kind.ACL):
+    if present.kind in (Kind.TOPIC, Kind.ACL, Kind.MIRROR):
         return Step(Action.DELETE, present) if wanted is None else None
     if present.kind is Kind.USER and wanted is not None and not wanted.values:
         return None

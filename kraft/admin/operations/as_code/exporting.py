@@ -14,6 +14,7 @@ from kraft.admin.operations.access.quotas import QuotaHolder
 from kraft.admin.operations.access.users import ITERATIONS
 from kraft.admin.operations.as_code.access_entries import ACL_RESOURCES
 from kraft.admin.operations.as_code.comparison import PASSING_KEYS
+from kraft.admin.operations.as_code.mirror_entries import mirror_entry
 from kraft.admin.operations.as_code.resources import CONFIG_SECTIONS, COUNTS, Inventory, Kind, Resource, Scope
 from kraft.admin.operations.as_code.snapshot import take_snapshot
 from kraft.admin.operations.configs.changes import HIDDEN
@@ -70,6 +71,8 @@ def document_of(inventory: Inventory) -> Document:
         ),
         Kind.QUOTA: ("quotas", list(map(_quota, found[Kind.QUOTA]))),
     }
+    if found[Kind.MIRROR] or inventory.kinds == {Kind.MIRROR}:  # releases before 0.8.0 refuse the section
+        sections[Kind.MIRROR] = "mirrors", {each.name: mirror_entry(each) for each in found[Kind.MIRROR]}
     head: Document = {"scope": list(inventory.scope.patterns), "configs": configs}
     listed = dict(each for kind, each in sections.items() if kind in inventory.kinds)
     return {key: value for key, value in head.items() if value} | listed

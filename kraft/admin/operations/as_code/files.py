@@ -8,6 +8,7 @@ from typing import Final
 
 from kraft.admin.operations.as_code.access_entries import read_acls, read_quota, read_user
 from kraft.admin.operations.as_code.entries import at, named_entries, whole_number, words
+from kraft.admin.operations.as_code.mirror_entries import read_mirror
 from kraft.admin.operations.as_code.resources import (
     CONFIG_SECTIONS,
     COUNTS,
@@ -107,6 +108,8 @@ def _resources(kind: Kind, node: Node) -> Iterator[Resource]:
             yield from (_topic(*each) for each in named_entries(node, "topic"))
         case Kind.USER:
             yield from (read_user(*each) for each in named_entries(node, "user"))
+        case Kind.MIRROR:
+            yield from (read_mirror(*each) for each in named_entries(node, "mirror"))
         case Kind.QUOTA:
             yield from map(read_quota, node.items() if node.value else ())
         case Kind.ACL:

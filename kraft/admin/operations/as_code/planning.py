@@ -10,9 +10,11 @@ from typing import Final, NamedTuple
 import msgspec
 
 from kafkawire.errors import ErrorCode
+from kafkawire.private.mirrors import MirrorListing
 from kraft.admin.operations.access.acl_selection import Acl
 from kraft.admin.operations.access.lockout import find_lockout
-from kraft.admin.operations.as_code.comparison import Action, Step, compare
+from kraft.admin.operations.as_code.comparison import Action, Differences, Step, compare
+from kraft.admin.operations.as_code.mirrored_parts import refused_deletions, without_mirrored
 from kraft.admin.operations.as_code.resources import (
     CONFIG_SCOPES,
     COUNTS,
@@ -33,6 +35,7 @@ from kraft.admin.operations.reassignment.plans import ReassignmentPlan, plan_rea
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.batches import NewTopic, add_partitions, create_topics, new_topic
 from kraft.admin.operations.topics.lookup import fetch_topics
+from kraft.admin.operations.topics.mirrored import visible_mirrors
 from kraft.admin.operations.topics.removal import TopicDeletionPlan, plan_topic_deletions
 from kraft.admin.operations.units import format_config_value
 
@@ -109,8 +112,7 @@ async def plan_cluster(target: Target, wanted: Inventory, *, prune: bool, may_re
     for kind, error in snapshot.unsupported.items():
         for resource in wanted.of_kind(kind):
             raise located(error, resource)
-    steps, deletions = compare(wanted, snapshot.inventory)
-    plan = ClusterPlan(steps + deletions, []) if prune else ClusterPlan(steps, deletions)
+    plan = _draft(compare(wanted, snapshot.inventory), await visible_mirrors(target), prune=prune)
     plan.warnings += snapshot.gaps
     work = topic_work(plan)
     models = _models(plan)
@@ -132,6 +134,16 @@ async def plan_cluster(target: Target, wanted: Inventory, *, prune: bool, may_re
         plan.warnings.append(lockout.reason)
     if doomed := [each.resource.name for each in plan.of(Kind.TOPIC, Action.DELETE)]:
         plan.doomed_topics = await plan_topic_deletions(target, await fetch_topics(target, doomed))
+    return plan
+
+
+def _draft(differences: Differences, mirrors: MirrorListing, *, prune: bool) -> ClusterPlan:
+    steps, warnings = without_mirrored(differences.steps, mirrors)
+    deletions, spared = without_mirrored(differences.deletions, mirrors)
+    if not prune:
+        return ClusterPlan(steps, deletions, warnings)
+    plan = ClusterPlan(steps + deletions, [], warnings + spared)
+    plan.obstacles += refused_deletions(plan.of(Kind.MIRROR, Action.DELETE), mirrors)
     return plan
 
 

@@ -31,6 +31,7 @@ class Kind(StrEnum):
     USER = "user"
     QUOTA = "quota"
     ACL = "acl"
+    MIRROR = "mirror"
 
 
 CONFIG_SCOPES: Final = {kind: ConfigScope(kind) for kind in (Kind.CLUSTER, Kind.BROKER, Kind.GROUP)}
@@ -40,6 +41,7 @@ SECTIONS: Final = {
     "users": (Kind.USER,),
     "acls": (Kind.ACL,),
     "quotas": (Kind.QUOTA,),
+    "mirrors": (Kind.MIRROR,),
 }
 """The kinds in each section of a file."""
 CONFIG_SECTIONS: Final = {"cluster": Kind.CLUSTER, "brokers": Kind.BROKER, "groups": Kind.GROUP}
@@ -76,7 +78,7 @@ class Resource(msgspec.Struct, frozen=True):
     """One resource. `places` has the line of each value.
 
     The `values` are configs without units, COUNTS, the limits of a quota, or the iterations of each of a
-    user's mechanisms. Empty iterations stand for any number.
+    user's mechanisms. Empty iterations stand for any number. A mirror's `password` is the file of its login.
     """
 
     kind: Kind

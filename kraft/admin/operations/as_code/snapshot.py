@@ -12,6 +12,7 @@ from kafkawire.protocol.configs.describe_configs import DescribeConfigsResponse
 from kraft.admin.operations.access.acls import list_acls
 from kraft.admin.operations.access.quotas import list_quotas
 from kraft.admin.operations.access.users import list_credentials
+from kraft.admin.operations.as_code.mirror_entries import mirror_resource
 from kraft.admin.operations.as_code.resources import (
     CONFIG_SCOPES,
     PARTITIONS,
@@ -31,6 +32,7 @@ from kraft.admin.operations.configs.reading import (
     topic_values,
 )
 from kraft.admin.operations.errors import FailureKind, OperationError
+from kraft.admin.operations.mirrors.status import read_listing
 from kraft.admin.operations.reassignment.status import ongoing_moves
 from kraft.admin.operations.requests import ask_brokers
 from kraft.admin.operations.target import Target
@@ -58,6 +60,9 @@ async def take_snapshot(
             if kind is Kind.TOPIC:
                 gaps.extend(await hidden_topics(target))
                 return await _topics(target, needs_configs)
+            if kind is Kind.MIRROR:
+                listing = await read_listing(target)
+                return list(map(mirror_resource, listing.mirrors))
             if kind not in CONFIG_SCOPES:
                 return await _access(target, kind)
             found = await describe_configs(target, CONFIG_SCOPES[kind])

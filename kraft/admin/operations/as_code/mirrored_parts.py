@@ -1,0 +1,52 @@
+"""Keeps a plan away from the things that a mirror copies, since the mirror would undo each change."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from kafkawire.private.mirrors import MirrorListing
+from kraft.admin.operations.as_code.comparison import Action, Step
+from kraft.admin.operations.as_code.resources import REPLICATION_FACTOR, Kind
+from kraft.admin.operations.errors import FailureKind, OperationError
+from kraft.admin.operations.topics.mirrored import is_copied_config, read_only_topics
+
+
+def without_mirrored(steps: Iterable[Step], listing: MirrorListing) -> tuple[list[Step], list[str]]:
+    """The steps that no mirror undoes, and the warnings of the other steps."""
+    topics, kept, warnings = read_only_topics(listing), [], []
+    copiers = {
+        kind: each.name
+        for each in listing.mirrors
+        for kind, copies in ((Kind.ACL, each.settings.acls), (Kind.QUOTA, each.settings.quotas))
+        if copies and not each.is_stopped
+    }
+    for step in steps:
+        resource = step.resource
+        if resource.kind is Kind.TOPIC and resource.name in topics:
+            if local := tuple(each for each in step.values if _is_local(each.key)):
+                kept.append(step._replace(values=local))
+            if copied := [each.key for each in step.values if each not in local]:
+                warnings.append(
+                    f"{resource.place}: {resource.label} gets its {', '.join(copied)} "
+                    f"from mirror {topics[resource.name].mirror} until the promotion"
+                )
+        elif step.action is Action.DELETE and resource.kind in copiers:
+            noun = "ACLs" if resource.kind is Kind.ACL else "quotas"
+            warnings.append(f"no {noun} are deleted while mirror {copiers[resource.kind]} copies {noun}")
+        else:
+            kept.append(step)
+    return kept, list(dict.fromkeys(warnings))
+
+
+def _is_local(key: str) -> bool:
+    return key == REPLICATION_FACTOR or not is_copied_config(key)
+
+
+def refused_deletions(deletions: Iterable[Step], listing: MirrorListing) -> Iterator[OperationError]:
+    """An error for each deletion of a mirror that has read-only topics."""
+    in_use = {each.mirror for each in read_only_topics(listing).values()}
+    for name in (each.resource.name for each in deletions if each.resource.name in in_use):
+        advice = f"Add the mirror to the file, or run `kraft mirrors promote {name}` first."
+        yield OperationError(
+            FailureKind.CONFLICT, f"the plan deletes mirror {name}, which has topics", advice
+        )
