@@ -25,6 +25,7 @@ from kraft.admin.operations.configs.changes import (
 from kraft.admin.operations.configs.comparison import compare_configs
 from kraft.admin.operations.configs.reading import ConfigScope, DescribedConfig, describe_configs
 from kraft.admin.operations.errors import invalid
+from kraft.admin.operations.topics.mirrored import undone_configs
 
 _Cluster = Annotated[bool, typer.Option("--cluster", help="The defaults of all brokers")]
 _Groups = Annotated[
@@ -242,6 +243,8 @@ def _to_read(choices: list[_Choice], every: ConfigScope | None) -> _Choice:
 async def _change(session: Invocation, plan: ConfigPlan) -> None:
     resources = ", ".join(dict.fromkeys(plan.scope.label(each.name) for each in plan.changes))
     session.warn(*plan.warnings)
+    if plan.scope is ConfigScope.TOPIC:
+        session.warn(*await undone_configs(session.target, ((each.name, each.key) for each in plan.changes)))
     impact = Impact.DESTROYS if plan.warnings else Impact.ALTERS
     if session.proceeds(f"change the configs of {resources}", impact):
         await apply_config_change(session.target, plan)

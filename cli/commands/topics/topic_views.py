@@ -67,6 +67,8 @@ def topic_page(topic: TopicDetail) -> Iterator[Block]:
         f"({size(summary.disk_size).text} on all disks)  "
     )
     yield [Styled(summary.name, "bold cyan"), totals, health_cell(summary)]
+    if topic.mirror:
+        yield Styled(f"  Mirrored, and read-only until `kraft mirrors promote {topic.mirror}`.", "yellow")
     yield from _configs(topic)
     yield ""
     rows = (
@@ -87,6 +89,8 @@ def topic_lines(topic: TopicDetail) -> Iterator[Block]:
     """A topic for `grep` and `awk`: each row has the topic's name, and no cell has a space."""
     name = topic.summary.name
     yield f"{name}  {counted(len(topic.partitions), 'partition')}"
+    if topic.mirror:
+        yield f"  mirrored by {topic.mirror}, read-only"
     yield from _configs(topic)
     yield Table(_PLACEMENT, ((name, *_placement(each)) for each in topic.partitions))
 

@@ -81,7 +81,9 @@ def cut_records(evidence: Evidence) -> Iterator[Finding]:
     cuts = [(each.broker, cut) for each in evidence.directories for cut in each.cuts]
     if cuts:
         partitions = counted(len({(cut.topic, cut.partition) for _, cut in cuts}), "partition")
-        summary = f"{partitions} lost records that may have been committed: the new leader lacked them."
+        is_mirrored = evidence.mirrored_topics.intersection(cut.topic for _, cut in cuts)
+        followed = "a new leader or a mirror's source" if is_mirrored else "the new leader"
+        summary = f"{partitions} lost records that may have been committed: {followed} lacked them."
         subjects = tuple(f"broker {broker} {cut.path} ({format_size(cut.size)})" for broker, cut in cuts)
         advice = (
             "Each directory has a segment file with the cut records, and log.records_cut in the broker's "

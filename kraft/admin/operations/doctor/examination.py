@@ -23,17 +23,26 @@ from kraft.admin.operations.cluster.survey import Survey, Unknown, take_survey
 from kraft.admin.operations.configs.reading import topic_values
 from kraft.admin.operations.configs.retention import KEEPS_TASKS
 from kraft.admin.operations.coordinators import Coordinators
-from kraft.admin.operations.doctor import client_rules, damage_rules, node_rules, queue_rules, topic_rules
+from kraft.admin.operations.doctor import (
+    client_rules,
+    damage_rules,
+    mirror_rules,
+    node_rules,
+    queue_rules,
+    topic_rules,
+)
 from kraft.admin.operations.doctor.findings import DoctorLimits, Evidence, Finding, Severity
 from kraft.admin.operations.errors import FAILURES, FailureKind, explain_failure
 from kraft.admin.operations.groups.listing import GroupList, list_groups
 from kraft.admin.operations.groups.members import Roster, fetch_rosters
 from kraft.admin.operations.groups.observation import observe_groups
+from kraft.admin.operations.mirrors.status import MirrorList, list_mirrors
 from kraft.admin.operations.queues.depths import count_records, count_unopened
 from kraft.admin.operations.queues.listing import QueueReader
 from kraft.admin.operations.reassignment.status import ongoing_moves
 from kraft.admin.operations.requests import ask_knowing_brokers
 from kraft.admin.operations.target import Target
+from kraft.admin.operations.topics.mirrored import visible_mirrors
 from kraft.admin.operations.topics.offsets import list_offsets
 from kraft.admin.operations.transactions.hanging import hanging_in
 from kraft.admin.operations.visibility import HIDDEN_GROUPS, hidden_groups
@@ -64,6 +73,9 @@ RULES: Final = {
     "leaders": topic_rules.leaders,
     "racks": topic_rules.racks,
     "throttles": topic_rules.throttles,
+    "mirrors": mirror_rules.problems,
+    "mirror lag": mirror_rules.lag,
+    "promotions": mirror_rules.unfinished_changes,
     "clients": client_rules.unsupported_clients,
     "transactions": client_rules.transactions,
     "stuck groups": client_rules.stuck_groups,
@@ -109,11 +121,14 @@ async def examine_cluster(target: Target, limits: DoctorLimits | None = None) ->
     await target.open()
     gaps += (*survey.hidden, *await hidden_groups(target))
     evidence = await _with_details(target, evidence, ended_ms, gaps)
+    mirrors = await _mirrors(target)
+    evidence, gaps = replace(evidence, mirrors=mirrors.mirrors), [*gaps, *mirrors.gaps]
     return DoctorReport(apply_rules(evidence), tuple(RULES), tuple(sorted(set(gaps))))
 
 
 def apply_rules(evidence: Evidence) -> tuple[Finding, ...]:
     """The findings by severity. Within a severity, causes come before consequences."""
+    evidence = mirror_rules.without_copied_readers(evidence)
     found = (finding for rule in RULES.values() for finding in rule(evidence))
     return tuple(sorted(found, key=lambda each: get_args(Severity).index(each.severity)))
 
@@ -168,6 +183,13 @@ async def _with_details(target: Target, evidence: Evidence, now_ms: int, gaps: l
         if future
         else (),
     )
+
+
+async def _mirrors(target: Target) -> MirrorList:
+    try:
+        return await list_mirrors(target) if (await visible_mirrors(target)).mirrors else MirrorList()
+    except FAILURES as failure:
+        return MirrorList(gaps=(explain_failure(failure).reason,))
 
 
 async def _with_queues(

@@ -9,12 +9,14 @@ from typing import Final, Literal
 import msgspec
 
 from kafkawire.private.clients import UnsupportedClient
+from kafkawire.private.mirrors import MirrorState
 from kraft.admin.operations.cluster.certificates import BrokerCertificate
 from kraft.admin.operations.cluster.features import FeatureList
 from kraft.admin.operations.cluster.log_dirs import BrokerDirectory
 from kraft.admin.operations.cluster.overview import ClusterOverview
 from kraft.admin.operations.groups.listing import GroupDetails
 from kraft.admin.operations.groups.stalls import SHORTEST_WATCH_MS, STUCK_AFTER_MS
+from kraft.admin.operations.mirrors.status import MirrorStatus
 from kraft.admin.operations.queues.figures import QueueDetails
 from kraft.admin.operations.reassignment.status import PartitionMove
 from kraft.admin.operations.transactions.hanging import DEFAULT_AGE_MS, PartitionTransaction
@@ -87,6 +89,12 @@ class Evidence(msgspec.Struct, frozen=True):
     """The records of the topics that keep unfinished tasks, and that belong to no queue."""
     unsupported_clients: Sequence[UnsupportedClient] = ()
     has_autopilot: bool = False
+    mirrors: Sequence[MirrorStatus] = ()
+
+    @property
+    def mirrored_topics(self) -> set[str]:
+        """The topics that are read-only."""
+        return {it.name for each in self.mirrors for it in each.topics if it.state is not MirrorState.STOPPED}
 
 
 def partly_covered(advice: str, covered: int, subjects: int, noun: str) -> str:

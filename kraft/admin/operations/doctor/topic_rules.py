@@ -182,6 +182,8 @@ def unclean_elections(evidence: Evidence) -> Iterator[Finding]:
         )
         command = f"kraft configs set {topic_flags(names)} {UNCLEAN}=false --dry-run"
         advice = topics_advice("Turn them off, unless availability comes first.", names)
+        if evidence.mirrored_topics.intersection(names):
+            advice += " Change a mirrored topic at its source."
         yield Finding("unclean-elections", "note", summary, names, advice, command)
 
 

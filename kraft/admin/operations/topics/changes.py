@@ -29,6 +29,7 @@ from kraft.admin.operations.topics.lookup import (
     topic_id_of,
     wait_for_topic,
 )
+from kraft.admin.operations.topics.mirrored import undone_configs
 from kraft.admin.operations.units import parse_config_value
 
 
@@ -144,6 +145,7 @@ async def plan_topic_change(
         )
     planned = await _plan_configs(target, name, configs or {}, set(unset))
     warnings = list(planned.warnings)
+    warnings += await undone_configs(target, ((name, each.key) for each in planned.changes))
     if after > before:
         refuse_internal(topic)
         await _add_partitions(target, name, after, validate_only=True)

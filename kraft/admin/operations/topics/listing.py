@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import Final, TypeVar
 
 import msgspec
@@ -15,6 +16,7 @@ from kraft.admin.operations.reassignment.status import PartitionMove, ongoing_mo
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import PartitionKey, fetch_topics, is_internal, require_topic
+from kraft.admin.operations.topics.mirrored import read_only_topics, visible_mirrors
 from kraft.admin.operations.topics.offsets import EARLIEST, LATEST, list_offsets
 from kraft.admin.operations.topics.sizes import TopicStorage, replica_sizes, topic_storage
 from kraft.admin.operations.units import format_size
@@ -78,12 +80,16 @@ class TopicList(msgspec.Struct, frozen=True):
 
 
 class TopicDetail(msgspec.Struct, frozen=True):
-    """A topic with its partitions, and the configs that are set on the topic itself."""
+    """A topic with its partitions, and the configs that are set on the topic itself.
+
+    A topic with a `mirror` is read-only.
+    """
 
     summary: TopicSummary
     partitions: tuple[PartitionDetail, ...]
     configs: dict[str, str]
     gaps: tuple[str, ...]
+    mirror: str | None = None
 
 
 class TopicMeasures(msgspec.Struct, frozen=True):
@@ -148,8 +154,11 @@ async def describe_topic(target: Target, name: str, *, measured: bool = True) ->
         configs, gaps = described.values(ConfigScope.TOPIC), measures.gaps
     except OperationError as error:
         configs, gaps = {}, (*measures.gaps, f"the configs are unknown: {error.reason}")
-    partitions = _partitions(topic, measures)
-    return TopicDetail(_summary(topic, partitions, measures), partitions, configs, gaps)
+    partitions, mirror = _partitions(topic, measures), None
+    with suppress(OperationError):
+        if mirrored := read_only_topics(await visible_mirrors(target)).get(name):
+            mirror = mirrored.mirror
+    return TopicDetail(_summary(topic, partitions, measures), partitions, configs, gaps, mirror)
 
 
 async def measure_topics(

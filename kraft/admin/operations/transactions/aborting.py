@@ -12,7 +12,12 @@ from kraft.admin.operations.errors import FailureKind, OperationError, check
 from kraft.admin.operations.requests import ask_broker
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import require_topic, select_partitions
-from kraft.admin.operations.transactions.hanging import PartitionTransaction, hanging_among, open_transactions
+from kraft.admin.operations.transactions.hanging import (
+    PartitionTransaction,
+    copied_topics,
+    hanging_among,
+    open_transactions,
+)
 from kraft.admin.operations.transactions.listing import ONGOING, TransactionDetails, describe_transaction
 from kraft.client.coordinators import CoordinatorType
 
@@ -66,6 +71,9 @@ async def plan_hanging_abort(
     if not candidates:
         reason = f"no open transaction starts at offset {start_offset} of {topic}-{partition}"
         raise OperationError(FailureKind.NOT_FOUND, reason, _SEE_HANGING)
+    if mirror := (await copied_topics(target)).get(topic):
+        reason = f"the transaction is a copy, which mirror {mirror} has made"
+        raise OperationError(FailureKind.CONFLICT, reason, "End the transaction at the source.")
     reason = f"the transaction of producer {candidates[0].producer_id} does not hang: its coordinator ends it"
     advice = "Abort it by its transactional id, which `kraft transactions list --open` shows."
     raise OperationError(FailureKind.CONFLICT, reason, advice)

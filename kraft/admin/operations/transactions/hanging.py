@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 
 from kafkawire.apis import ApiKey
+from kafkawire.private.mirrors import MirrorState
 from kafkawire.protocol.transactions.describe_producers import (
     DescribeProducersRequest,
     DescribeProducersResponse,
@@ -22,6 +23,7 @@ from kraft.admin.operations.errors import refusal
 from kraft.admin.operations.requests import ask_brokers, repeat_until
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import PartitionKey, fetch_topics, require_topics, select_partitions
+from kraft.admin.operations.topics.mirrored import read_only_topics, visible_mirrors
 from kraft.admin.operations.topics.offsets import LEADER_CHANGES, by_leader
 from kraft.admin.operations.transactions.listing import TransactionList, hides_transactions, list_transactions
 from kraft.client.cluster import CachedTopic
@@ -77,7 +79,8 @@ async def hanging_in(
 
 async def hanging_among(target: Target, candidates: Sequence[PartitionTransaction]) -> PartitionTransactions:
     """Take steps 2 and 3 for open transactions."""
-    if not candidates:
+    copied = await copied_topics(target) if candidates else {}
+    if not (candidates := [each for each in candidates if each.topic not in copied]):
         return PartitionTransactions(())
     known = await list_transactions(target, producer_ids={each.producer_id for each in candidates})
     if abandoned(candidates, known) and await hides_transactions(target):
@@ -87,6 +90,12 @@ async def hanging_among(target: Target, candidates: Sequence[PartitionTransactio
     again = await open_transactions(target, sorted({position[:2] for position in suspects}))
     hanging = tuple(each for each in again.transactions if each.position in suspects)
     return PartitionTransactions(hanging, known.gaps + again.gaps)
+
+
+async def copied_topics(target: Target) -> dict[str, str]:
+    """The mirror of each topic whose open transactions belong to the source's coordinators."""
+    topics = read_only_topics(await visible_mirrors(target))
+    return {name: each.mirror for name, each in topics.items() if each.state is not MirrorState.PREPARING}
 
 
 def abandoned(

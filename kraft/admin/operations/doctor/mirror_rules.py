@@ -1,0 +1,112 @@
+"""Rules on mirrors."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from msgspec.structs import replace
+
+from kafkawire.private.mirrors import MirrorState
+from kraft.admin.operations.doctor.findings import Evidence, Finding, Severity, partly_covered
+from kraft.admin.operations.groups.progress import with_offsets
+from kraft.admin.operations.mirrors.status import MirroredTopic, MirrorStatus
+from kraft.admin.operations.safe_text import counted
+from kraft.admin.operations.units import format_age, format_duration
+
+LONG_PAUSE_MS: Final = 3_600_000
+
+
+def without_copied_readers(evidence: Evidence) -> Evidence:
+    """Leave out the positions in mirrored topics that nobody uses here: their readers run at the source."""
+    if not (mirrored := evidence.mirrored_topics):
+        return evidence
+    groups = [
+        each
+        if each.is_active
+        else with_offsets(each, (it for it in each.offsets if it.topic not in mirrored))
+        for each in evidence.groups
+    ]
+    queues = [
+        it for it in evidence.queues if it.workers or not it.topics or not mirrored.issuperset(it.topics)
+    ]
+    unread = {name: count for name, count in evidence.topics_without_queues.items() if name not in mirrored}
+    return replace(evidence, groups=groups, queues=queues, topics_without_queues=unread)
+
+
+def problems(evidence: Evidence) -> Iterator[Finding]:
+    """Finds the problems that the brokers report: one finding for each mirror and kind."""
+    for mirror in evidence.mirrors:
+        for kind in dict.fromkeys(each.kind for each in mirror.problems):
+            found = [each for each in mirror.problems if each.kind is kind]
+            advice = partly_covered(found[0].remedy, 1, len({each.remedy for each in found}), "topic")
+            predicate = f"has {counted(len(found), 'problem')}: {kind.value}"
+            yield _about(mirror, f"mirror-{kind.value}", predicate, (each.summary for each in found), advice)
+
+
+def lag(evidence: Evidence) -> Iterator[Finding]:
+    """Finds paused mirrors, and topics that are behind without a problem that explains the lag."""
+    limit = evidence.limits.stuck_after_ms
+    for mirror in evidence.mirrors:
+        topics = _topics(mirror, MirrorState.MIRRORING)
+        explained = {each.topic for each in mirror.problems}
+        behind = [each for each in topics if _delay(each) > limit and explained.isdisjoint((None, each.name))]
+        if mirror.state == "paused":
+            advice = f"Run `kraft mirrors resume {mirror.name}` before the source deletes uncopied records."
+            severity: Severity = "warning" if any(_delay(it) > LONG_PAUSE_MS for it in topics) else "note"
+            yield _about(mirror, "mirror-paused", "is paused", map(_delayed, topics), advice, severity)
+        elif behind:
+            remedy = (
+                "raise the mirror's throttle" if mirror.settings.throttle else "check the source's quotas"
+            )
+            advice = f"A new mirror first copies the backlog. If the lag does not shrink, {remedy}, "
+            predicate = f"is more than {format_duration(limit)} behind in {counted(len(behind), 'topic')}"
+            yield _about(
+                mirror, "mirror-lags", predicate, map(_delayed, behind), advice + "and check the network."
+            )
+
+
+def unfinished_changes(evidence: Evidence) -> Iterator[Finding]:
+    """Finds topics that take records neither from their source nor from producers."""
+    latest = evidence.now_ms - evidence.limits.stuck_after_ms
+    for mirror in evidence.mirrors:
+        if stuck := [
+            it.name for it in _topics(mirror, MirrorState.STOPPING) if (it.stopped_ms or 0) <= latest
+        ]:
+            predicate = (
+                f"has not finished the promotion of {counted(len(stuck), 'topic')}: producers are refused"
+            )
+            advice = "The promotion ends when each partition has a leader, in-sync replicas and disk space."
+            yield _about(mirror, "mirror-promotion-stuck", predicate, stuck, advice, "critical")
+        if waiting := [each.name for each in _topics(mirror, MirrorState.PREPARING)]:
+            predicate = f"has {counted(len(waiting), 'read-only topic')} whose reversal is unfinished"
+            advice = (
+                "Unless `kraft mirrors reverse` still runs, run it again. "
+                f"`kraft mirrors promote {mirror.name} --force` opens the topics for writes instead."
+            )
+            yield _about(mirror, "mirror-reversal-unfinished", predicate, waiting, advice)
+
+
+def _topics(mirror: MirrorStatus, state: MirrorState) -> list[MirroredTopic]:
+    return [each for each in mirror.topics if each.state is state]
+
+
+def _delay(topic: MirroredTopic) -> int:
+    """The longest known delay of a partition, in milliseconds."""
+    return max((each.lag_ms or 0 for each in topic.partitions), default=0)
+
+
+def _delayed(topic: MirroredTopic) -> str:
+    return f"{topic.name} ({format_age(delay)} behind)" if (delay := _delay(topic)) else topic.name
+
+
+def _about(
+    mirror: MirrorStatus,
+    rule: str,
+    predicate: str,
+    subjects: Iterable[str],
+    advice: str,
+    severity: Severity = "warning",
+) -> Finding:
+    summary, command = f"Mirror {mirror.name} {predicate}.", f"kraft mirrors describe {mirror.name}"
+    return Finding(rule, severity, summary, tuple(subjects), advice, command)
