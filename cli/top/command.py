@@ -32,7 +32,10 @@ def _complete_views() -> list[str]:
 
 
 def _complete_names(ctx: typer.Context, incomplete: str) -> list[str]:
-    complete = {"group": complete_groups, "queue": complete_queues}.get(ctx.params.get("view") or "")
+    from cli.commands.mirrors.options import complete_mirrors
+
+    by_view = {"group": complete_groups, "queue": complete_queues, "mirror": complete_mirrors}
+    complete = by_view.get(ctx.params.get("view") or "")
     return complete(ctx) if complete else complete_topics(ctx, incomplete)
 
 
@@ -46,13 +49,14 @@ async def top(
     view: Annotated[
         str,
         typer.Argument(
-            help="cluster, topics, groups, nodes, elections, doctor, queues; "
-            "with a name: topic, messages, group, queue",
+            help="cluster, topics, groups, nodes, elections, doctor, queues, mirrors; "
+            "with a name: topic, messages, group, queue, mirror",
             autocompletion=_complete_views,
         ),
     ] = "cluster",
     name: Annotated[
-        str | None, typer.Argument(help="A topic, a group or a queue", autocompletion=_complete_names)
+        str | None,
+        typer.Argument(help="A topic, a group, a queue or a mirror", autocompletion=_complete_names),
     ] = None,
 ) -> int:
     """Watch and operate a cluster in the terminal.

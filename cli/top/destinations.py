@@ -18,6 +18,7 @@ from cli.top.views.dashboard import DashboardView
 from cli.top.views.doctor import DoctorView
 from cli.top.views.groups import GroupsView, LagView
 from cli.top.views.messages import MessagesView
+from cli.top.views.mirrors import MirrorsView, MirrorView
 from cli.top.views.nodes import ElectionsView, NodesView
 from cli.top.views.queues import QueuesView, QueueView
 from cli.top.views.topics import PartitionsView, TopicsView
@@ -32,6 +33,7 @@ TABS: Final[dict[str, Callable[[Navigator], TopView]]] = {
     "elections": ElectionsView,
     "doctor": DoctorView,
     "queues": QueuesView,
+    "mirrors": MirrorsView,
 }
 LISTS: Final = TABS | {"contexts": ContextsView}
 DETAILS: Final[dict[str, tuple[str, Callable[[Navigator, str], TopView]]]] = {
@@ -39,6 +41,7 @@ DETAILS: Final[dict[str, tuple[str, Callable[[Navigator, str], TopView]]]] = {
     "messages": ("topics", MessagesView),
     "group": ("groups", LagView),
     "queue": ("queues", QueueView),
+    "mirror": ("mirrors", MirrorView),
 }
 """The views that take a name, each with the list to which Esc leads."""
 _QUOTED: Final = re.compile(r"""\\.|'[^']*'|"(?:[^"\\]|\\.)*+\"""")

@@ -60,15 +60,17 @@ def _status(navigator: TopNavigator, width: int) -> Strip:
 
 
 def _tabs(navigator: TopNavigator, width: int) -> Strip:
-    tabs = Strip.join(
-        line(
-            Styled(f" {number} ", "cyan"),
-            Styled(name, "bold underline" * (name == navigator.stack[0].title)),
-            " ",
-        )
+    """A narrow terminal leaves out the last tabs, but never the open tab."""
+    current, hint = navigator.stack[0].title, _hint("?", "help ")
+    tabs = {
+        name: line(Styled(f" {number} ", "cyan"), Styled(name, "bold underline" * (name == current)), " ")
         for number, name in enumerate(TABS, 1)
-    )
-    return spread(tabs.crop(0, tabs.cell_length - 1), _hint("?", "help "), width)
+    }
+    for name in reversed(TABS):
+        if name != current and sum(each.cell_length for each in (*tabs.values(), hint)) > width:
+            del tabs[name]
+    shown = Strip.join(tabs.values())
+    return spread(shown.crop(0, shown.cell_length - 1), hint, width)
 
 
 def _framed(navigator: TopNavigator, width: int, height: int) -> list[Strip]:

@@ -21,7 +21,7 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.units import parse_duration_ms
 
 
-def _complete_mirrors(ctx: typer.Context) -> list[str]:
+def complete_mirrors(ctx: typer.Context) -> list[str]:
     async def names(target: Target) -> list[str]:
         return [each.name for each in (await read_listing(target)).mirrors]
 
@@ -45,7 +45,7 @@ def _cluster(flag: str, meaning: str) -> object:
 
 
 NewName = Annotated[str, typer.Argument(metavar="NAME", help="A name for the mirror")]
-Name = Annotated[str, typer.Argument(metavar="NAME", help="The mirror", autocompletion=_complete_mirrors)]
+Name = Annotated[str, typer.Argument(metavar="NAME", help="The mirror", autocompletion=complete_mirrors)]
 SourceTopics = Annotated[
     list[str] | None, typer.Argument(metavar="[TOPIC]...", help="Topics of the source, or patterns")
 ]

@@ -115,6 +115,7 @@ class PartitionsView(TableView[PartitionDetail]):
         self.loaded, self.gaps = topic.partitions, topic.gaps
         self._totals = {
             "health": health_cell(topic.summary),
+            "mirror": topic.mirror and f"{topic.mirror} (read-only)",
             "records": records_cell(topic.summary.records),
             "size": size_cell(topic.summary),
             "on all disks": size(topic.summary.disk_size),

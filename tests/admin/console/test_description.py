@@ -7,6 +7,7 @@ import os
 import re
 import subprocess
 from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,7 @@ from kraft.admin.console.routes import ROUTES
 from kraft.admin.operations.target import REGISTRY_URL, Target
 from tests.admin.commands.clients.scenes import open_transaction
 from tests.admin.console.calling import ApiClient, console_of
+from tests.admin.mirror_views.scenes import Sites, own_site
 from tests.admin.queues.scenes import create_queue
 from tests.admin.records.registry import avro_record, serving_registry
 from tests.example_counts import scaled
@@ -32,6 +34,7 @@ EXISTING = {
     "partition": 0,
     "offset": 0,
     "user": "shop",
+    "mirror": "old",
     "subject": "orders-value",
     "transactional_id": "checkout",
 }
@@ -46,6 +49,7 @@ ACL = {
 }
 VALID_BODIES = {
     "post_pause": {"is_paused": False},
+    "post_mirror_pause": {"is_paused": True},
     "post_topic": {"name": "another"},
     "preview_topic_change": {"set": {"retention.ms": "-1"}},
     "preview_truncation": {"before": "end"},
@@ -84,7 +88,18 @@ async def own_api(own_target: Target) -> AsyncIterator[ApiClient]:
             yield api
 
 
+@pytest.fixture
+async def mirror(own_target: Target, tmp_path: Path) -> AsyncIterator[None]:
+    async with AsyncExitStack() as stack:
+        sites = Sites(await own_site(stack, tmp_path / "source"), own_target)
+        await sites.fill("mirrored")
+        await sites.put()
+        await sites.copied(mirrored=3)
+        yield
+
+
 @pytest.mark.long
+@pytest.mark.usefixtures("mirror")
 async def test_generated_requests_get_described_responses(own_api: ApiClient, own_target: Target) -> None:
     await own_api.post("topics", name="orders")
     await own_api.post("topics/orders/records", key="k", value='{"a": 1}', headers={"h": None})

@@ -119,6 +119,8 @@ async def get_topic(call: ApiCall, given: _OneTopic) -> TopicPage:
     detail = await describe_topic(call.target, given.topic)
     if not call.may(ResourceAction(AclOperation.DESCRIBE_CONFIGS, "TOPIC", given.topic)):
         detail = replace(detail, configs={}, gaps=(*detail.gaps, "the configs need DESCRIBE_CONFIGS"))
+    if detail.mirror and not call.may(ResourceAction(AclOperation.DESCRIBE, "CLUSTER")):
+        detail = replace(detail, mirror=None)
     view = await call.console.sampling.view()
     watcher = call.console.sampling.watcher
     groups = tuple(

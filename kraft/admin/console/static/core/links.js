@@ -1,4 +1,4 @@
-/** The links to the pages of a topic, a group, a queue, a broker and a registry's subject. */
+/** The links to the pages of a topic, a group, a queue, a mirror, a broker and a registry's subject. */
 
 /** @import { Params } from "./route.js" */
 import { link } from "./route.js";
@@ -11,6 +11,9 @@ export const groupHref = (group) => link("groups", { group });
 
 /** @type {(queue: string) => string} */
 export const queueHref = (queue) => link("queues", { queue });
+
+/** @type {(mirror: string) => string} */
+export const mirrorHref = (mirror) => link("mirrors", { mirror });
 
 /** @type {(broker: number | string, tab?: "configs") => string} */
 export const brokerHref = (broker, tab) => link("cluster", { broker, tab });

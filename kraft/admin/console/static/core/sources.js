@@ -69,6 +69,12 @@ export const queueDepth = (queue) => resource(apiUrl("queues", { queue }, "depth
 export const scheduledTasks = (queue, search) =>
   resource(apiUrl("queues", { queue }, "scheduled") + queryString({ search }).replace("?", "&"), OFTEN_MS);
 
+/** @type {() => Resource<Api.MirrorList>} */
+export const mirrorList = () => resource(apiUrl("mirrors"), OFTEN_MS);
+
+/** @type {(mirror: string) => Resource<Api.MirrorStatus>} */
+export const mirrorPage = (mirror) => resource(apiUrl("mirrors", { mirror }), OFTEN_MS);
+
 /** @type {(type: Api.ConfigScope) => Resource<Api.ConfigComparison>} */
 export const configComparison = (type) => resource(apiUrl("configs") + queryString({ type }), RARELY_MS);
 

@@ -6,6 +6,7 @@ import { autopilotScreen } from "../screens/autopilot/screen.js";
 import { clusterScreen } from "../screens/cluster/screen.js";
 import { configurationScreen } from "../screens/configuration/screen.js";
 import { groupsScreen } from "../screens/groups/screen.js";
+import { mirrorsScreen } from "../screens/mirrors/screen.js";
 import { queuesScreen } from "../screens/queues/screen.js";
 import { schemasScreen } from "../screens/schemas/screen.js";
 import { messagesScreen, topicsScreen } from "../screens/topics/screen.js";
@@ -20,6 +21,7 @@ export const SCREENS = /** @type {const} */ ([
   { name: "autopilot", title: "Autopilot", view: autopilotScreen },
   { name: "schemas", title: "Schemas", view: schemasScreen },
   { name: "queues", title: "Queues", view: queuesScreen },
+  { name: "mirrors", title: "Mirrors", view: mirrorsScreen },
 ]);
 
 /** The screens of the navigation. Schemas needs a registry. */

@@ -4,7 +4,7 @@
 /** @import { Column } from "../../parts/table.js" */
 import { h } from "../../core/dom.js";
 import { count, rate, size } from "../../core/format.js";
-import { topicHref } from "../../core/links.js";
+import { mirrorHref, topicHref } from "../../core/links.js";
 import { topicPage } from "../../core/sources.js";
 import { isWritable } from "../../parts/change.js";
 import { button } from "../../parts/controls.js";
@@ -19,7 +19,7 @@ import {
   topicSize,
 } from "../../parts/kafka.js";
 import { lagColumns, troubleBadges } from "../../parts/lag.js";
-import { badge, facts, figures, muted, panel } from "../../parts/page.js";
+import { badge, facts, figures, muted, notice, panel } from "../../parts/page.js";
 import { gapNotice, loaded } from "../../parts/states.js";
 import { numbers, table } from "../../parts/table.js";
 import { openAlteration, openDeletion } from "./changes.js";
@@ -47,6 +47,13 @@ export function overviewTab(topic) {
     ];
   const content = loaded(source, (page) => [
     gapNotice(page.gaps),
+    page.mirror &&
+      notice(
+        "plain",
+        "Read-only: ",
+        h("a", { href: mirrorHref(page.mirror) }, `mirror ${page.mirror}`),
+        " copies the records and configs from another cluster.",
+      ),
     totals(page.summary),
     h(
       "div.columns",
