@@ -123,6 +123,8 @@ def kraft(arguments: list[str], terminal: Terminal) -> int:
             return subprocess.run(command, stdout=terminal.out, stderr=terminal.err, check=False).returncode
         case ["console", *_]:
             return run_until("http://", *arguments, "--port=0", "--listen=127.0.0.1")
+        case ["copy", *flags] if {"--follow", "--execute"} <= {*flags}:
+            return run_until("Following the source", *arguments)
         case ["top", *_]:
             return run_until("brokers", *arguments)
         case ["cluster" | "doctor", *_]:  # the verdict depends on this machine's disk and load

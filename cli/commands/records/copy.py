@@ -297,6 +297,8 @@ def _summary(report: CopyReport) -> str:
 def _action(topic: TopicCopy) -> str:
     if topic.create is not None:
         return f"create, replication factor {topic.create.replication_factor}"
+    if topic.promoted and not topic.resumes:
+        return "continue after the promotion"
     return ("continue" if topic.resumes else "append") if topic.offsets else "nothing to copy"
 
 

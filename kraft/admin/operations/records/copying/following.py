@@ -18,6 +18,7 @@ from kraft.admin.operations.errors import FAILURES, explain_failure, translated
 from kraft.admin.operations.records.copying.group_offsets import plan_groups
 from kraft.admin.operations.records.copying.planning import CopyOptions, CopyPlanner, require_reachable
 from kraft.admin.operations.records.copying.running import CopyReport, CopyRun, explain_copy_failure
+from kraft.admin.operations.records.copying.way_back import Promotions
 from kraft.admin.operations.records.query import BEGINNING, RecordQuery
 from kraft.admin.operations.records.scanning.ranges import HIDDEN
 from kraft.admin.operations.target import Target
@@ -59,6 +60,7 @@ class CopyFollower:
         self._options = options
         self._queries = dict(queries)
         self._discover = discover
+        self._promotions = Promotions(source, receiver)
         self._stopping = asyncio.Event()
         self._free = asyncio.Semaphore(TOPICS_AT_ONCE)
         self._busy: set[str] = set()
@@ -103,6 +105,7 @@ class CopyFollower:
 
     async def _add_topics(self) -> None:
         found = await self._discover() if self._discover else {}
+        self._promotions = Promotions(self._source, self._receiver)  # further topics may be promoted by now
         is_within = self._source.cluster.cluster_id == self._receiver.cluster.cluster_id
         for name, query in found.items():
             if not (is_within and query.topic in self._queries):
@@ -152,7 +155,7 @@ class CopyFollower:
         run = self._run
         try:
             existing = next(iter(await fetch_topics(self._receiver, [name])), None)
-            planner = CopyPlanner(self._source, self._receiver, run.journal, self._options)
+            planner = CopyPlanner(self._source, self._receiver, run.journal, self._options, self._promotions)
             copy = await planner.plan(self._queries[name], name, existing)
             # A later turn copies the records behind an open transaction.
             run.note(*(each for each in copy.notes if seconds == math.inf or not each.startswith(HIDDEN)))

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from bisect import bisect_left
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import aclosing
 from typing import Final, NamedTuple
 
@@ -53,8 +53,16 @@ class CopyCheckpoint(msgspec.Struct, frozen=True, omit_defaults=True):
     """The source's leader epochs. An epoch that ends before its position reveals a truncated source."""
 
 
-def copy_id(source: CachedTopic, destination: CachedTopic, query: RecordQuery) -> str:
-    """The key of a copy's entries, and its transactional id. A recreated topic makes another copy."""
+def copy_id(
+    source: CachedTopic,
+    destination: CachedTopic,
+    query: RecordQuery,
+    promoted: Mapping[int, int] | None = None,
+) -> str:
+    """The key of a copy's entries, and its transactional id.
+
+    A recreated topic makes another copy. On the way back, so do other offsets of the promotion.
+    """
     topics = [(each.name, each.topic_id.hex()) for each in (source, destination)]
     wanted = query.filter
     filtered = [query.key_decoding] if wanted.key is not None else []
@@ -64,6 +72,8 @@ def copy_id(source: CachedTopic, destination: CachedTopic, query: RecordQuery) -
     identity = msgspec.json.encode(
         [topics, wanted.key, wanted.value, sorted(wanted.headers), sorted(wanted.fields), formats]
     )
+    if promoted:
+        identity += msgspec.json.encode(sorted(promoted.items()))
     return f"{_ID_PREFIX}{hashlib.sha256(identity).hexdigest()[:24]}"
 
 

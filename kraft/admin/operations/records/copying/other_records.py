@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from contextlib import aclosing
 
 from kraft.admin.operations.errors import FailureKind, OperationError
-from kraft.admin.operations.records.copying.journal import CopyCheckpoint
+from kraft.admin.operations.records.copying.journal import CopyCheckpoint, OffsetRun
 from kraft.admin.operations.records.query import RecordQuery
-from kraft.admin.operations.records.scanning.ranges import format_cursor
+from kraft.admin.operations.records.scanning.ranges import format_cursor, offsets_at
 from kraft.admin.operations.records.scanning.scan import TopicScan
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import PartitionKey
+from kraft.admin.operations.topics.offsets import LATEST
+from kraft.client.cluster import CachedTopic
 
 
 class OtherRecords:
@@ -24,6 +27,9 @@ class OtherRecords:
         self._exactly_once = exactly_once
         self._gaps: dict[PartitionKey, list[range]] = {}
         self._ends: dict[PartitionKey, int] = {}
+        self._markers: dict[PartitionKey, int] = {}
+        """The offsets that the commit of a partition's last run has taken."""
+        self._begun: set[str] = set()
 
     def add(self, topic: str, entry: CopyCheckpoint) -> None:
         """Take the next journal entry of the copy to `topic`."""
@@ -31,10 +37,12 @@ class OtherRecords:
             key = topic, partition
             for index, run in enumerate(runs):
                 gap = range(self._ends.get(key, 0), run.destination)
-                markers = 0 if index else 1  # the previous entry's commit takes an offset
+                markers = 0 if index else self._markers.get(key, 0)
                 if key not in self._gaps or (self._exactly_once and len(gap) > markers):
                     self._gaps.setdefault(key, []).append(gap)
                 self._ends[key] = run.destination + run.length
+            self._markers[key] = int(topic in self._begun)  # a first entry's runs are those of a mirror
+        self._begun.add(topic)
 
     async def require_none(self, key: PartitionKey, skipped: range) -> None:
         """Raise OperationError if a group would skip another producer's record."""
@@ -47,6 +55,16 @@ class OtherRecords:
                     f"the group would skip offset {offset} of {topic}-{partition}, which is not of this copy",
                     f"Let the group read on, or move the group to {skipped.stop} with `kraft groups reset`.",
                 )
+
+    async def are_behind(self, topic: CachedTopic, last_runs: Mapping[int, OffsetRun]) -> bool:
+        """Whether a committed record lies behind a copy's last runs."""
+        ends = await offsets_at(self._receiver, topic, range(len(topic.partitions)), LATEST, stable=True)
+        copied = {each: run.destination + run.length for each, run in last_runs.items()}
+        cursor = format_cursor({each: range(copied.get(each, 0), end) for each, end in ends.items()})
+        if cursor is None or not self._exactly_once:
+            return False
+        scan = await TopicScan.prepare(self._receiver, RecordQuery(topic.name, limit=1, cursor=cursor))
+        return any([matches async for matches in scan.matches()])
 
     async def _first_record(self, key: PartitionKey, offsets: range) -> int | None:
         """The first offset with a committed record, or the first offset that an open transaction hides."""

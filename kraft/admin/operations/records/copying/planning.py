@@ -19,6 +19,7 @@ from kraft.admin.operations.records.copying.topic_configs import (
     configs_of_copy,
     notes_on_existing,
 )
+from kraft.admin.operations.records.copying.way_back import Promotions, WayBack, check_old_topic
 from kraft.admin.operations.records.query import RecordQuery
 from kraft.admin.operations.records.scanning.ranges import (
     TopicRanges,
@@ -81,6 +82,8 @@ class TopicCopy(msgspec.Struct, frozen=True):
     notes: tuple[str, ...]
     starts: dict[int, int]
     """The first offset of this run in each partition, also in partitions with nothing to read."""
+    promoted: dict[int, int] = {}
+    """On the way back from a mirror, the offsets up to which both topics are equal."""
 
 
 class CopyPlan(msgspec.Struct, frozen=True):
@@ -129,7 +132,8 @@ async def plan_copy(
     journal = CopyJournal(receiver)
     if JOURNAL_TOPIC in existing:
         await journal.read()
-    planner, topics, failures = CopyPlanner(source, receiver, journal, options), [], {}
+    planner = CopyPlanner(source, receiver, journal, options, Promotions(source, receiver))
+    topics, failures = [], {}
     for name, query in queries.items():
         try:
             with translated():
@@ -166,6 +170,7 @@ class CopyPlanner(msgspec.Struct, frozen=True):
     receiver: Target
     journal: CopyJournal
     options: CopyOptions
+    promotions: Promotions
 
     async def plan(self, query: RecordQuery, name: str, existing: CachedTopic | None) -> TopicCopy:
         """Preview the copy to `name`. Raises one of FAILURES."""
@@ -176,19 +181,23 @@ class CopyPlanner(msgspec.Struct, frozen=True):
         create, positions, written_at_ms = None, None, None
         if checked_name(name) in _RESERVED_NAMES or (existing is not None and existing.internal):
             raise invalid(f"{name} is an internal topic", "Copy to another topic.")
+        back = await self.promotions.way_back(topic.name, name, existing)
         if existing is None:
             create, notes = await self._new_topic(topic)
         else:
-            key = copy_id(topic, existing, query)
+            key = copy_id(topic, existing, query, back.offsets)
             positions = self.journal.positions.get(key)
             written_at_ms = self.journal.written_at_ms.get(key)
             if positions is not None and query.start.may_move:
                 ranges = await self._widened(topic, ranges, positions)
+            ranges = ranges_after(ranges, back.offsets)
             held = await resolve_ranges(self.receiver, RecordQuery(name, uncommitted=True))
-            notes = await self._check_existing(topic, held, resumes=positions is not None)
+            notes = await self._check_existing(topic, held, back, resumes=positions is not None)
             notes += self._check_copied(key, ranges, held)
-            notes += self._gaps(key, ranges)
+            notes += self._gaps(key, ranges, back.offsets)
             await self._require_untruncated(key, topic.name, name)
+        if back.doubt and positions is None:
+            notes.append(f"all records are copied: {back.doubt}")
         left = ranges_after(ranges, positions or {})
         if any(left.values()):
             notes += await self._notes_on_tombstones(query, written_at_ms)
@@ -202,6 +211,7 @@ class CopyPlanner(msgspec.Struct, frozen=True):
             positions is not None,
             (*unread, *(f"{name}: {note}" for note in notes)),
             {each: min(span.start, ends[each]) for each, span in left.items()},
+            back.offsets,
         )
 
     async def _widened(
@@ -251,9 +261,9 @@ class CopyPlanner(msgspec.Struct, frozen=True):
                 advice = f"Copy to a new topic with --as; only {destination} still has those records."
                 raise OperationError(FailureKind.CONFLICT, f"{reason}, as after an unclean election", advice)
 
-    def _gaps(self, key: str, ranges: Mapping[int, range]) -> Iterator[str]:
+    def _gaps(self, key: str, ranges: Mapping[int, range], promoted: Mapping[int, int]) -> Iterator[str]:
         """Name the offsets that neither the earlier runs nor this run copy."""
-        starts, positions = self.journal.starts.get(key, {}), self.journal.positions.get(key, {})
+        starts, positions = self.journal.starts.get(key, {}), self.journal.positions.get(key, promoted)
         for each, span in ranges.items():
             if gap := range(span.start, starts.get(each, 0)):
                 cause = "the first run began after them"
@@ -273,7 +283,9 @@ class CopyPlanner(msgspec.Struct, frozen=True):
             notes.append(f"the replication factor becomes {replicas}, the number of {noun}")
         return NewTopicCopy(replicas, configs), notes
 
-    async def _check_existing(self, topic: CachedTopic, held: TopicRanges, *, resumes: bool) -> list[str]:
+    async def _check_existing(
+        self, topic: CachedTopic, held: TopicRanges, back: WayBack, *, resumes: bool
+    ) -> list[str]:
         existing = held.topic
         name, partitions = existing.name, len(topic.partitions)
         if (name, existing.topic_id, self.receiver.cluster.cluster_id) == (
@@ -285,7 +297,7 @@ class CopyPlanner(msgspec.Struct, frozen=True):
                 f"{name} would be copied onto itself",
                 "Name another cluster by --to, or another topic by --as.",
             )
-        may_grow = self.options.follow and (resumes or not any(held.ranges.values()))
+        may_grow = self.options.follow and (resumes or back.offsets or not any(held.ranges.values()))
         if len(existing.partitions) < partitions and not may_grow:
             reason = f"the destination {name} has fewer partitions than the source"
             advice = (
@@ -293,8 +305,11 @@ class CopyPlanner(msgspec.Struct, frozen=True):
             )
             raise OperationError(FailureKind.CONFLICT, reason, advice)
         require_online(name, held.offline)
-        if any(held.ranges.values()) and not resumes and not self.options.append:
+        if back.offsets and not resumes:
+            check_old_topic(held, back.offsets, append=self.options.append)
+        elif any(held.ranges.values()) and not resumes and not self.options.append:
             reason = f"the destination {name} has records that a copy of this topic and filter did not write"
+            reason += f"; {back.doubt}" if back.doubt else ""
             raise OperationError(FailureKind.CONFLICT, reason, "Pass --append to add to them.")
         notes = []
         if len(existing.partitions) < partitions:

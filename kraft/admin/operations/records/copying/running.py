@@ -21,7 +21,13 @@ from kraft.admin.operations.records.copying.group_offsets import (
     commit_group,
     translate_groups,
 )
-from kraft.admin.operations.records.copying.journal import CopyJournal, copy_id, wait_until_stable
+from kraft.admin.operations.records.copying.journal import (
+    CopyCheckpoint,
+    CopyJournal,
+    OffsetRun,
+    copy_id,
+    wait_until_stable,
+)
 from kraft.admin.operations.records.copying.older_records import OlderRecords
 from kraft.admin.operations.records.copying.other_records import OtherRecords
 from kraft.admin.operations.records.copying.planning import (
@@ -139,7 +145,7 @@ class CopyRun:
         key = await self._prepare(copy)
         planned = parse_cursor(copy.query.cursor) if copy.query.cursor else {}
         has_start = copy.query.start.may_move or (copy.query.start == BEGINNING and any(copy.starts.values()))
-        if planned or (has_start and not copy.resumes):
+        if planned or copy.promoted or (has_start and not copy.resumes):
             async with aclosing(CopyWriter(self._receiver, name, key)) as writer:
                 await self._take_over(copy, key, writer)
                 ranges = ranges_after(planned, self.journal.positions.get(key, {}))
@@ -197,7 +203,7 @@ class CopyRun:
                 receiver, await plan_topic_change(receiver, name, partitions=copy.partitions)
             )
             destination = await known_topic(receiver, name)
-        return copy_id(topic, destination, copy.query)
+        return copy_id(topic, destination, copy.query, copy.promoted)
 
     async def _take_over(self, copy: TopicCopy, key: str, writer: CopyWriter) -> None:
         """Fence earlier runs. Only then are the journal's positions final."""
@@ -206,8 +212,16 @@ class CopyRun:
             self.note(f"the destination refuses transactions ({code.name}), so {_AT_LEAST_ONCE}")
         await self.journal.catch_up()
         if key not in self.journal.positions:  # tells the next preview whose records the destination has
-            await writer.commit(copy.starts)
+            equal = {each: [OffsetRun(0, 0, offset)] for each, offset in copy.promoted.items() if offset}
+            await writer.store(CopyCheckpoint(copy.starts, equal))
             await self.journal.catch_up()
+        if copy.promoted:
+            others = OtherRecords(self._receiver, exactly_once=self.report.exactly_once)
+            old = await known_topic(self._receiver, copy.destination)
+            if await others.are_behind(old, self.journal.last_runs.get(key, {})):
+                self.note(
+                    f"{old.name}: the destination took writes after the promotion, which the source lacks"
+                )
 
     async def _create(self, copy: TopicCopy, new: NewTopicCopy) -> None:
         name = copy.destination

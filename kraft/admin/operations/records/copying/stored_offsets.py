@@ -11,6 +11,7 @@ from kraft.admin.operations.errors import FailureKind, OperationError, invalid
 from kraft.admin.operations.records.copying.group_offsets import GroupCopy, TopicPair, translate_groups
 from kraft.admin.operations.records.copying.journal import JOURNAL_TOPIC, CopyJournal, copy_id
 from kraft.admin.operations.records.copying.other_records import OtherRecords
+from kraft.admin.operations.records.copying.way_back import Promotions
 from kraft.admin.operations.records.query import RecordQuery
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import fetch_topics, require_topic, select_partitions
@@ -43,7 +44,9 @@ async def translate_stored(
     """The offsets at which a reader continues in the copy `name`; raises OperationError."""
     topic, journal = await require_topic(source, query.topic), CopyJournal(receiver)
     select_partitions(topic, offsets)
-    key = copy_id(topic, await require_topic(receiver, name), query)
+    destination = await require_topic(receiver, name)
+    back = await Promotions(source, receiver).way_back(topic.name, name, destination)
+    key = copy_id(topic, destination, query, back.offsets)
     if await fetch_topics(receiver, [JOURNAL_TOPIC]):
         await journal.catch_up()
     for each, offset in offsets.items():
