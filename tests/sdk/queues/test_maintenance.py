@@ -347,6 +347,7 @@ async def test_a_report_does_not_count_for_claims_of_an_earlier_epoch(sim: Simul
                 await sim.elapse(1)
                 resume()
                 await sim.elapse(CLAIM_GRACE)
+                await k.runtime.cluster.refresh(["jobs"])
                 assert k.runtime.cluster.known_leader("jobs", 0).epoch == 1
                 assert (rival.got, holder.got[0].is_held) == ([], True)
 
