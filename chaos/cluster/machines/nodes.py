@@ -102,6 +102,7 @@ class Site:
     process_of: Mapping[int, int] = field(default_factory=dict)
     """The node of each broker that is a further process, as with `--processes`."""
     storage_class: type[CuttableStorage] = CuttableStorage
+    cluster_id: str = CLUSTER_ID
 
     @property
     def founders(self) -> dict[int, Address]:
@@ -173,13 +174,15 @@ class Machine:
             if directory != LOG_DIR and not self.storage.exists(f"{directory}/{META_PROPERTIES}"):
                 directory_id = id_text(uuid.UUID(int=self.node_id << 64 | number << 32 | self.disks).bytes)
                 self.storage.make_directory(directory)
-                meta = MetaProperties(self.node_id, CLUSTER_ID, directory_id, Level.SELF_MANAGEMENT.value)
+                meta = MetaProperties(
+                    self.node_id, self.site.cluster_id, directory_id, Level.SELF_MANAGEMENT.value
+                )
                 write_meta_properties(self.storage, directory, meta)
         if not self.storage.exists(f"{LOG_DIR}/{META_PROPERTIES}"):
             self.storage.make_directory(LOG_DIR)
             directory_id = id_text(uuid.UUID(int=self.node_id << 64 | self.disks).bytes)
             write_meta_properties(
-                self.storage, LOG_DIR, MetaProperties(self.node_id, CLUSTER_ID, directory_id)
+                self.storage, LOG_DIR, MetaProperties(self.node_id, self.site.cluster_id, directory_id)
             )
 
     def stored_batches(self) -> list[BatchOnDisk]:
@@ -367,6 +370,10 @@ class NodeProcess:
             PeerOptions(role=role, backoff_min=first, backoff_max=last, rng=self.rng, on_bug=self._fail)
         )
 
+    async def _dial(self, make: Callable[[], asyncio.BufferedProtocol], name: str, port: int) -> None:
+        end = await self.machine.site.streams.connect(self.node_id, (name, port))
+        StreamTransport(end, make(), (name, port))
+
     def _quorum_member(self, directory_id: uuid.UUID) -> QuorumMember:
         site = self.machine.site
         # Like a standalone controller, an only founder that has lost its disk must not found a second quorum.
@@ -377,7 +384,7 @@ class NodeProcess:
         servers = [(host(each), NODE_PORT) for each in site.controllers]
         entry = EntrySettings(servers, auto_join=self.node_id in site.spares[-1:])
         setup = VoterSetup(quorum, voters, f"{LOG_DIR}/__cluster_metadata-0", self, entry)
-        controller = ControllerConfig.from_settings(CLUSTER_ID, site.settings)
+        controller = ControllerConfig.from_settings(site.cluster_id, site.settings)
         storage, clock = self.machine.storage, self.machine.clock
         return QuorumMember(setup, controller, storage, clock, self.rng, self._peer, self._fail)
 
@@ -388,7 +395,7 @@ class NodeProcess:
             node_id=self.node_id,
             log_dirs=self.machine.log_dirs,
             metadata_dir=LOG_DIR,
-            cluster=SimpleNamespace(cluster_id=CLUSTER_ID),
+            cluster=SimpleNamespace(cluster_id=self.machine.site.cluster_id),
             network=SimpleNamespace(protocols={}),
             needs_login=False,
         )
@@ -397,7 +404,7 @@ class NodeProcess:
     def _broker(self, ids: DirectoryIds) -> LateBroker:
         site, machine = self.machine.site, self.machine
         log_dirs, node = ids.uuids(machine.log_dirs), site.process_of.get(self.node_id)
-        identity = BrokerIdentity(self.node_id, CLUSTER_ID, self.incarnation, None, log_dirs, node)
+        identity = BrokerIdentity(self.node_id, site.cluster_id, self.incarnation, None, log_dirs, node)
         states = DirectoryStates(machine.log_dirs, (), ids.unusable, may_go_offline=ids.may_go_offline)
         file = VoterFile(machine.storage, LOG_DIR)
         addresses = file.read() or site.founders
@@ -410,7 +417,7 @@ class NodeProcess:
                 machine.storage, machine.log_dirs, machine.clock, reserve=self.reserve, states=states
             ),
             machine.clock,
-            BrokerNetwork(self._peer, controllers),
+            BrokerNetwork(self._peer, controllers, dial=self._dial),
             self._fail,
         )
 

@@ -54,7 +54,7 @@ from kraft.server.broker.groups.wiring import group_coordinator
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.metadata.feed import MetadataFeed
 from kraft.server.broker.metadata.suspected_leaders import SuspectedLeaders
-from kraft.server.broker.mirrors.context import MirrorContext
+from kraft.server.broker.mirrors.context import Dial, MirrorContext
 from kraft.server.broker.mirrors.mirrors import Mirrors
 from kraft.server.broker.monitoring.high_watermarks import HighWatermarks
 from kraft.server.broker.monitoring.traffic import BrokerTraffic
@@ -314,7 +314,9 @@ def _shares(
     return Shares(context)
 
 
-def _context(base: BrokerBase, coordination: _Coordination, maintenance: _Maintenance) -> BrokerContext:
+def _context(
+    base: BrokerBase, coordination: _Coordination, maintenance: _Maintenance, dial: Dial | None
+) -> BrokerContext:
     configuration = base.configuration
     access = AccessControl(configuration.value, lambda: base.metadata.image, base.clock.monotonic)
     traffic = BrokerTraffic(lambda: base.replicas.topics)
@@ -342,7 +344,7 @@ def _context(base: BrokerBase, coordination: _Coordination, maintenance: _Mainte
         on_storage_failure=base.on_failure,
         shares=shares,
         mirrors=Mirrors(
-            MirrorContext(base, coordination.groups, shares.groups, coordination.internal_topics)
+            MirrorContext(base, coordination.groups, shares.groups, coordination.internal_topics, dial)
         ),
     )
 
@@ -353,6 +355,8 @@ class BrokerNetwork(msgspec.Struct, frozen=True):
     make_peer: MakePeer
     controllers: Controllers
     clients: ClientSecurity = ClientSecurity()
+    dial: Dial | None = None
+    """Connects to the source of a mirror. None stands for TCP."""
 
 
 class BrokerServer:
@@ -395,7 +399,7 @@ class BrokerServer:
         self._latest: MetadataImage | None = None
 
         # The parts that the node, its status and its metrics use.
-        self.context = _context(base, self._coordination, self._maintenance)
+        self.context = _context(base, self._coordination, self._maintenance, network.dial)
         self._clients = ClientService(self.context, self._coordination.producer_ids, network.clients)
         self.dispatcher, self.listeners = self._clients.dispatcher, self._clients.listeners
         self.metadata = base.metadata

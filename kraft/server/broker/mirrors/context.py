@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from typing import Final
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from typing import Any, Final
 
 import msgspec
 
@@ -21,6 +21,9 @@ from replication.partition import LocalReplica
 
 COMMAND_TIMEOUT: Final = 15.0
 
+Dial = Callable[[Callable[[], Any], str, int], Awaitable[None]]
+"""As `kraft.client.connections.Dial`, which a node without mirrors does not import."""
+
 
 class MirrorContext(msgspec.Struct, frozen=True):
     """This cluster, as a mirror sees it."""
@@ -29,6 +32,7 @@ class MirrorContext(msgspec.Struct, frozen=True):
     groups: GroupCoordinator
     share_groups: ShareGroupService
     internal_topics: InternalTopics
+    dial: Dial | None = None
 
     @property
     def image(self) -> MetadataImage:

@@ -51,7 +51,7 @@ class Mirror:
     """A mirror with one source and login. A change of either makes a new `Mirror`."""
 
     def __init__(self, context: MirrorContext, record: MirrorRecord) -> None:
-        self.source = SourceCluster(record.name, record.source, record.source_cluster_id)
+        self.source = SourceCluster(record.name, record.source, record.source_cluster_id, context.dial)
         self._context = context
         self._record = record
         self._copies = Copies(context, self.source)

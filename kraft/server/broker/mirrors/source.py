@@ -17,7 +17,7 @@ from kafkawire.protocol.cluster.private_call import PrivateCallRequest
 from kafkawire.protocol.groups.find_coordinator import FindCoordinatorRequest
 from kafkawire.protocol.records.list_offsets import ListOffsetsRequest
 from kraft.client.cluster import ClusterClient, ClusterOptions
-from kraft.client.connections import CONNECTION_FAILURES, failure_reason
+from kraft.client.connections import CONNECTION_FAILURES, Dial, dial_tcp, failure_reason
 from kraft.client.errors import SecurityError, SettingsError
 from kraft.server.broker.mirrors.login import security_for
 from replication.mirrors.partition_copy import FETCH_BYTES
@@ -104,11 +104,12 @@ class FetchLimit:
 class SourceCluster:
     """The source. Methods raise SourceError. An empty `cluster_id` is set by the first response."""
 
-    def __init__(self, mirror: str, source: MirrorSource, cluster_id: str) -> None:
+    def __init__(self, mirror: str, source: MirrorSource, cluster_id: str, dial: Dial | None = None) -> None:
         self.cluster_id = cluster_id
         self.fetch_limit = FetchLimit()
         self._client_id = f"kraft-mirror-{mirror[:100]}"
         self._source = source
+        self._dial = dial or dial_tcp
         self._client: ClusterClient | None = None
         self._asked = 0
 
@@ -122,7 +123,7 @@ class SourceCluster:
                     security=security_for(self._source),
                     slow_metadata_timeout=REQUEST_TIMEOUT,
                 )
-                self._client = ClusterClient(self._source.bootstrap, options)
+                self._client = ClusterClient(self._source.bootstrap, options, self._dial)
         return self._client
 
     async def close(self) -> None:
