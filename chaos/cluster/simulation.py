@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 from uuid import UUID
 
 from chaos.cluster import full_disks
@@ -122,6 +122,14 @@ class ClusterResult(NamedTuple):
     def kinds(self) -> tuple[str, ...]:
         """The kinds of faults that took place."""
         return tuple(dict.fromkeys(each.split("#")[0] for each in self.faults))
+
+
+class PlannedHistory(Protocol):
+    """A history that can be traced and shrunk."""
+
+    def __init__(self, plan: Plan, *, printed: bool = False) -> None: ...
+    def run(self) -> Judgement: ...
+    def result(self, problem: str | None) -> ClusterResult: ...
 
 
 class ClusterHistory:
@@ -496,7 +504,7 @@ def run_plan(plan: Plan, *, printed: bool = False) -> ClusterResult:
     return outcome_of(ClusterHistory(plan, printed=printed))
 
 
-def outcome_of(history: ClusterHistory) -> ClusterResult:
+def outcome_of(history: PlannedHistory) -> ClusterResult:
     """Run this history."""
     problem = None
     violations: list[ViolatedInvariantError] = []

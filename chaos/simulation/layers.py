@@ -19,6 +19,8 @@ from chaos.damage import history as damage
 from chaos.damage.mutants import MUTANTS as DAMAGE_MUTANTS
 from chaos.losses import history as losses
 from chaos.losses.mutants import MUTANTS as LOSS_MUTANTS
+from chaos.mirrors import history as mirrors
+from chaos.mirrors.mutants import MUTANTS as MIRROR_MUTANTS
 from chaos.operations.history import run_history as run_operations_history
 from chaos.operations.mutants import MUTANTS as OPERATIONS_MUTANTS
 from chaos.quorum.mutants import MUTANTS as QUORUM_MUTANTS
@@ -61,7 +63,7 @@ class Layer:
     mutants: Mapping[str, Mutant]
     heavy: bool = False
     """Whether histories are long enough to benefit from `kraft.process.huge_pages`."""
-    history_class: type[simulation.ClusterHistory] | None = None
+    history_class: type[simulation.PlannedHistory] | None = None
     """The class that runs a `Plan`, in a layer whose histories can be traced and shrunk."""
 
 
@@ -99,6 +101,13 @@ LAYERS: Mapping[str, Layer] = {
         history_class=replication.ReplicationHistory,
     ),
     "quorum": Layer("the controllers' quorum alone", run_quorum_history, QUORUM_MUTANTS),
+    "mirrors": Layer(
+        "two clusters, of which one mirrors the other until a promotion",
+        mirrors.run_history,
+        MIRROR_MUTANTS,
+        heavy=True,
+        history_class=mirrors.MirrorHistory,
+    ),
 }
 
 

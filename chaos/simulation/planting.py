@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from inspect import getattr_static
 from typing import Any
@@ -34,14 +34,19 @@ class Mutant:
     replacements: tuple[Replacement, ...]
     scenario: Scenario = RANDOM
 
-    @contextmanager
-    def applied(self) -> Iterator[None]:
+    def applied(self) -> AbstractContextManager[None]:
         """Plant the bug inside the block."""
-        originals = [(owner, name, getattr_static(owner, name)) for owner, name, _ in self.replacements]
-        for owner, name, value in self.replacements:
+        return replaced(self.replacements)
+
+
+@contextmanager
+def replaced(replacements: Sequence[Replacement]) -> Iterator[None]:
+    """Use the new values inside the block."""
+    originals = [(owner, name, getattr_static(owner, name)) for owner, name, _ in replacements]
+    for owner, name, value in replacements:
+        setattr(owner, name, value)
+    try:
+        yield
+    finally:
+        for owner, name, value in originals:
             setattr(owner, name, value)
-        try:
-            yield
-        finally:
-            for owner, name, value in originals:
-                setattr(owner, name, value)

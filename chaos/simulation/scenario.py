@@ -18,7 +18,7 @@ class Scenario:
     shape: Mapping[str, object] = field(default_factory=dict)
     rates: Mapping[str, object] = field(default_factory=dict)
     operation: str | None = None
-    """The operator's action, in the operations layer."""
+    """The operator's action, in the layers operations and mirrors."""
 
 
 RANDOM = Scenario()

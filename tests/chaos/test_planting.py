@@ -12,7 +12,15 @@ from kraft.server.quorum.raft import guard
 
 pytestmark = pytest.mark.cluster
 
-WITHIN = {"cluster": 150, "damage": 100, "losses": 50, "operations": 100, "replication": 100, "quorum": 500}
+WITHIN = {
+    "cluster": 150,
+    "damage": 100,
+    "losses": 50,
+    "mirrors": 50,
+    "operations": 100,
+    "replication": 100,
+    "quorum": 500,
+}
 """Histories to search. The search ends at the first failure, so a wide limit is free."""
 FIRST_SEEDS = {
     "sequence-gap-accepted": 11,
@@ -31,6 +39,8 @@ FIRST_SEEDS = {
     "last-leader-wins": 3,
     "offsets-expire-by-a-jump": 6,
     "read-hides-a-loss": 2,
+    "offset-beyond-copy": 3,
+    "divergence-unnoticed": 4,
     "stale-append-truncates": 5,
     "snapshot-commits-tail": 30,
     "change-before-own-commit": 22,

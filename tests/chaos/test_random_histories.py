@@ -24,6 +24,7 @@ COUNTS = {
     "cluster": Counts(3, 500, 15),
     "damage": Counts(1, 100, 15),
     "losses": Counts(2, 60, 15),
+    "mirrors": Counts(1, 60, 10),
     "operations": Counts(4, 60, 15),
     "replication": Counts(6, 500, 25),
     "quorum": Counts(20, 2000, 100),

@@ -43,7 +43,7 @@ def compare_replicas(
         key = (entry.topic.topic_id.bytes, entry.number)
         written = invariants.committed_batches(key)
         start = invariants.pruned_to(key, entry.partition.replicas)
-        expected = [batch for batch in _committed(written) if read_header(batch).next_offset > start]
+        expected = [batch for batch in visible_batches(written) if read_header(batch).next_offset > start]
         for broker_id in entry.partition.replicas:
             replica = view.replica(broker_id, key)
             assert replica is not None
@@ -77,17 +77,18 @@ def _problems(
         yield f"starts at {replica.log.start_offset}, though no record was deleted"
         return
     for size in FETCH_SIZES:
-        found = list(_read_committed(replica, start, stable, size))
+        found = list(read_committed(replica, start, stable, size))
         if found == expected:
             continue
         if is_cleaned:
-            yield from _wrong_keys(_records(found), _records(expected))
+            yield from wrong_keys(stored_records(found), stored_records(expected))
         else:
             extra, missing = _offsets(set(found) - set(expected)), _offsets(set(expected) - set(found))
             yield f"wrongly shows the batches at {extra}, and hides those at {missing}"
 
 
-def _wrong_keys(found: list[StoredRecord], expected: list[StoredRecord]) -> Iterator[str]:
+def wrong_keys(found: list[StoredRecord], expected: list[StoredRecord]) -> Iterator[str]:
+    """The mistakes in a read of a compacted log."""
     committed = set(expected)
     for record in found:
         if record not in committed:
@@ -103,7 +104,8 @@ def _final(read: list[StoredRecord]) -> dict[bytes | None, StoredRecord]:
     return {key: record for key, record in last.items() if record.value is not None}
 
 
-def _records(batches: list[bytes]) -> list[StoredRecord]:
+def stored_records(batches: Iterable[bytes]) -> list[StoredRecord]:
+    """The records of whole batches."""
     return [
         StoredRecord(each.offset, each.key, each.value) for batch in batches for each in records(batch, 0)
     ]
@@ -118,7 +120,7 @@ def _is_abort(batch: bytes, header: BatchHeader) -> bool:
     return control is not None and control.kind is ControlType.ABORT
 
 
-def _committed(written: list[bytes]) -> list[bytes]:
+def visible_batches(written: list[bytes]) -> list[bytes]:
     """The data batches outside of transactions, and those whose producer's next marker is a commit."""
     commits: dict[int, bool] = {}
     visible = []
@@ -131,7 +133,7 @@ def _committed(written: list[bytes]) -> list[bytes]:
     return visible[::-1]
 
 
-def _read_committed(replica: LocalReplica, start: int, end: int, size: int) -> Iterator[bytes]:
+def read_committed(replica: LocalReplica, start: int, end: int, size: int) -> Iterator[bytes]:
     """The data batches that a consumer keeps from fetches of `size` bytes. Raises KafkaError."""
     log, offset = replica.log, start
     while offset < end and (found := log.read(offset, size, up_to=end)).size:

@@ -1,0 +1,125 @@
+"""Records everything that one cluster commits, before compaction or DeleteRecords can remove it."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from chaos.cluster.checks.convergence import StoredRecord, stored_records, visible_batches
+from chaos.cluster.checks.invariants import ViolationError
+from chaos.cluster.checks.known_logs import KnownBatch, peek
+from coordinator.group.formats import OffsetKey, decode_key, decode_offset
+from coordinator.group.mirrored_offsets import MIRRORED
+from kafkawire.aliases import PartitionName
+from logstore.log import Log
+from metadata.image import CONSUMER_OFFSETS, MetadataImage
+from replication.partition import LocalReplica
+
+
+def batches_of(log: Log, offset: int, end: int) -> dict[KnownBatch, bytes]:
+    """The batches from `offset` or the log's start up to `end`."""
+    found: dict[KnownBatch, bytes] = {}
+    offset = max(offset, log.start_offset)
+    while offset < end and (read := peek(log, offset, end, found)):
+        offset = read[-1].next_offset
+    return found
+
+
+@dataclass(eq=False)
+class Branch:
+    """A partition's committed batches by base offset, as the leaders from `first_epoch` on have them."""
+
+    first_epoch: int = 0
+    batches: dict[int, tuple[KnownBatch, bytes]] = field(default_factory=dict)
+
+    @property
+    def end(self) -> int:
+        return next((batch.next_offset for batch, _ in reversed(self.batches.values())), 0)
+
+    def visible(self) -> list[StoredRecord]:
+        """The records under `read_committed`."""
+        return stored_records(visible_batches([content for _, content in self.batches.values()]))
+
+    def has(self, batch: KnownBatch, content: bytes, *, compacts: bool) -> bool:
+        """Whether another cluster's batch is a copy, or the remainder of a copy after compaction."""
+        if batch.base not in self.batches:
+            return False
+        original, whole = self.batches[batch.base]
+        if compacts and batch.crc != original.crc:
+            if not set(stored_records([content])) <= set(stored_records([whole])):
+                return False
+            batch = batch._replace(crc=original.crc, records=original.records)
+        return batch._replace(epoch=original.epoch) == original
+
+
+class Ledger:
+    """Only an operator's truncation or unclean election begins a new branch. Methods raise ViolationError."""
+
+    def __init__(self) -> None:
+        self.branches: defaultdict[PartitionName, list[Branch]] = defaultdict(lambda: [Branch()])
+        self.starts = Counter[PartitionName]()
+        """The highest log start that any replica ever had."""
+        self.offsets: dict[OffsetKey, int] = {}
+        self.moved: set[OffsetKey] = set()
+        """The offsets that groups have committed here while the topic was a copy."""
+        self.unclean: set[PartitionName] = set()
+        """The partitions for which the operator has ordered an unclean election."""
+        self._fork_epochs: defaultdict[PartitionName, set[int]] = defaultdict(set)
+        self._image = MetadataImage()
+
+    def end(self, name: PartitionName) -> int:
+        """The committed end of the newest branch."""
+        return self.branches[name][-1].end
+
+    def image_changed(self, old: MetadataImage, new: MetadataImage) -> None:
+        """Note the leader epochs that may lack committed records."""
+        self._image = new
+        for topic, index, partition in new.topics.partitions():
+            name, before = (topic.name, index), old.topics.partition(topic.name, index)
+            if topic.mirrored is not None and index in topic.mirrored.cuts:
+                self._fork_epochs[name].add(topic.mirrored.cut_epoch)
+            if name in self.unclean and partition.recovering and before is not None and not before.has_leader:
+                self._fork_epochs[name].add(partition.leader_epoch)
+
+    def elected(self, replica: LocalReplica, epoch: int) -> None:
+        """Check a replica that is about to lead."""
+        name = replica.topic, replica.index
+        last = self.branches[name][-1]
+        fork = max((each for each in self._fork_epochs[name] if each <= epoch), default=0)
+        current = self._image.topics.partition(*name)
+        if fork > last.first_epoch:
+            stored = batches_of(replica.log, 0, replica.log.end_offset)
+            shared = [batch.next_offset for batch, _ in last.batches.values() if batch in stored]
+            end = max([replica.high_watermark, *shared])
+            kept = {base: each for base, each in last.batches.items() if base < end}
+            self.branches[name].append(Branch(fork, kept))
+        elif current is not None and current.leader_epoch == epoch and replica.log.end_offset < last.end:
+            raise ViolationError(f"{last.end} is committed, and the new leader is {replica!r}")
+
+    def committed(self, leader: LocalReplica) -> None:
+        """Take the batches below a leader's high watermark."""
+        branches = reversed(self.branches[leader.topic, leader.index])
+        branch = next(each for each in branches if each.first_epoch <= leader.leader_epoch)
+        for batch, content in batches_of(leader.log, branch.end, leader.high_watermark).items():
+            branch.batches[batch.base] = batch, content
+            if leader.topic == CONSUMER_OFFSETS:
+                for key, offset, is_copied in _offsets_in(content):
+                    self._take_offset(key, offset, is_copied=is_copied)
+
+    def _take_offset(self, key: OffsetKey, offset: int, *, is_copied: bool) -> None:
+        end = max(each.end for each in self.branches[key.topic, key.partition])
+        if is_copied and key in self.moved:
+            raise ViolationError(f"{key} has moved, and was set from {self.offsets[key]} to {offset}")
+        if is_copied and offset > end:
+            raise ViolationError(f"{key} was set to {offset}, and the copy ends at {end}")
+        if not is_copied and self._image.topics.by_name[key.topic].mirrored is not None:
+            self.moved.add(key)
+        self.offsets[key] = offset
+
+
+def _offsets_in(batch: bytes) -> Iterator[tuple[OffsetKey, int, bool]]:
+    for record in stored_records([batch]):
+        if record.key and record.value and isinstance(key := decode_key(record.key), OffsetKey):
+            stored = decode_offset(record.value, record.offset)
+            yield key, stored.offset, stored.leader_epoch == MIRRORED
