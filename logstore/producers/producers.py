@@ -206,6 +206,8 @@ class ProducerStates:
 
         Raises KafkaError: INVALID_PRODUCER_EPOCH, TRANSACTION_COORDINATOR_FENCED (an older coordinator).
         """
+        if header.producer_id == RESET_PRODUCER_ID:
+            raise KafkaError(ErrorCode.INVALID_PRODUCER_EPOCH, "the producer id is reserved for promotions")
         state = self._states.get(header.producer_id)
         if state is None:
             return
@@ -244,7 +246,8 @@ class ProducerStates:
         producer_id = header.producer_id
         self.verifications.forget(producer_id)
         if producer_id == RESET_PRODUCER_ID:
-            self._states = {each: self._states[each] for each in self._open.values()}
+            # The leader has aborted each transaction with records. An older replica may know deleted ones.
+            self._states, self._open = {}, {}
         state = self._states.get(producer_id)
         if state is None:
             state = self._states[producer_id] = ProducerState(producer_id, header.producer_epoch)
