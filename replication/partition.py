@@ -395,11 +395,14 @@ class LocalReplica:
         self._step_down(OfflineRole(self.role.epoch))
         if log.start_offset < log.end_offset:
             self.outbox.keep_cut(self, max(offset, log.start_offset))
-        if offset <= log.start_offset or offset < log.compaction.compacted_to:
-            self._empty(0)
-        else:
+        compacted_to = log.compaction.compacted_to
+        if offset > log.start_offset and offset >= compacted_to:
             log.truncate_to(offset)
-            self._after_truncation()
+            # Compaction has relied on the outcome of each transaction, so a cut marker counts too.
+            if (reopened := log.first_undecided()) is None or reopened >= compacted_to:
+                self._after_truncation()
+                return
+        self._empty(0)
 
     # -- full disks --------------------------------------------------------------------------------
 
