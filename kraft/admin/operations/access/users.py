@@ -32,7 +32,8 @@ DEFAULT_MECHANISM: Final = "SCRAM-SHA-512"
 _MECHANISMS: Final = {"SCRAM-SHA-256": _Mechanism(1, "sha256"), DEFAULT_MECHANISM: _Mechanism(2, "sha512")}
 ITERATIONS: Final = range(4096, 16384 + 1)
 _SALT_BYTES: Final = 32
-_ALL_USERS: Final = DescribeUserScramCredentialsRequest(users=None)
+_ALL_USERS: Final = DescribeUserScramCredentialsRequest(users=[])
+"""Null means all users too, but Apache Kafka sends no response when it denies that request."""
 
 
 class UserCredential(msgspec.Struct, frozen=True, order=True):
