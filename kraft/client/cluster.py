@@ -391,7 +391,7 @@ class ClusterClient:
     def known_leader(self, topic: str, partition: int) -> Leader | None:
         """The partition's leader according to the cached metadata."""
         known = self.topics.get(topic)
-        if known is None or partition >= len(known.partitions):
+        if known is None or not 0 <= partition < len(known.partitions):
             return None
         described = known.partitions[partition]
         if described.leader < 0 or described.leader not in self.brokers:

@@ -81,7 +81,8 @@ class Copies:
     async def _route_all(self, tasks: asyncio.TaskGroup) -> None:
         copies = [(copy, copy in self._routes) for copy in self.by_replica.values()]
         try:
-            response = await self._source.metadata(dict.fromkeys(each.topic for each in self.by_replica))
+            with self._source.contained():
+                response = await self._source.metadata(dict.fromkeys(each.topic for each in self.by_replica))
         except SourceError as error:
             self._problem = error.problem
             self._needs_routes.set()

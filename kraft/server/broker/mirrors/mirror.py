@@ -103,15 +103,23 @@ class Mirror:
             groups = GroupSurvey(context, self.source, record, is_final=is_final)
             first = next(iter(context.image.active_brokers()), None)
             if record.is_running and first is not None and first.broker_id == context.base.identity.node_id:
-                with _noted_in(topics.problems):
+                with self._noted_in(topics.problems):
                     await topics.compare()
                     await topics.apply()
                     await access.run()
             if record.is_running:
-                with _noted_in(groups.problems):
+                with self._noted_in(groups.problems):
                     await groups.run(self._known_groups)
             self._groups = groups.groups
             self._sync_problems = [*topics.problems, *access.problems, *groups.problems]
+
+    @contextmanager
+    def _noted_in(self, problems: list[MirrorProblem]) -> Iterator[None]:
+        try:
+            with self.source.contained(), _refusals():
+                yield
+        except SourceError as error:
+            problems.append(error.problem)
 
     def _problems(self) -> tuple[MirrorProblem, ...]:
         of_sync = self._sync_problems if self._record.is_running else ()
@@ -208,10 +216,10 @@ class Mirror:
 
 
 @contextmanager
-def _noted_in(problems: list[MirrorProblem]) -> Iterator[None]:
+def _refusals() -> Iterator[None]:
     try:
         yield
-    except SourceError as error:
-        problems.append(error.problem)
+    except SourceError:
+        raise
     except KafkaError as error:
-        problems.append(MirrorProblem(ProblemKind.REFUSED, f"this cluster has not taken a change: {error}"))
+        raise SourceError(ProblemKind.REFUSED, f"this cluster has not taken a change: {error}") from error

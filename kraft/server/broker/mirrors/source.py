@@ -19,7 +19,11 @@ from kafkawire.protocol.records.list_offsets import ListOffsetsRequest
 from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.connections import CONNECTION_FAILURES, Dial, dial_tcp, failure_reason
 from kraft.client.errors import SecurityError, SettingsError
+from kraft.process.events import Events
 from kraft.server.broker.mirrors.login import security_for
+from kraft.server.transport.bug_log import BugLog
+from logstore.disk.storage import StorageError
+from logstore.invariants import ViolatedInvariantError
 from replication.mirrors.partition_copy import FETCH_BYTES
 
 REQUEST_TIMEOUT: Final = 10.0
@@ -112,6 +116,22 @@ class SourceCluster:
         self._dial = dial or dial_tcp
         self._client: ClusterClient | None = None
         self._asked = 0
+        self._log_bug = BugLog(Events("broker", mirror=mirror))
+
+    @contextmanager
+    def contained(self) -> Iterator[None]:
+        """Turn a failure over the source's responses into SourceError.
+
+        Every broker gets the same responses, also after a restart. So the failure would stop the cluster.
+        """
+        try:
+            yield
+        except (SourceError, StorageError, ViolatedInvariantError):
+            raise
+        except Exception as error:  # the root of a request to the source
+            self._log_bug(error)
+            detail = f"a response of the source has caused {type(error).__name__}: see the broker's log"
+            raise SourceError(ProblemKind.UNREACHABLE, detail) from error
 
     @property
     def client(self) -> ClusterClient:

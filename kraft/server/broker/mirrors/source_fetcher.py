@@ -99,11 +99,12 @@ class SourceFetcher:
     async def run(self) -> None:
         """Fetch on one connection, until it fails or no copy is left."""
         try:
-            with source_errors(self._source.name_of(self._broker_id)):
+            with self._source.contained(), source_errors(self._source.name_of(self._broker_id)):
                 connection = await self._source.client.connection(self._broker_id, self._purpose)
             while self.epochs:
                 try:
-                    await self._fetch(connection)
+                    with self._source.contained():
+                        await self._fetch(connection)
                 except StorageError as error:  # the broker may have other log directories
                     self._base.on_failure(error)
                     await asyncio.sleep(MAX_WAIT)
