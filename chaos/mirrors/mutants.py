@@ -148,7 +148,7 @@ MUTANTS: Mapping[str, Mutant] = {
         _story(STANDBY),
     ),
     "open-transaction-inherited": Mutant(
-        "a transaction without a marker stays open after a promotion (KAFKA-20716)",
+        "a promotion does not abort a transaction that lacks its marker (KAFKA-20716)",
         ((reports, "append_stop_markers", _stop_without_aborts),),
         _story(FORCED),
     ),

@@ -15,6 +15,7 @@ from typing import NamedTuple
 from chaos.cluster.checks.invariants import CheckedCluster, ReplicationInvariants, ViolationError
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, ControlType, headers, read_header, records
+from logstore.producers.producers import RESET_PRODUCER_ID
 from logstore.producers.replay import control_of
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
@@ -126,7 +127,9 @@ def visible_batches(written: list[bytes]) -> list[bytes]:
     visible = []
     for batch in reversed(written):
         header = read_header(batch)
-        if header.is_control:
+        if header.is_control and header.producer_id == RESET_PRODUCER_ID:
+            commits.clear()  # the earlier producers are another cluster's
+        elif header.is_control:
             commits[header.producer_id] = not _is_abort(batch, header)
         elif not header.is_transactional or commits.get(header.producer_id):
             visible.append(batch)
