@@ -46,6 +46,7 @@ MEASURED = (
     "transactions",
     "queues",
     "celery_tasks",
+    "mirrors",
     "loop_holds",
     "clients",
     "arrow",

@@ -104,15 +104,19 @@ class _Reader:
 
 
 @contextlib.contextmanager
-def tailed_records(client: Client, topic: str, readers: int) -> Iterator[Callable[[float, int], list[float]]]:
-    """As `single_records`, while consumers read the topic, which must be new.
+def tailed_records(
+    client: Client, topic: str, readers: int, reader: Client | None = None
+) -> Iterator[Callable[[float, int], list[float]]]:
+    """As `single_records`, while consumers read the topic, which must be new. `reader` is their client.
 
     The function returns once every consumer has every record. Its result has the seconds from the sending of
     each record until one of the consumers has got the record.
     """
     is_over = threading.Event()
     with ThreadPoolExecutor(readers) as threads, single_records(client, topic) as produce:
-        crowd = [_Reader(client, topic, is_timed=number == readers // 2) for number in range(readers)]
+        crowd = [
+            _Reader(reader or client, topic, is_timed=number == readers // 2) for number in range(readers)
+        ]
         reading = [threads.submit(reader.read, is_over) for reader in crowd]
         timed, sent = crowd[readers // 2], 1
 
