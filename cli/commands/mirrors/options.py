@@ -22,6 +22,8 @@ from kraft.admin.operations.units import parse_duration_ms
 
 
 def complete_mirrors(ctx: typer.Context) -> list[str]:
+    """The cluster's mirrors, for the shell's completion."""
+
     async def names(target: Target) -> list[str]:
         return [each.name for each in (await read_listing(target)).mirrors]
 
