@@ -59,7 +59,7 @@ def single_records(client: Client, topic: str) -> Iterator[Callable[[float, int]
             if (left := started + number / rate - time.perf_counter()) > 0:
                 time.sleep(left)
             producer.produce(topic, _VALUE.pack(time.perf_counter()), partition=0, on_delivery=reported)
-        _wait_until(lambda: len(taken) == count, "acknowledgements are missing")
+        wait_until(lambda: len(taken) == count, "acknowledgements are missing")
         if refused:
             raise ClientFailedError(f"{len(refused)} records were refused: {refused[0]}")
         return taken.copy()
@@ -74,7 +74,8 @@ def single_records(client: Client, topic: str) -> Iterator[Callable[[float, int]
         reporter.join()
 
 
-def _wait_until(condition: Callable[[], bool], failure: str) -> None:
+def wait_until(condition: Callable[[], bool], failure: str) -> None:
+    """Raise ClientFailedError unless the condition holds within TIMEOUT."""
     deadline = time.monotonic() + TIMEOUT
     while not condition():
         if time.monotonic() > deadline:
@@ -130,11 +131,11 @@ def tailed_records(
             nonlocal sent
             timed.ages.clear()
             sent += len(produce(seconds, rate))
-            _wait_until(have_all, "a reader lacks records")
+            wait_until(have_all, "a reader lacks records")
             return timed.ages.copy()
 
         try:
-            _wait_until(have_all, "a reader has not started")
+            wait_until(have_all, "a reader has not started")
             yield send
         finally:
             is_over.set()

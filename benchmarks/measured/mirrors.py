@@ -1,4 +1,4 @@
-"""A mirror beside MirrorMaker 2, both from one Apache Kafka broker to one node; and a large promotion.
+"""A mirror beside MirrorMaker 2, both from one Apache Kafka broker to a node each; and a large promotion.
 
 Each copier has topics of its own, and stands still while its backlog is produced. The CPU is that of the
 destination, and of MirrorMaker in its turns. The first rounds warm the JVMs up, and do not count.
@@ -16,13 +16,13 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, TopicPartition
 
 from benchmarks import clients, rivals
 from benchmarks.bench import CACHE, Bench, Measured
 from benchmarks.clients import ClientFailedError, Load, quiet
 from benchmarks.figures import Figure, Other
-from benchmarks.loads import tailed_records
+from benchmarks.loads import tailed_records, wait_until
 from benchmarks.rivals import Rival
 from interop import apache_kafka
 from interop.stack import programs
@@ -44,39 +44,46 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         async with rivals.running(directory, 1, None, jars) as source:
             for topic in ("mirror.bulk", "mirror.tail", "maker.bulk", "maker.tail"):
                 await asyncio.to_thread(clients.create_topic, source.bootstrap, topic, PARTITIONS)
-            async with rivals.running(directory, 1, None, None) as node:
-                old, new = (Target(each.title, each.bootstrap, 1) for each in (source, node))
+            async with (
+                rivals.running(directory / "own", 1, None, None) as node,
+                rivals.running(directory / "other", 1, None, None) as other,
+            ):
+                old, new = (Target(each.title, each.bootstrap, 1) for each in (source, other))
                 settings = {"old->new.topics": "maker[.].*"}
                 async with programs.mirror_maker(
                     stack, directory / "maker", old, new, settings, rivals.JVM_OPTIONS
                 ) as pid:
                     title = f"MirrorMaker {programs.version(stack)}"
-                    figures = await asyncio.to_thread(_compare, bench, source, node, title, pid)
+                    figures = await asyncio.to_thread(_compare, bench, source, node, other, title, pid)
             async with bench.combined(3) as cluster:
                 seconds = await asyncio.to_thread(_promote, source.bootstrap, cluster.plan.bootstrap)
     return [*figures, Figure(f"mirror: promotion of {PROMOTED:,} partitions, 3 replicas", seconds, "s", 5)]
 
 
-def _compare(bench: Bench, source: Rival, node: Rival, title: str, maker_pid: int) -> list[Figure]:
+def _compare(
+    bench: Bench, source: Rival, node: Rival, other: Rival, title: str, maker_pid: int
+) -> list[Figure]:
     _kraft(node.bootstrap, f"create old mirror.* --source {source.bootstrap} --execute")
     copiers = {
         "mirror": (node.processes[1].pid, node.pids),
-        "maker": (maker_pid, {**node.pids, title: maker_pid}),
+        "maker": (maker_pid, {**other.pids, title: maker_pid}),
     }
+    destinations = {"mirror": node.bootstrap, "maker": other.bootstrap}
     rounds: dict[str, list[Measured]] = {name: [] for name in copiers}
     for number in range(1, WARM_ROUNDS + bench.rounds(3, 1) + 1):
         for name, (pid, pids) in copiers.items():
-            with _watching(node.bootstrap) as watcher:
+            with _watching(destinations[name], f"{name}.bulk") as watcher:
                 with _standing_still(pid):
                     clients.produce(source.bootstrap, f"{name}.bulk", BACKLOG, PARTITIONS)
                 with bench.metered(name, pids) as measured:
                     _await_records(watcher, f"{name}.bulk", number * BACKLOG.records)
             rounds[name].append(measured)
+            bench.say(f"{name}, round {number}: {measured.seconds:.2f} s, {measured.total_cpu:.2f} CPU-s")
     rates, costs, delays = [], [], []
     for name, each in rounds.items():
         rates.append(BACKLOG.gigabytes * 1000 / statistics.median(one.seconds for one in each[WARM_ROUNDS:]))
         costs.append(statistics.median(one.total_cpu for one in each[WARM_ROUNDS:]) / BACKLOG.gigabytes)
-        with tailed_records(quiet(source.bootstrap), f"{name}.tail", 1, quiet(node.bootstrap)) as send:
+        with tailed_records(quiet(source.bootstrap), f"{name}.tail", 1, quiet(destinations[name])) as send:
             send(bench.rounds(15, 2), RATE)
             delays.append(statistics.median(send(5, RATE)) * 1000)
     return [
@@ -96,21 +103,21 @@ def _standing_still(pid: int) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def _watching(bootstrap: str) -> Iterator[Consumer]:
+def _watching(bootstrap: str, topic: str) -> Iterator[Consumer]:
     with contextlib.closing(Consumer({**quiet(bootstrap), "group.id": "benchmark"})) as consumer:
-        consumer.list_topics(timeout=TIMEOUT)
+        wait_until(lambda: topic in consumer.list_topics(timeout=TIMEOUT).topics, f"{topic} was not created")
         yield consumer
 
 
 def _await_records(watcher: Consumer, topic: str, count: int) -> None:
-    deadline, partitions = (
-        time.monotonic() + TIMEOUT,
-        [TopicPartition(topic, each) for each in range(PARTITIONS)],
-    )
-    while sum(watcher.get_watermark_offsets(each, TIMEOUT)[1] for each in partitions) < count:
-        if time.monotonic() > deadline:
-            raise ClientFailedError(f"{topic} was not copied")
+    deadline = time.monotonic() + TIMEOUT
+    partitions = [TopicPartition(topic, each) for each in range(PARTITIONS)]
+    while time.monotonic() < deadline:
+        with contextlib.suppress(KafkaException):  # librdkafka may not know the partitions yet
+            if sum(watcher.get_watermark_offsets(each, TIMEOUT)[1] for each in partitions) >= count:
+                return
         time.sleep(0.02)
+    raise ClientFailedError(f"{topic} was not copied")
 
 
 def _promote(source: str, destination: str) -> float:
@@ -118,7 +125,7 @@ def _promote(source: str, destination: str) -> float:
     clients.create_topic(source, "wide", PROMOTED)
     clients.produce(source, "wide", Load(10 * PROMOTED, 100), PROMOTED)
     _kraft(destination, f"create old wide --source {source} --replication-factor 3 --execute")
-    with _watching(destination) as reader:
+    with _watching(destination, "wide") as reader:
         reader.assign([TopicPartition("wide", each, 0) for each in range(PROMOTED)])
         if len(reader.consume(10 * PROMOTED, TIMEOUT)) < 10 * PROMOTED:
             raise ClientFailedError("the wide topic was not copied")
