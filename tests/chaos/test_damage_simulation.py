@@ -30,3 +30,9 @@ def test_each_harm_takes_place_and_costs_no_record(name: str, harm: str) -> None
     assert isinstance(outcome, ClusterResult)
     assert outcome.problem is None
     assert harm in dict(outcome.exercised)
+
+
+def test_a_clock_that_is_right_only_for_the_registration_expires_nothing() -> None:
+    """In this history a broker starts with a wrong clock, which jumps ahead again after 0.15 s."""
+    (outcome,) = run_seeds("damage", 270, 1, jobs=1)
+    assert outcome.problem is None

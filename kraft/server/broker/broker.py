@@ -223,7 +223,7 @@ def _liveness(
     )
     settings = heartbeat_settings(configuration.seconds("broker.heartbeat.interval.ms"), session_timeout)
     lifecycle = BrokerLifecycle(
-        node_id, base.controller, settings, sources, base.replicas.leaderless, base.clock
+        node_id, base.controller, settings, sources, base.replicas.leaderless, base.directories.expiry
     )
     isolation = Isolation(
         node_id,

@@ -43,8 +43,16 @@ class ExpiryClock:
     def is_held(self) -> bool:
         return self.limit_ms is not None or self.jump_ms() > self._error_ms + MAX_STEP_MS
 
-    def now_ms(self) -> int:
+    def monotonic(self) -> float:
+        return self._clock.monotonic()
+
+    def wall_ms(self) -> int:
+        """The machine's date, for the controller to judge. No later date stays trusted."""
         self.jump_ms()  # notes a step back
+        return self._clock.wall_ms()
+
+    def now_ms(self) -> int:
+        wall_ms = self.wall_ms()
         steady_ms = round(self._clock.monotonic() * 1000) + self._trusted_lead_ms + MAX_STEP_MS
-        now_ms = min(self._clock.wall_ms(), steady_ms)
+        now_ms = min(wall_ms, steady_ms)
         return now_ms if self.limit_ms is None else min(now_ms, self.limit_ms)
