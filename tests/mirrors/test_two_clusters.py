@@ -195,6 +195,10 @@ async def test_a_problem_stops_only_its_topic(source, copy):
     await copy.has("orders", {3: b"x", 4: b"y"})
     assert [await copy.values(name) for name in expected] == [{0: b"first"}] * 3 + [{0: b"own"}]
 
+    verified = await copy.kraft(f"mirrors verify {MIRROR} deleted orders", status=1)
+    assert "orders 5 0 0" in verified.rows
+    assert "the source has deleted them: deleted" in verified.stdout
+
     await copy.call(TRUNCATE_MIRROR_TOPIC, TopicTruncation(MIRROR, "passed", {0: 0}))
     await copy.kraft("topics delete recreated taken --execute")
     await copy.promote("deleted")

@@ -277,7 +277,7 @@ async def verify(session: Invocation, name: options.Name, topics: options.Topics
     """
     with session.progress("comparing") as bar:
         found = await verify_mirror(session.target, name, topics or (), bar.update)
-    differing = [each.name for each in found.topics if each.differences]
+    differing = [*(each.name for each in found.topics if each.differences), *found.without_source]
     session.show(found, lambda: views.verification(found), differing)
     return FAILURE if differing else 0
 

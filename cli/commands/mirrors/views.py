@@ -153,9 +153,14 @@ def promotion(report: PromotionReport) -> Iterator[Block]:
 def verification(found: Verification) -> Iterator[Block]:
     """The counts of each topic, and the differences."""
     rows = [(each.name, count(each.equal), count(each.skipped), count(each.lag)) for each in found.topics]
-    yield from (Table(("topic", "equal", "deleted or compacted", "not copied yet"), rows, "No topics."), "")
+    yield from (
+        Table(("topic", "equal offsets", "deleted or compacted", "not copied yet"), rows, "No topics."),
+        "",
+    )
     differences = [(topic.name, *each) for topic in found.topics for each in topic.differences.items()]
     yield Table(("topic", "partition", "differs at offset"), differences, "No differences.")
+    if found.without_source:
+        yield f"Not compared, since the source has deleted them: {some_of(list(found.without_source))}."
 
 
 def cuts(topics: Sequence[TopicCut], *, will_save: bool, empty: str) -> Iterator[Block]:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from kafkawire.private.mirrors import COMPARE_MIRROR, ComparedRange, MirrorState, RangeComparison
+from kafkawire.private.mirrors import COMPARE_MIRROR, ComparedRange, MirrorState, ProblemKind, RangeComparison
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.mirrors.calls import ask
 from kraft.admin.operations.mirrors.status import describe_mirror
@@ -36,6 +36,8 @@ class Verification(msgspec.Struct, frozen=True):
 
     name: str
     topics: tuple[VerifiedTopic, ...]
+    without_source: tuple[str, ...] = ()
+    """The topics that the source has deleted, which are not compared."""
 
 
 class CommonEnd(NamedTuple):
@@ -59,7 +61,12 @@ async def verify_mirror(
     target: Target, name: str, words: Sequence[str], on_progress: Callable[[int, int], None]
 ) -> Verification:
     """Compare all copied records. `on_progress` gets the done and all offsets. Raises OperationError."""
-    topics = (await describe_mirror(target, name)).select(words)
+    status = await describe_mirror(target, name)
+    gone = {
+        each.topic for each in status.problems if each.kind in (ProblemKind.DELETED, ProblemKind.RECREATED)
+    }
+    chosen = status.select(words)
+    topics = [each for each in chosen if each.name not in gone]
     ranges = await offset_ranges(target, (each.name for each in topics))
     for topic in topics:
         if topic.state is MirrorState.STOPPING:
@@ -83,7 +90,7 @@ async def verify_mirror(
                 on_progress(done + offset - span.start, total)
             done += len(span)
         verified.append(VerifiedTopic(topic.name, equal, skipped, topic.lag, differences))
-    return Verification(name, tuple(verified))
+    return Verification(name, tuple(verified), tuple(each.name for each in chosen if each.name in gone))
 
 
 def probe_of(target: Target, name: str, topic: str, partition: int) -> Probe:
