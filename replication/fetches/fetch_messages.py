@@ -1,7 +1,6 @@
 """Replica fetch requests and replies. One exchange covers all partitions of a follower and a leader.
 
-On a stream (see `streams`) the messages are MessagePack, which msgspec decodes and validates in one call. A
-broker before 0.5.0 knows only single calls, whose messages are CBOR lists without the fields of streams.
+On a stream (see `streams`) the messages are MessagePack, which msgspec decodes and validates in one call.
 Records follow the reply as raw bytes, partition by partition, so they are copied between segment files
 without decoding.
 """
@@ -11,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from struct import Struct
 from struct import error as StructError  # noqa: N812 - an exception class
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Final, TypeVar
 
 import msgspec
-from msgspec.structs import asdict, astuple
+from msgspec.structs import asdict
 
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
@@ -28,9 +27,6 @@ MAX_REPLIES: Final = 128
 MAX_EPOCH_STARTS: Final = 1000
 """Epoch starts in the reply for one partition."""
 
-_ASKED_IN_A_CALL: Final = 6
-_FETCHED_IN_A_CALL: Final = 8
-"""The fields of `FetchFrom` and `FetchedPartition` that brokers before 0.5.0 know."""
 _HEAD_SIZE: Final = Struct(">I")
 
 M = TypeVar("M")
@@ -142,31 +138,6 @@ class ReplicaFetch(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
     dropped: Sequence[TopicIdPartition]
     full: Sequence[TopicIdPartition] = ()
 
-    def to_wire(self) -> list[Any]:
-        value: list[Any] = [
-            self.replica_id,
-            self.broker_epoch,
-            self.session_id,
-            self.session_epoch,
-            self.wait_ms,
-            self.max_bytes,
-            [astuple(each)[: None if each.health else _ASKED_IN_A_CALL] for each in self.changed],
-            list(self.dropped),
-        ]
-        if self.full:
-            value.append(list(self.full))
-        return value
-
-    @classmethod
-    def from_wire(cls, value: Any) -> ReplicaFetch:
-        """Parse the request; raises KafkaError INVALID_REQUEST if `value` is malformed."""
-        match value:
-            case [_, _, _, _, _, _, list(changed), list(dropped), *optional]:  # count before converting
-                full = optional[0] if optional and isinstance(optional[0], list) else ()
-                if max(len(changed) + len(dropped), len(full)) > MAX_PARTITIONS_PER_FETCH:
-                    raise KafkaError(ErrorCode.INVALID_REQUEST, "too many partitions in one replica fetch")
-        return decode_as(value, cls)
-
 
 class StreamFetch(ReplicaFetch, frozen=True):
     """A fetch on a stream. `max_bytes` bounds the records of all replies in flight."""
@@ -189,14 +160,6 @@ class ReplicaFetchReply(msgspec.Struct, frozen=True, array_like=True, forbid_unk
     session_id: int
     partitions: Sequence[FetchedPartition]
     session_epoch: int = 0
-
-    def to_wire(self) -> list[Any]:
-        return [self.error, self.session_id, [astuple(each)[:_FETCHED_IN_A_CALL] for each in self.partitions]]
-
-    @classmethod
-    def from_wire(cls, value: Any) -> ReplicaFetchReply:
-        """Parse the reply; raises KafkaError INVALID_REQUEST if `value` is malformed."""
-        return decode_as(value, cls)
 
 
 class _ReplyWithEpochs(ReplicaFetchReply, frozen=True):

@@ -17,6 +17,12 @@ from kafkawire.batches.builder import build_batch
 from kafkawire.batches.header import headers
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.configuration import BrokerConfiguration
+from kraft.server.transport.before_0_5 import (
+    fetch_from_wire,
+    fetch_reply_from_wire,
+    fetch_reply_to_wire,
+    fetch_to_wire,
+)
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log, LogAppendInfo
@@ -337,7 +343,7 @@ class Bench:
         """Let the leader handle the follower's next request, without delivering the reply."""
         asking, asked = self.brokers[follower], self.brokers[leader]
         request = asking.replicas.fetchers[leader].next_request(asking.epoch, self.now, 500, max_bytes)
-        return self.serve(leader, ReplicaFetch.from_wire(_through_cbor(request.to_wire())), asked)
+        return self.serve(leader, fetch_from_wire(_through_cbor(fetch_to_wire(request))), asked)
 
     def serve(self, leader: int, request: ReplicaFetch, asked: Broker | None = None) -> Exchange:
         asked = asked or self.brokers[leader]
@@ -350,7 +356,7 @@ class Bench:
 
     def deliver(self, follower: int, leader: int, exchange: Exchange) -> None:
         assert exchange.reply is not None
-        reply = ReplicaFetchReply.from_wire(_through_cbor(exchange.reply.to_wire()))
+        reply = fetch_reply_from_wire(_through_cbor(fetch_reply_to_wire(exchange.reply)))
         self.brokers[follower].replicas.fetchers[leader].apply(reply, memoryview(exchange.content), self.now)
 
     def fetch(self, follower: int, leader: int, times: int = 1, max_bytes: int = 1 << 20) -> Exchange:

@@ -10,6 +10,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.server.transport.before_0_5 import (
+    fetch_from_wire,
+    fetch_reply_from_wire,
+    fetch_reply_to_wire,
+    fetch_to_wire,
+)
 from replication.fetches.fetch_messages import (
     MAX_PARTITIONS_PER_FETCH,
     FetchedPartition,
@@ -40,21 +46,21 @@ def through_cbor(value: Any) -> Any:
 @given(st.tuples(*[number] * 6), st.lists(fetch_froms), st.lists(keys))
 def test_requests_survive_the_wire(numbers: Any, changed: list[FetchFrom], dropped: list[Any]) -> None:
     request = ReplicaFetch(*numbers, changed, dropped)
-    assert ReplicaFetch.from_wire(through_cbor(request.to_wire())) == request
+    assert fetch_from_wire(through_cbor(fetch_to_wire(request))) == request
 
 
 @given(number, number, st.lists(fetcheds))
 def test_replies_survive_the_wire(error: int, session: int, partitions: list[FetchedPartition]) -> None:
     reply = ReplicaFetchReply(error, session, partitions)
-    assert ReplicaFetchReply.from_wire(through_cbor(reply.to_wire())) == reply
+    assert fetch_reply_from_wire(through_cbor(fetch_reply_to_wire(reply))) == reply
 
 
-@pytest.mark.parametrize("kind", [ReplicaFetch, ReplicaFetchReply])
+@pytest.mark.parametrize("parse", [fetch_from_wire, fetch_reply_from_wire])
 @settings(max_examples=scaled(300))
 @given(value=anything)
-def test_what_is_none_is_an_invalid_request(kind: Any, value: Any) -> None:
+def test_what_is_none_is_an_invalid_request(parse: Any, value: Any) -> None:
     with pytest.raises(KafkaError) as caught:
-        kind.from_wire(value)
+        parse(value)
     assert caught.value.code is ErrorCode.INVALID_REQUEST
 
 
@@ -78,7 +84,7 @@ def test_a_request_with_one_wrong_item_is_refused(path: tuple[int, ...], by: obj
     if by == [] and path == (6,):
         return
     with pytest.raises(KafkaError) as caught:
-        ReplicaFetch.from_wire(spoilt(GOOD_FETCH, path, by))
+        fetch_from_wire(spoilt(GOOD_FETCH, path, by))
     assert caught.value.code is ErrorCode.INVALID_REQUEST
 
 
@@ -86,17 +92,17 @@ def test_a_request_with_one_wrong_item_is_refused(path: tuple[int, ...], by: obj
 @pytest.mark.parametrize("path", [(0,), (1,), (2,), (2, 0), (2, 0, 0), (2, 0, 3), (2, 0, 5)])
 def test_a_reply_with_one_wrong_item_is_refused(path: tuple[int, ...], by: object) -> None:
     with pytest.raises(KafkaError) as caught:
-        ReplicaFetchReply.from_wire(spoilt(GOOD_REPLY, path, by))
+        fetch_reply_from_wire(spoilt(GOOD_REPLY, path, by))
     assert caught.value.code is ErrorCode.INVALID_REQUEST
 
 
 def test_records_of_negative_size_are_refused() -> None:
     with pytest.raises(KafkaError):
-        ReplicaFetchReply.from_wire(spoilt(GOOD_REPLY, (2, 0, 5), -1))
+        fetch_reply_from_wire(spoilt(GOOD_REPLY, (2, 0, 5), -1))
 
 
 def test_too_many_partitions_are_refused_before_they_are_looked_at() -> None:
     for place in (6, 7):
         with pytest.raises(KafkaError) as caught:
-            ReplicaFetch.from_wire(spoilt(GOOD_FETCH, (place,), [None] * (MAX_PARTITIONS_PER_FETCH + 1)))
+            fetch_from_wire(spoilt(GOOD_FETCH, (place,), [None] * (MAX_PARTITIONS_PER_FETCH + 1)))
         assert "too many" in caught.value.message

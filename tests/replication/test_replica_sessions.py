@@ -11,8 +11,12 @@ from msgspec.structs import replace
 
 from kafkawire.batches.header import size_of_batches, stamp
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.server.transport.before_0_5 import (
+    fetch_from_wire,
+    fetch_to_wire,
+)
 from logstore.recovery.integrity import MAX_VERIFIED_BATCHES
-from replication.fetches.fetch_messages import NEW_SESSION, FetchFrom, ReplicaFetch
+from replication.fetches.fetch_messages import NEW_SESSION, FetchFrom
 from replication.fetches.fetcher import BATCHES_PER_STEP, FIRST_RETRY_AFTER, LAST_RETRY_AFTER
 from replication.fetches.sessions import MAX_VERIFIED
 
@@ -335,7 +339,7 @@ def test_a_short_read_gives_no_partition_the_records_of_another(many: Any) -> No
 
 def test_a_request_travels_as_it_is(many: Any) -> None:
     request = many.ask(2, 1).request
-    assert ReplicaFetch.from_wire(request.to_wire()) == request
+    assert fetch_from_wire(fetch_to_wire(request)) == request
 
 
 def test_a_batch_that_does_not_fit_comes_first_the_next_time_and_alone(many: Any) -> None:

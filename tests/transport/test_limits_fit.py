@@ -27,7 +27,11 @@ from kraft.server.controller.endpoints import FEED_ITEM
 from kraft.server.node import MAX_METADATA_BATCH
 from kraft.server.quorum.config import MAX_CARRIED_BYTES
 from kraft.server.transport import DEFAULT_LIMITS
-from kraft.server.transport.before_0_5 import FETCH
+from kraft.server.transport.before_0_5 import (
+    FETCH,
+    fetch_reply_from_wire,
+    fetch_to_wire,
+)
 from logstore.config import LogConfig
 from logstore.disk.storage import LocalStorage
 from logstore.log import Log
@@ -35,7 +39,7 @@ from metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS
 from metadata.configs.types import Between, ConfigKey, ConfigType
 from metadata.controller.decision import MAX_ITEMS
 from metadata.image import PartitionImage
-from replication.fetches.fetch_messages import FetchFrom, ReplicaFetch, ReplicaFetchReply
+from replication.fetches.fetch_messages import FetchFrom, ReplicaFetch
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
@@ -113,8 +117,8 @@ async def test_the_largest_record_that_a_client_can_send_is_replicated(
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
 
     request = ReplicaFetch(3, 0, 0, 1, 0, 1 << 20, [FetchFrom(*KEY, 0, 0, -1, 0)], [])
-    reply = await peer.call(FETCH, request.to_wire(), timeout=loopback.timeout, bulk=bulk)
-    (fetched,) = ReplicaFetchReply.from_wire(reply.value).partitions
+    reply = await peer.call(FETCH, fetch_to_wire(request), timeout=loopback.timeout, bulk=bulk)
+    (fetched,) = fetch_reply_from_wire(reply.value).partitions
     assert fetched.size == len(batch) == len(reply.payload)
     (tmp_path / "follower").mkdir()
     config = LogConfig(max_message_bytes=INT_MAX)

@@ -4,8 +4,7 @@
 - A bulk call is a separate HTTP request of a link's session, whose payload is sent by `sendfile`.
 - A replica fetch is one call at a time, instead of a stream. The cores are those of streams.
 
-Drop this module with the first release that takes no rolling upgrade from a release before 0.5.0. The CBOR
-form of `replication.fetches.fetch_messages` goes with the module.
+Drop this module with the first release that takes no rolling upgrade from a release before 0.5.0.
 """
 
 from __future__ import annotations
@@ -23,6 +22,7 @@ from typing import Any, Final, Protocol
 import aiohttp
 import cbor2
 from aiohttp import StreamReader, WSMsgType, web
+from msgspec.structs import astuple
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.clock import Clock
@@ -48,13 +48,21 @@ from kraft.server.transport.server.handlers import CallOutcome, Handlers
 from kraft.server.transport.server.link import Link
 from logstore.disk.storage import StorageError
 from logstore.log import LogSlice
-from replication.fetches.fetch_messages import ReplicaFetch, ReplicaFetchReply
+from replication.fetches.fetch_messages import (
+    MAX_PARTITIONS_PER_FETCH,
+    ReplicaFetch,
+    ReplicaFetchReply,
+    decode_as,
+)
 from replication.fetches.fetcher import ReplicaFetcher
 from replication.fetches.sessions import ReplicaSession, ReplicaSessions
 from replication.replicas import Replicas
 
 BYTES_PER_PASS: Final = 1 << 20
 """Sent bytes after which the event loop serves others."""
+_ASKED_IN_A_CALL: Final = 6
+_FETCHED_IN_A_CALL: Final = 8
+"""The fields of `FetchFrom` and `FetchedPartition` that brokers before 0.5.0 know."""
 READ_SIZE: Final = 1 << 18
 READ_BUFFER: Final = 1 << 20
 """aiohttp's read buffer for bulk replies. The default of 64 KiB pauses reading too often."""
@@ -474,7 +482,7 @@ class CallFetcher:
         )
         self._to_nudge[leader_id] = (peer, request.session_epoch)
         try:
-            result = await peer.call(FETCH, request.to_wire(), timeout=timeout, bulk=bulk)
+            result = await peer.call(FETCH, fetch_to_wire(request), timeout=timeout, bulk=bulk)
         except PeerError:
             if bulk:
                 self._retry_bulk_at[leader_id] = now() + RETRY_BULK_AFTER
@@ -482,7 +490,7 @@ class CallFetcher:
         finally:
             self._to_nudge.pop(leader_id, None)
         payload = memoryview(result.payload)
-        reply = ReplicaFetchReply.from_wire(result.value)
+        reply = fetch_reply_from_wire(result.value)
         await apply_in_turns(fetcher.apply_steps(reply, payload, now()), self._clock)
         self._reply_sizes[leader_id] = len(payload)
 
@@ -512,7 +520,7 @@ class FetchCallServer:
 
         Raises KafkaError, and StorageError if the leader's log is unreadable.
         """
-        request = ReplicaFetch.from_wire(value)
+        request = fetch_from_wire(value)
         if request.replica_id != link.peer_id:
             raise KafkaError(ErrorCode.INVALID_REQUEST, "a replica fetch in another node's name")
         now = self._clock.monotonic()
@@ -604,8 +612,45 @@ class _DelayedReply:
 
 
 def _reply(reply: ReplicaFetchReply, slices: list[LogSlice]) -> CallResult:
-    return CallResult(reply.to_wire(), slices)
+    return CallResult(fetch_reply_to_wire(reply), slices)
 
 
 def _empty_reply(session: ReplicaSession) -> CallResult:
-    return CallResult(session.empty_reply().to_wire())
+    return CallResult(fetch_reply_to_wire(session.empty_reply()))
+
+
+def fetch_to_wire(fetch: ReplicaFetch) -> list[Any]:
+    """The fetch as a CBOR list, without the fields of streams."""
+    value: list[Any] = [
+        fetch.replica_id,
+        fetch.broker_epoch,
+        fetch.session_id,
+        fetch.session_epoch,
+        fetch.wait_ms,
+        fetch.max_bytes,
+        [astuple(each)[: None if each.health else _ASKED_IN_A_CALL] for each in fetch.changed],
+        list(fetch.dropped),
+    ]
+    if fetch.full:
+        value.append(list(fetch.full))
+    return value
+
+
+def fetch_from_wire(value: Any) -> ReplicaFetch:
+    """Parse the request; raises KafkaError INVALID_REQUEST if `value` is malformed."""
+    match value:
+        case [_, _, _, _, _, _, list(changed), list(dropped), *optional]:  # count before converting
+            full = optional[0] if optional and isinstance(optional[0], list) else ()
+            if max(len(changed) + len(dropped), len(full)) > MAX_PARTITIONS_PER_FETCH:
+                raise KafkaError(ErrorCode.INVALID_REQUEST, "too many partitions in one replica fetch")
+    return decode_as(value, ReplicaFetch)
+
+
+def fetch_reply_to_wire(reply: ReplicaFetchReply) -> list[Any]:
+    """The reply as a CBOR list, without the fields of streams."""
+    return [reply.error, reply.session_id, [astuple(each)[:_FETCHED_IN_A_CALL] for each in reply.partitions]]
+
+
+def fetch_reply_from_wire(value: Any) -> ReplicaFetchReply:
+    """Parse the reply; raises KafkaError INVALID_REQUEST if `value` is malformed."""
+    return decode_as(value, ReplicaFetchReply)

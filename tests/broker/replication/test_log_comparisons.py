@@ -15,7 +15,10 @@ from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.replication.fetch_server import FetchServer
 from kraft.server.broker.replication.fetch_streams import FetchSettings
 from kraft.server.broker.replication.fetcher_manager import CHECKSUMS, ReplicaFetcherManager
-from replication.fetches.fetch_messages import ReplicaFetch
+from kraft.server.transport.before_0_5 import (
+    fetch_from_wire,
+    fetch_reply_to_wire,
+)
 from tests.replication.conftest import WALL_MS, Bench, Broker
 
 LEADER, FOLLOWER = 1, 2
@@ -33,9 +36,9 @@ async def exchange(bench: Bench, before_fetch: Callable[[], object] = lambda: No
             result = await server.checksums(None, value)
             return SimpleNamespace(value=cbor2.loads(cbor2.dumps(result.value)))
         before_fetch()
-        served = bench.serve(LEADER, ReplicaFetch.from_wire(value))
+        served = bench.serve(LEADER, fetch_from_wire(value))
         assert served.reply is not None
-        return SimpleNamespace(value=served.reply.to_wire(), payload=served.content)
+        return SimpleNamespace(value=fetch_reply_to_wire(served.reply), payload=served.content)
 
     peer: Any = SimpleNamespace(call=call)
     controller = ControllerClient({}, clock.monotonic)

@@ -10,6 +10,9 @@ import pytest
 from kafkawire.records import build_batch
 from kraft.process.clock import SystemClock
 from kraft.server.broker.replication.fetch_server import FetchServer
+from kraft.server.transport.before_0_5 import (
+    fetch_to_wire,
+)
 from kraft.server.transport.handshake import Identity, PeerSession
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.link import Link
@@ -59,7 +62,7 @@ class Leading:
     def fetch(self, offset: int) -> CallResult | asyncio.Future[CallResult]:
         asked = FetchFrom(*KEY, 0, offset, 0, 0)
         request = ReplicaFetch(FOLLOWER, 0, 0, 1, 60_000, 1 << 20, [asked], [])
-        return self.server.calls.fetch(self.link, request.to_wire())
+        return self.server.calls.fetch(self.link, fetch_to_wire(request))
 
 
 async def test_a_leader_that_can_not_read_its_log_says_so_and_fails() -> None:
