@@ -320,8 +320,10 @@ DESCRIBE_MIRROR: Final = PrivateCall(
     "mirrors.describe", ProgressQuery, MirrorProgress, _DESCRIBE, changes=False
 )
 """Goes to each broker. In this reply and in the listing, ACLs may hide some topics and groups."""
-COMPARE_MIRROR: Final = PrivateCall("mirrors.compare", ComparedRange, RangeComparison, _ALTER, changes=False)
-"""Goes to the partition's leader, in any state of the topic. A failure of the source is NETWORK_EXCEPTION."""
+COMPARE_MIRROR: Final = PrivateCall(
+    "mirrors.compare", ComparedRange, RangeComparison, _DESCRIBE, changes=False
+)
+"""Goes to the partition's leader, and needs READ on the topic. A failure of the source is NETWORK_EXCEPTION."""
 
 MIRROR_CALLS: Final[tuple[PrivateCall[Any, Any], ...]] = (
     PUT_MIRROR,

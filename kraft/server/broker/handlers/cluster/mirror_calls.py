@@ -178,6 +178,11 @@ class MirrorCalls:
         )
 
     async def _compare(self, asked: ComparedRange) -> RangeComparison:
+        rights = self._context.rights
+        if not (
+            self._sees_all or rights.allows(self._request, AclOperation.READ, ResourceType.TOPIC, asked.topic)
+        ):
+            raise KafkaError(ErrorCode.TOPIC_AUTHORIZATION_FAILED, "A comparison needs READ on the topic.")
         find_topic(self._context.metadata.image, asked.name, asked.topic)
         try:
             return await self._mirrors.find(asked.name).compare(asked)
