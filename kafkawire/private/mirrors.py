@@ -323,7 +323,7 @@ DESCRIBE_MIRROR: Final = PrivateCall(
 COMPARE_MIRROR: Final = PrivateCall(
     "mirrors.compare", ComparedRange, RangeComparison, _DESCRIBE, changes=False
 )
-"""Goes to the partition's leader, and needs READ on the topic. A failure of the source is NETWORK_EXCEPTION."""
+"""Goes to the leader, and needs READ on the topic. A failure of the source is NETWORK_EXCEPTION."""
 
 MIRROR_CALLS: Final[tuple[PrivateCall[Any, Any], ...]] = (
     PUT_MIRROR,

@@ -11,6 +11,7 @@ import msgspec
 import pytest
 
 from kafkawire.apis import APIS, Api, ApiKey
+from kafkawire.errors import ErrorCode
 from kafkawire.messages import decode_response, encode_request, request_class
 from kafkawire.private.table import PRIVATE_CALLS
 from kraft.server.broker.access.declarations import EachItem, OpenToAll
