@@ -45,6 +45,8 @@ class Level(IntEnum):
     """Topics that keep unfinished tasks beyond their retention time."""
     MIRRORS = 9
     """Mirrors, and the marker that resets a log's producers."""
+    SCHEMAS = 10
+    """The schema registry."""
 
 
 NEWEST_LEVEL: Final = max(Level).value
@@ -59,6 +61,7 @@ FIRST_RELEASES: Final[Mapping[int, str]] = MappingProxyType(
         Level.BEST_COPY: "0.6.0",
         Level.KEPT_TASKS: "0.7.0",
         Level.MIRRORS: "0.8.0",
+        Level.SCHEMAS: "0.9.0",
     }
 )
 """The first release of kraft-node for each level."""
