@@ -77,6 +77,7 @@ from metadata.machines import machine_of
 
 if TYPE_CHECKING:
     from kraft.server.processes.further import FurtherProcesses
+    from kraft.server.security.http_callers import HttpCallers
 
 LEAVE_TIMEOUT = 10.0
 """Seconds for a controlled shutdown, after which the node stops anyway."""
@@ -427,6 +428,12 @@ class Node:
             view = LocalClusterView(next(role for role in (member, broker) if role is not None), self._clock)
             add_console_routes(server, config, cluster_id, view, self._tls)
         return admit_kafka
+
+    def _http_callers(self, broker: BrokerServer, authenticator: Authenticator) -> HttpCallers:
+        from kraft.server.security.http_callers import HttpCallers
+
+        control, image = broker.context.rights.control, partial(_newest_image, None, broker)
+        return HttpCallers(self._config, authenticator, control, image, self._tls, self._clock)
 
     async def _quorum_member(self) -> QuorumMember:
         config, network = self._config, self._config.network

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import importlib
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
@@ -20,6 +19,7 @@ from kraft.server.security.audit import AuditLog
 from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.stepping.budgets import STATUS_PARTITIONS_PER_STEP
+from kraft.server.stepping.late import Late
 from kraft.server.system.loop_watch import LoopWatch
 from kraft.server.transport.server.routes import PROBES, RoutePermission, Routes
 from kraft.version import __version__
@@ -112,18 +112,16 @@ def add_metrics_route(
     audit: AuditLog,
 ) -> None:
     """Add `/metrics`. The first scrape imports the exporter, on a thread."""
-    exporter: Handler | None = None
-    loading = asyncio.Lock()
+
+    def build() -> Handler:
+        from kraft.server.metrics.exporter import Exporter
+
+        return Exporter(config, cluster_id, member, broker, watch, tls, audit)
+
+    exporter = Late("kraft.server.metrics.exporter", build)
 
     async def metrics(request: web.Request) -> web.StreamResponse:
-        nonlocal exporter
-        async with loading:
-            if exporter is None:
-                await asyncio.to_thread(importlib.import_module, "kraft.server.metrics.exporter")
-                from kraft.server.metrics.exporter import Exporter
-
-                exporter = Exporter(config, cluster_id, member, broker, watch, tls, audit)
-        return await exporter(request)
+        return await (await exporter.get())(request)
 
     routes.add("GET", "/metrics", metrics, permission)
 

@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
-import asyncio
-import re
-from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
+from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Final
 
 import msgspec
 from aiohttp import web
 
+from kraft.process.http_requests import (
+    HttpRefusalError,
+    is_from_other_origin,
+    is_known_host,
+    parsed_address,
+    read_bounded,
+)
+
 JSON: Final = "application/json"
 LOOPBACK: Final = (ip_network("127.0.0.0/8"), ip_network("::1"))
 MAX_BODY_BYTES: Final = 2 * 1024 * 1024
-BODY_SECONDS: Final = 10.0
 WRITE_SECONDS: Final = 60.0
 """Seconds after which a caller that reads nothing is disconnected."""
 MAX_REQUESTS: Final = 64
@@ -29,7 +34,11 @@ SECURITY_HEADERS: Final = {
     "X-Content-Type-Options": "nosniff",
     "Cache-Control": "no-store",
 }
-_HOST: Final = re.compile(r"(?:\[([0-9a-f:.]+)\]|([a-z0-9._-]+))(?::[0-9]{1,5})?")
+_BODY_ADVICE: Final = {
+    400: "Send the request again.",
+    413: "Send long records with `kraft produce`.",
+    415: "Send the body without Content-Encoding.",
+}
 
 
 class ApiProblem(msgspec.Struct, frozen=True):
@@ -85,31 +94,16 @@ class AccessRules(msgspec.Struct, frozen=True):
             reason = f"the console does not answer to the host name {host!r}"
             advice = f"Use an IP address or localhost, or allow the name with {self.hosts_setting}."
             raise ApiError(403, "denied", reason, advice)
-        own_origin = request.headers.get("Origin") in (None, f"http://{host}", f"https://{host}")
-        # Browsers send no Origin for images and links. A link from another site may open only the page.
-        own_site = request.headers.get("Sec-Fetch-Site") in (None, "none", "same-origin")
-        if not own_origin or not (own_site or request.path == "/"):
+        if is_from_other_origin(request, may_be_link=request.path == "/"):
             advice = "Open the console at its own address. A proxy must pass the Host header unchanged."
             raise ApiError(403, "denied", "the request comes from a page of another origin", advice)
 
     def allows_caller(self, caller: str) -> bool:
-        address = _address(caller)
+        address = parsed_address(caller)
         return address is not None and any(address in network for network in self.networks)
 
     def allows_host(self, host: str) -> bool:
-        found = _HOST.fullmatch(host)
-        if found is None:
-            return False
-        name = (found[1] or found[2]).removesuffix(".")
-        return name in ("localhost", *map(str.lower, self.hosts)) or _address(name) is not None
-
-
-def _address(text: str) -> IPv4Address | IPv6Address | None:
-    try:
-        address = ip_address(text)
-    except ValueError:
-        return None
-    return (address.ipv4_mapped or address) if isinstance(address, IPv6Address) else address
+        return is_known_host(host, self.hosts)
 
 
 class RequestSlots:
@@ -132,17 +126,10 @@ class RequestSlots:
 
 async def read_body(request: web.BaseRequest) -> bytes:
     """Read a request's body. Raises ApiError if the body is too long, too slow or compressed."""
-    if request.headers.get("Content-Encoding", "identity").lower() != "identity":
-        raise ApiError(415, "invalid", "the body is compressed", "Send the body without Content-Encoding.")
     try:
-        async with asyncio.timeout(BODY_SECONDS):
-            await request.content.readexactly(MAX_BODY_BYTES + 1)
-    except asyncio.IncompleteReadError as end:
-        return end.partial
-    except (TimeoutError, web.RequestPayloadError):
-        raise ApiError(400, "invalid", "the body did not arrive intact", "Send the request again.") from None
-    reason = f"the body is longer than {MAX_BODY_BYTES:,} bytes"
-    raise ApiError(413, "invalid", reason, "Send long records with `kraft produce`.")
+        return await read_bounded(request, MAX_BODY_BYTES)
+    except HttpRefusalError as error:
+        raise ApiError(error.status, "invalid", str(error), _BODY_ADVICE[error.status]) from None
 
 
 def cut_off(request: web.BaseRequest) -> None:

@@ -52,6 +52,10 @@ class NetworkConfig(msgspec.Struct, frozen=True):
     def node_protocol(self) -> SecurityProtocol:
         return self.protocols[self.node_listener_name]
 
+    @property
+    def advertised_hosts(self) -> tuple[str, ...]:
+        return (self.advertised_node_listener.host, *(at.host for _, at in self.advertised_listeners))
+
 
 class ProcessConfig(msgspec.Struct, frozen=True):
     """The settings by which the process reports to its supervisor."""

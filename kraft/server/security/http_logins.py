@@ -30,7 +30,7 @@ from metadata.image import MetadataImage
 
 REMEMBER_SECONDS: Final = 300.0
 """Time for which a login spares the next requests their check. A changed password ends it at once."""
-MAX_REMEMBERED: Final = 256
+MAX_REMEMBERED: Final = 4096
 MAX_PER_ADDRESS: Final = 8
 """Logins of one address that are being checked, or whose refusal is being delayed."""
 MAX_CHECKS: Final = 32
@@ -73,13 +73,15 @@ class HttpLogins:
         """By a keyed hash of the proof, oldest first."""
         self._by_address: Counter[str] = Counter()
         self._checks = 0
+        self._checking: dict[bytes, asyncio.Event] = {}
+        """Proofs under a check. A client's parallel first requests wait for one verdict."""
 
     async def may_describe_cluster(self, request: web.Request) -> None:
         """Raise status 401, 403 or 429 unless the caller logs in and has the permission."""
-        host, port, *_ = request.get_extra_info("peername") or ("", 0)
-        identity = await self._log_in(request, (host, port))
+        address = peer_of(request)
+        identity = await self._log_in(request, address)
         caller = AuditedCaller(
-            identity.principal, (host, port), self._listener, f"{request.method} {request.path}"
+            identity.principal, address, self._listener, f"{request.method} {request.path}"
         )
         if not self._control.allows(caller, _DESCRIBE_CLUSTER):
             raise web.HTTPForbidden(
@@ -97,12 +99,16 @@ class HttpLogins:
             raise web.HTTPUnauthorized(text=_LOG_IN, headers=_CHALLENGE) from None
         closed = self._closed_listeners(request)
         digest = hmac.digest(self._key, f"{scheme} {closed} ".encode() + proof, "sha256")
+        if (checked := self._checking.get(digest)) is not None:
+            await checked.wait()
         if (known := self._recall(digest)) is not None:
             return known
+        if self._by_address[address[0]] >= MAX_PER_ADDRESS:
+            raise _busy()
         refuse_at = self._now() + self._authenticator.config.failure_delay
         self._by_address[address[0]] += 1
         try:
-            verdict = await self._check_if_room(scheme, proof, closed)
+            verdict = await self._check_if_room(digest, scheme, proof, closed)
             if isinstance(verdict, LoginIdentity):
                 self._remember(digest, verdict)
                 self._control.audit.logged_in(verdict.principal, address, self._listener, scheme)
@@ -129,10 +135,14 @@ class HttpLogins:
             scheme, _, proof = header.partition(" ")
             known = scheme.lower() in {"basic", "bearer"}  # any other word may be a bare secret
             return scheme.title() if known else "unknown", proof.strip().encode(errors="replace")
-        connection = request.get_extra_info("ssl_object")
-        is_login = self._tls.of_file.get(self._listener) is SecurityProtocol.SSL
-        user = is_login and connection and certificate_user(connection, self._tls.serving(self._listener))
+        user = self._certificate_user(request)
         return (_CERTIFICATE, user.encode()) if user else ("none", b"")
+
+    def _certificate_user(self, request: web.Request) -> str | None:
+        connection = request.get_extra_info("ssl_object")
+        if connection is None or self._tls.of_file.get(self._listener) is not SecurityProtocol.SSL:
+            return None
+        return certificate_user(connection, self._tls.serving(self._listener))
 
     def _recall(self, digest: bytes) -> LoginIdentity | None:
         known = self._remembered.get(digest)
@@ -149,17 +159,20 @@ class HttpLogins:
             del self._remembered[next(iter(self._remembered))]
 
     async def _check_if_room(
-        self, scheme: str, proof: bytes, closed: list[str]
+        self, digest: bytes, scheme: str, proof: bytes, closed: list[str]
     ) -> LoginIdentity | LoginRefused | None:
         if self._checks >= MAX_CHECKS:
             return None
         self._checks += 1
+        checked = self._checking[digest] = asyncio.Event()
         try:
             return await self._check(scheme, proof, closed)
         except TooManyLoginsError:
             return None
         finally:
             self._checks -= 1
+            self._checking.pop(digest, None)
+            checked.set()
 
     async def _check(self, scheme: str, proof: bytes, closed: list[str]) -> LoginIdentity | LoginRefused:
         if scheme == "Bearer":
@@ -173,6 +186,13 @@ class HttpLogins:
         except ValueError:
             return LoginRefused("the header is not user:password in UTF-8 and base64")
         return await self._authenticator.check_password(user, password, closed)
+
+
+def peer_of(request: web.BaseRequest) -> tuple[str, int]:
+    """The caller's host and port. Raises ConnectionError if the caller has left: ACLs need the host."""
+    if not (peer := request.get_extra_info("peername")):
+        raise ConnectionResetError
+    return peer[0], peer[1]
 
 
 def _busy() -> web.HTTPError:

@@ -81,6 +81,18 @@ class NodeTls:
         watched = self._listeners.get(listener)
         return watched is not None and watched.settings["ssl.client.auth"].lower() == "required"
 
+    def asking_for_certificates(self) -> list[str]:
+        """The listeners that require or request a client's certificate."""
+        modes = ((name, each.settings["ssl.client.auth"].lower()) for name, each in self._listeners.items())
+        return [name for name, mode in modes if mode in {"required", "requested"}]
+
+    def trust_alike(self, first: str, second: str) -> bool:
+        """Whether two TLS listeners use the same trust store."""
+        one, other = (self._listeners[name].current.settings for name in (first, second))
+        return all(
+            one[key] == other[key] for key in ("ssl.truststore.location", "ssl.truststore.certificates")
+        )
+
     def serving(self, listener: str) -> ListenerTls:
         """As `current`, for a new client. Raises RefusedClientError if less would be checked than is set."""
         watched = self._listeners.get(listener)

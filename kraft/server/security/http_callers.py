@@ -1,0 +1,130 @@
+"""Admits the HTTP callers of a broker's data: its schemas, records and queues.
+
+A caller gets the principal that the same proof gets on the Kafka port. A proof that no client listener takes
+is no login here. Callers are anonymous only if the cluster has no logins at all, since a listener without a
+login may be reachable for fewer machines than the HTTP port.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, NamedTuple, cast
+
+from aiohttp import web
+
+from kafkawire.access.acls import ANONYMOUS
+from kafkawire.access.scram_keys import DIGESTS
+from kraft.process.clock import Clock
+from kraft.process.http_requests import (
+    HttpRefusalError,
+    is_from_browser,
+    is_from_other_origin,
+    is_known_host,
+)
+from kraft.server.config import NodeConfig
+from kraft.server.security.access_control import AccessControl
+from kraft.server.security.audit import AuditedAction, AuditedCaller
+from kraft.server.security.http_logins import HttpLogins, peer_of
+from kraft.server.security.sasl.authenticator import Authenticator
+from kraft.server.security.sasl.steps import LoginIdentity, LoginRefused
+from kraft.server.security.tls.clients import certificate_user
+from kraft.server.security.tls.node_tls import NodeTls
+from metadata.image import MetadataImage
+
+_HOSTS: Final = "console.allowed.hosts"
+_NOBODY: Final = LoginIdentity(ANONYMOUS)
+
+
+class HttpCaller(NamedTuple):
+    """An admitted caller. `audited` has the principal and the address."""
+
+    identity: LoginIdentity
+    audited: AuditedCaller
+
+
+class HttpCallers(HttpLogins):
+    """The callers of one HTTP port. `listener` names the port's TLS settings; by default node.listener."""
+
+    def __init__(
+        self,
+        config: NodeConfig,
+        authenticator: Authenticator,
+        control: AccessControl,
+        image: Callable[[], MetadataImage],
+        tls: NodeTls,
+        clock: Clock,
+        listener: str = "",
+    ) -> None:
+        self._node_listener = config.network.node_listener_name
+        super().__init__(listener or self._node_listener, authenticator, control, image, tls, clock)
+        self._hosts = (
+            *cast("tuple[str, ...]", config.settings[_HOSTS] or ()),
+            *config.network.advertised_hosts,
+        )
+
+    def has_logins(self) -> bool:
+        """Whether any broker has a SASL listener, or this broker asks its clients for certificates."""
+        if self._authenticator.config.listeners or self._certificate_listeners():
+            return True
+        brokers = self._image().brokers.values()
+        return any(name.startswith("SASL") for each in brokers for _, name in each.secured_listeners)
+
+    async def admit(self, request: web.Request) -> HttpCaller:
+        """Check the origin and the login, before the body is read. Raises HttpRefusalError: 401, 403, 429."""
+        if is_from_other_origin(request):
+            raise HttpRefusalError(403, "The request comes from a page of another origin.")
+        address = peer_of(request)
+        if self.has_logins():  # a browser has no login for a name that another site has rebound
+            try:
+                identity = await self._log_in(request, address)
+            except web.HTTPError as error:
+                headers = {name: text for name, text in error.headers.items() if name != "Content-Type"}
+                raise HttpRefusalError(error.status, (error.text or "").strip(), headers) from None
+        elif is_from_browser(request) and not is_known_host(request.host.lower(), self._hosts):
+            reason = f"Browsers cannot use this host name. Use an IP address, or add the name to {_HOSTS}."
+            raise HttpRefusalError(403, reason)
+        else:
+            identity = _NOBODY
+        line = f"{request.method} {request.path}"
+        return HttpCaller(identity, AuditedCaller(identity.principal, address, self._listener, line))
+
+    def is_current(self, caller: HttpCaller) -> bool:
+        """Whether the login of a long request still holds: its user exists, and its token has not expired."""
+        return self._authenticator.is_valid(caller.identity)
+
+    def require(self, caller: HttpCaller, action: AuditedAction, change: str | None = None) -> None:
+        """Decide and audit. Raises HttpRefusalError: 403. `change` describes a change for the audit log."""
+        if not self._control.allows(caller.audited, action, change):
+            needed = f"{action.operation.name} on {action.resource_type.name} {action.name}"
+            raise HttpRefusalError(403, f"{caller.identity.principal} needs the permission {needed}.")
+
+    def would_allow(self, caller: HttpCaller, action: AuditedAction) -> bool:
+        """Decide without an audit line, for lists that leave out what the caller may not see."""
+        return self._control.would_allow(caller.identity.principal, caller.audited.address[0], action)
+
+    def _certificate_listeners(self) -> list[str]:
+        return [each for each in self._tls.asking_for_certificates() if each != self._node_listener]
+
+    def _accepting_certificate(self, request: web.Request) -> list[str]:
+        """The client listeners that would accept the certificate that this port has verified."""
+        if not request.get_extra_info("peercert"):
+            return []
+        return [each for each in self._certificate_listeners() if self._tls.trust_alike(each, self._listener)]
+
+    def _closed_listeners(self, request: web.Request) -> list[str]:
+        accepting = self._accepting_certificate(request)
+        requiring = filter(self._tls.requires_certificate, self._authenticator.config.listeners)
+        return [each for each in requiring if each not in accepting]
+
+    def _certificate_user(self, request: web.Request) -> str | None:
+        connection = request.get_extra_info("ssl_object")
+        served = map(self._tls.serving, self._accepting_certificate(request))
+        return next(filter(None, (certificate_user(connection, each) for each in served)), None)
+
+    async def _check(self, scheme: str, proof: bytes, closed: list[str]) -> LoginIdentity | LoginRefused:
+        verdict = await super()._check(scheme, proof, closed)
+        listeners = self._authenticator.config.listeners.values()
+        has_scram = any(DIGESTS.keys() & each.mechanisms for each in listeners)
+        if isinstance(verdict, LoginIdentity) and verdict.credential is not None and not has_scram:
+            return LoginRefused("no client listener has SCRAM", verdict.principal.removeprefix("User:"))
+        return verdict
