@@ -1,0 +1,92 @@
+"""The rules for keywords without subschemas: a reader may only loosen types, enums, bounds and patterns."""
+
+from __future__ import annotations
+
+from fractions import Fraction
+from typing import Any, Final
+
+from kraft.schemas.comparison import Steps, warning
+from kraft.schemas.json_schema.context import Context
+from kraft.schemas.json_schema.nodes import KINDS, NUMBERS, Constant
+from kraft.schemas.json_schema.values import Values
+from kraft.schemas.json_text import one_line, print_json, quoted
+
+_BOUNDED: Final = {
+    **dict.fromkeys(("minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum"), NUMBERS),
+    **dict.fromkeys(("minLength", "maxLength"), frozenset(["string"])),
+    **dict.fromkeys(("minItems", "maxItems"), frozenset(["array"])),
+    **dict.fromkeys(("minProperties", "maxProperties"), frozenset(["object"])),
+}
+
+
+def judge_type(check: Context, wanted: frozenset[str], written: Values) -> Steps:
+    """Refuse the writer's kinds that the reader lacks."""
+    if lost := written.kinds - wanted:
+        yield check.refusal(
+            "TYPE_NARROWED" if written.kinds & wanted else "TYPE_CHANGED",
+            f"the {check.reading} version refuses {check.writing} data of the type {type_text(lost)}",
+            f'Set "type" to {type_text(written.kinds | wanted)}.',
+            f'Set "type" to {type_text(wanted)}.' if wanted else "Keep the schema false.",
+        )
+
+
+def judge_scalars(check: Context, wanted: dict[str, Any], written: Values) -> Steps:
+    """Judge enums, bounds, multiples, patterns and formats."""
+    if "enum" in wanted:
+        yield from _enum(check, wanted["enum"], written.constants)
+    kinds = written.kinds & wanted.get("type", KINDS)
+    for key, limit in wanted.items():
+        if kinds.intersection(_BOUNDED.get(key, ())) and not written.keeps(key, limit):
+            yield check.tightened(key, limit, written, "DECREASED" if "max" in key.lower() else "INCREASED")
+    if kinds & NUMBERS and "multipleOf" in wanted and not _are_multiples(written, wanted["multipleOf"]):
+        yield check.tightened("multipleOf", wanted["multipleOf"], written, "CHANGED")
+    if "array" in kinds and wanted.get("uniqueItems") and not any(written.stated("uniqueItems")):
+        yield check.tightened("uniqueItems", True, written, "ADDED")
+    if "string" in kinds and (pattern := wanted.get("pattern")) and pattern not in written.stated("pattern"):
+        texts = written.listed("string")
+        if not (texts and all(check.patterns.matches(pattern, each) for each in texts)):
+            yield check.tightened("pattern", pattern, written, "CHANGED")
+    if "string" in kinds and "format" in wanted and wanted["format"] not in written.stated("format"):
+        problem = f"{check.writing} data may not have the format {quoted(wanted['format'][:200])}"
+        yield warning(
+            "FORMAT_CHANGED", problem, "Keep the old format, and add a property for the new format."
+        )
+
+
+def _enum(check: Context, wanted: frozenset[Constant], written: frozenset[Constant] | None) -> Steps:
+    check.budget.spend(len(written or ()))
+    if written is None:
+        allowed = _listing(check, wanted)
+        problem = f"the {check.reading} version allows only {allowed}"
+        yield check.refusal("ENUM_ADDED", problem, 'Remove "enum" or "const".', f'Set "enum" to {allowed}.')
+    elif lost := written - wanted:
+        values = _listing(check, lost)
+        yield check.refusal(
+            "ENUM_ARRAY_NARROWED" if wanted < written else "ENUM_ARRAY_CHANGED",
+            f"the {check.reading} version lacks the values {values}",
+            f'Add {values} to "enum".',
+            f'Set "enum" to {_listing(check, wanted)}.',
+        )
+
+
+def _are_multiples(written: Values, factor: Any) -> bool:
+    def is_multiple(number: Any) -> bool:
+        return Fraction(number) % Fraction(factor) == 0
+
+    units = written.stated("multipleOf") + ([] if "number" in written.kinds else [1])
+    numbers = written.listed(*NUMBERS)
+    return any(map(is_multiple, units)) or (bool(numbers) and all(map(is_multiple, numbers)))
+
+
+def _listing(check: Context, constants: frozenset[Constant]) -> str:
+    text = ",".join(
+        sorted(each if kind in ("array", "object") else print_json(each) for kind, each in constants)
+    )
+    check.budget.spend(len(constants) + len(text) // 100)
+    return one_line(f"[{text}]")
+
+
+def type_text(kinds: frozenset[str]) -> str:
+    """Kinds as the value of `type`."""
+    names = sorted(kinds - {"integer"} if "number" in kinds else kinds)
+    return quoted(names[0] if len(names) == 1 else names)
