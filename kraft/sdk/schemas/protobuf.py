@@ -10,11 +10,14 @@ from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from google.protobuf.message import Message
 
 from kafkawire.codec.varints import read_varint, zigzag
+from kraft.schemas.protobuf.descriptors import message_indexes
+from kraft.schemas.protobuf.proto_text import proto_text
+from kraft.schemas.schema import InvalidSchemaError
+from kraft.sdk.errors import UsageError
 from kraft.sdk.round_trip import wrong_type
 from kraft.sdk.schemas.api import RegistryApi
 from kraft.sdk.schemas.framing import SchemaFormat, SchemaText, WriterCache
 from kraft.sdk.schemas.prefix import PREFIX_BYTES, schema_id_of
-from kraft.sdk.schemas.proto_text import declared_messages, proto_text
 
 T = TypeVar("T")
 
@@ -106,11 +109,14 @@ def split_indexes(body: bytes) -> tuple[list[int], bytes]:
 
 def _indexes(descriptor: Any) -> list[int]:
     file = FileDescriptorProto.FromString(descriptor.file.serialized_pb)
-    indexes, siblings = [], list(file.message_type)
-    for name in descriptor.full_name.removeprefix(f"{file.package}.").split("."):
-        indexes.append([each.name for each in siblings].index(name))
-        siblings = declared_messages(siblings[indexes[-1]])
-    return indexes
+    return list(message_indexes(file)[descriptor.full_name])
+
+
+def _derived_text(file: Any) -> str:
+    try:
+        return proto_text(FileDescriptorProto.FromString(file.serialized_pb))
+    except InvalidSchemaError as error:
+        raise UsageError(f"{error}. Pass the file's text as schema=.") from None
 
 
 def schema_of_file(file: Any, text: str | None, known: dict[str, SchemaText]) -> SchemaText:
@@ -119,7 +125,7 @@ def schema_of_file(file: Any, text: str | None, known: dict[str, SchemaText]) ->
         imports = [each for each in file.dependencies if not each.name.startswith(_BUILT_IN)]
         known[file.name] = SchemaText(
             "PROTOBUF",
-            text or proto_text(FileDescriptorProto.FromString(file.serialized_pb)),
+            text or _derived_text(file),
             tuple((each.name, schema_of_file(each, None, known)) for each in imports),
         )
     return known[file.name]

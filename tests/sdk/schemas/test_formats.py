@@ -14,9 +14,9 @@ import msgspec
 import pytest
 
 import kraft
+from kraft.schemas.protobuf.proto_text import proto_text
 from kraft.sdk.schemas.avro_schema import avro_schema
 from kraft.sdk.schemas.json_schema import derived_schema
-from kraft.sdk.schemas.proto_text import proto_text
 from tests.sdk.schemas.samples import (
     PROTO_FILES,
     Everything,

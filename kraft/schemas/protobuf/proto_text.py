@@ -1,6 +1,7 @@
 """Prints a file descriptor as .proto text, because only some registries understand binary descriptors.
 
 Services, extensions and custom options are left out: they do not affect a message's declared fields.
+The text must never change: some registries compare bytes, and would not find a schema that the SDK has sent.
 """
 
 from __future__ import annotations
@@ -16,25 +17,21 @@ from google.protobuf.descriptor_pb2 import (
 )
 from google.protobuf.message import Message
 
-from kraft.sdk.errors import UsageError
+from kraft.schemas.protobuf.descriptors import has_own_json_name, label_of, oneof_of, reserved_ranges, type_of
+from kraft.schemas.schema import InvalidSchemaError
 
 
 def proto_text(file: FileDescriptorProto) -> str:
-    """The text of a proto2 or proto3 file. Raises UsageError for editions and groups."""
+    """The text of a proto2 or proto3 file. Raises InvalidSchemaError for editions and groups."""
     syntax = file.syntax or "proto2"
     if syntax not in ("proto2", "proto3"):
-        raise UsageError(f"{file.name} uses Protobuf editions. Pass the file's text as schema=.")
+        raise InvalidSchemaError(f"{file.name} uses Protobuf editions")
     lines = [f'syntax = "{syntax}";', *([f"package {file.package};"] if file.package else [])]
     for index, name in enumerate(file.dependency):
         lines.append(f'import {"public " if index in file.public_dependency else ""}"{name}";')
     lines += _option_lines(file.options)
     lines += _types(file.message_type, file.enum_type, syntax)
     return "\n".join(lines) + "\n"
-
-
-def declared_messages(message: DescriptorProto) -> list[DescriptorProto]:
-    """The nested messages that appear in the text. protoc adds another message for each map."""
-    return [each for each in message.nested_type if not each.options.map_entry]
 
 
 def _block(head: str, body: Iterable[str]) -> list[str]:
@@ -54,7 +51,8 @@ def _types(
 def _message_body(message: DescriptorProto, syntax: str) -> Iterator[str]:
     yield from _option_lines(message.options)
     # Nested types stand before maps, so that their indexes are the same with and without the maps' entries.
-    yield from _types(declared_messages(message), message.enum_type, syntax)
+    declared = [each for each in message.nested_type if not each.options.map_entry]
+    yield from _types(declared, message.enum_type, syntax)
     maps = {
         f".{message.name}.{each.name}": each.field for each in message.nested_type if each.options.map_entry
     }
@@ -62,27 +60,21 @@ def _message_body(message: DescriptorProto, syntax: str) -> Iterator[str]:
         entry = next((fields for name, fields in maps.items() if field.type_name.endswith(name)), None)
         if entry is not None:
             yield _field(f"map<{', '.join(map(_type, entry))}>", field)
-        elif field.HasField("oneof_index") and not field.proto3_optional:
-            members = [
-                each
-                for each in message.field
-                if each.HasField("oneof_index") and each.oneof_index == field.oneof_index
-            ]
+        elif oneof_of(field) is not None:
+            members = [each for each in message.field if oneof_of(each) == field.oneof_index]
             if field == members[0]:
                 name = message.oneof_decl[field.oneof_index].name
                 yield from _block(f"oneof {name}", (_field(_type(each), each) for each in members))
         else:
-            label = FieldDescriptorProto.Label.Name(field.label).removeprefix("LABEL_").lower()
-            is_implied = syntax == "proto3" and label == "optional" and not field.proto3_optional
-            yield _field(_type(field) if is_implied else f"{label} {_type(field)}", field)
+            yield _field(label_of(field, syntax) + _type(field), field)
     yield from _reserved(message)
     yield from (f"extensions {_range(each.start, each.end - 1)};" for each in message.extension_range)
 
 
 def _type(field: FieldDescriptorProto) -> str:
     if field.type == field.TYPE_GROUP:
-        raise UsageError(f"The field {field.name} is a Protobuf group. Pass the file's text as schema=.")
-    return field.type_name or FieldDescriptorProto.Type.Name(field.type).removeprefix("TYPE_").lower()
+        raise InvalidSchemaError(f"The field {field.name} is a Protobuf group")
+    return type_of(field)
 
 
 def _field(declared_type: str, field: FieldDescriptorProto) -> str:
@@ -91,15 +83,13 @@ def _field(declared_type: str, field: FieldDescriptorProto) -> str:
         text = field.default_value
         quoted = {field.TYPE_STRING: _literal(text), field.TYPE_BYTES: f'"{text}"'}
         options.append(f"default = {quoted.get(field.type, text)}")
-    first, *words = field.name.split("_")
-    if field.json_name not in ("", first + "".join(word[:1].upper() + word[1:] for word in words)):
+    if has_own_json_name(field):
         options.append(f"json_name = {_literal(field.json_name)}")
     return f"{declared_type} {field.name} = {field.number}{_bracketed(options)};"
 
 
 def _reserved(owner: DescriptorProto | EnumDescriptorProto) -> Iterator[str]:
-    beyond = 1 if isinstance(owner, DescriptorProto) else 0  # only an enum's range includes its end
-    yield from (f"reserved {_range(each.start, each.end - beyond)};" for each in owner.reserved_range)
+    yield from (f"reserved {_range(*each)};" for each in reserved_ranges(owner))
     yield from (f'reserved "{name}";' for name in owner.reserved_name)
 
 

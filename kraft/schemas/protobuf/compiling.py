@@ -1,0 +1,105 @@
+"""Compiles a file with its imports. Each file is .proto text, or a FileDescriptorProto in base64."""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSet
+from google.protobuf.descriptor_pool import DescriptorPool
+from google.protobuf.message import DecodeError
+from msgspec import Struct
+
+from kraft.schemas.protobuf.built_in import CONFLUENT_IMPORTS
+from kraft.schemas.protobuf.descriptors import messages_of
+from kraft.schemas.protobuf.dialect import Translation, translated
+from kraft.schemas.protobuf.protoc import MAX_REASON_LENGTH, checked_name, run_protoc
+from kraft.schemas.schema import InvalidSchemaError
+
+MAIN_FILE: Final = "registered-schema.proto"
+"""The name of a registry's schema in protoc's errors."""
+
+_BASE64: Final = re.compile(r"[A-Za-z0-9+/=\r\n]++")
+
+
+class Compiled(Struct, frozen=True):
+    """A valid file with its imports."""
+
+    files: tuple[FileDescriptorProto, ...]
+    """Each file follows its imports."""
+    pool: DescriptorPool
+    source: Translation | None = None
+    """The main file's text, to which its source locations refer; None for a descriptor."""
+    written_entries: frozenset[str] = frozenset()
+    """The qualified names of the main file's map entries that came as messages, and not as `map<…>`."""
+
+    @property
+    def main(self) -> FileDescriptorProto:
+        """The file that imports the others."""
+        return self.files[-1]
+
+
+def compile_schema(
+    text: str, referenced: Mapping[str, str], name: str = MAIN_FILE, folders: Sequence[Path] = ()
+) -> Compiled:
+    """Compile the file `name`. Imports come from `referenced`, from `folders`, or are built in.
+
+    Raises InvalidSchemaError or MissingExtraError.
+    """
+    built_in = {} if folders else CONFLUENT_IMPORTS  # a project's own copies must not be hidden
+    sources: dict[str, Translation] = {}
+    given = FileDescriptorSet()
+    for each, marked in {**built_in, **referenced, name: text}.items():
+        content = marked.removeprefix("\ufeff")
+        if _BASE64.fullmatch(content.strip()):
+            given.file.append(_decoded(checked_name(each), content))
+        else:
+            sources[each] = translated(content)
+    texts = {each: source.text for each, source in sources.items()}
+    files = _files_of(run_protoc(name, texts, given.SerializeToString(), folders))
+    entries = {file.name: sources[file.name].restore_entries(file) for file in files if file.name in sources}
+    if name not in sources:
+        entries[name] = frozenset(
+            key for key, each in messages_of(files[-1]).items() if each.options.map_entry
+        )
+    return Compiled(files, _pool_of(files), sources.get(name), entries[name])
+
+
+def load_descriptor_set(content: bytes) -> Compiled:
+    """Load a FileDescriptorSet whose last file is the main file; raises InvalidSchemaError."""
+    files = _files_of(content)
+    return Compiled(files, _pool_of(files))
+
+
+def _decoded(name: str, text: str) -> FileDescriptorProto:
+    try:
+        file = FileDescriptorProto.FromString(base64.b64decode(text))
+        if file.ListFields() and file.IsInitialized():
+            file.name = name
+            file.ClearField("source_code_info")
+            return file
+    except (ValueError, DecodeError):
+        pass
+    raise InvalidSchemaError("expected .proto text, or a FileDescriptorProto in base64")
+
+
+def _files_of(content: bytes) -> tuple[FileDescriptorProto, ...]:
+    try:
+        if files := tuple(FileDescriptorSet.FromString(content).file):
+            return files
+    except DecodeError:
+        pass
+    raise InvalidSchemaError("expected a .proto file or a descriptor set")
+
+
+def _pool_of(files: Sequence[FileDescriptorProto]) -> DescriptorPool:
+    pool = DescriptorPool()
+    try:
+        for file in files:
+            pool.AddSerializedFile(file.SerializeToString())
+    except (TypeError, ValueError) as error:
+        raise InvalidSchemaError(" ".join(str(error)[:MAX_REASON_LENGTH].split())) from None
+    return pool
