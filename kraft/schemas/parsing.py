@@ -47,4 +47,7 @@ def _parsed(schema_type: SchemaType, text: str, referenced: Mapping[str, str], *
             from kraft.schemas.json_schema.schema import JsonSchema
 
             return JsonSchema(text, referenced, is_stored=is_stored)
-    raise InvalidSchemaError(f"{schema_type} is no known type of schema")
+        case SchemaType.PROTOBUF:
+            from kraft.schemas.protobuf.schema import ProtobufSchema
+
+            return ProtobufSchema(text, referenced)

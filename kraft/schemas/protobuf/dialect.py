@@ -16,7 +16,7 @@ from kraft.schemas.protobuf.descriptors import messages_of, scope_of
 from kraft.schemas.schema import InvalidSchemaError
 
 MAX_DEPTH: Final = 64
-"""Levels of braces. protoc itself allows 31 levels of messages."""
+"""Levels of braces, and dots in a name. protoc itself allows 31 levels of messages."""
 
 _META_FILE: Final = "confluent/meta.proto"
 META_OPTION: Final = r"confluent\.(?:file|message|field|enum|enum_value)_meta"
@@ -27,6 +27,7 @@ _TOKEN: Final = re.compile(
     |(?P<entry>\boption\s++map_entry\s*+=\s*+true\s*+;)
     |\(\.?(?P<meta>{META_OPTION})\)
     |(?P<open>(?:\bmessage\s++(?P<message>\w++)\s*+)?\{{)
+    |(?P<dot>\.)|(?P<name_end>[=;:,])
     |(?P<close>\}})""",
     re.VERBOSE,
 )
@@ -64,14 +65,18 @@ def translated(text: str) -> Translation:
     scopes: list[str] = []
     entries: set[tuple[str, ...]] = set()
     seen: set[str | None] = set()
+    dots = 0
 
     def replacement(token: re.Match[str]) -> str:
+        nonlocal dots
         seen.add(token.lastgroup)
         match token.lastgroup:
             case "open":
                 scopes.append(token["message"] or "")
-                if len(scopes) > MAX_DEPTH:
-                    raise InvalidSchemaError(f"the schema is nested more than {MAX_DEPTH} levels deep")
+            case "dot":  # protoc needs quadratic time for `option (a).b.b.b… = 1`
+                dots += 1
+            case "name_end":
+                dots = 0
             case "close":
                 del scopes[-1:]
             case "entry" if scopes and all(scopes):
@@ -79,6 +84,8 @@ def translated(text: str) -> Translation:
                 return re.sub(r"\S", " ", token[0])
             case "meta":
                 return f"(.{token['meta']})"
+        if max(len(scopes), dots) > MAX_DEPTH:
+            raise InvalidSchemaError(f"the schema is nested more than {MAX_DEPTH} levels deep")
         return token[0]
 
     text = _TOKEN.sub(replacement, text)

@@ -10,6 +10,7 @@ from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 from google.protobuf.text_encoding import CEscape
 
+from kraft.schemas.limits import checked_size
 from kraft.schemas.protobuf.compiling import Compiled
 from kraft.schemas.protobuf.descriptors import enums_of, messages_of
 from kraft.schemas.protobuf.dialect import META_OPTION
@@ -24,8 +25,9 @@ def quoted(text: str | bytes) -> str:
 
 
 def indented(text: str) -> str:
-    """The text, one level deeper."""
-    return "\n".join(f"  {line}" if line else "" for line in text.split("\n"))
+    """The text, one level deeper. Raises InvalidSchemaError as soon as a part exceeds a schema's size."""
+    checked_size(text)
+    return "  " + text.replace("\n", "\n  ").replace("\n  \n", "\n\n")
 
 
 def listed(brackets: str, items: Sequence[str]) -> str:

@@ -19,6 +19,7 @@ from google.protobuf.descriptor_pb2 import (
     ServiceDescriptorProto,
 )
 
+from kraft.schemas.limits import checked_size
 from kraft.schemas.protobuf.compiling import Compiled
 from kraft.schemas.protobuf.descriptors import (
     camel_case,
@@ -42,7 +43,9 @@ _MAX_ENUM_NUMBER: Final = 2**31 - 1
 
 def file_text(compiled: Compiled, *, normalize: bool) -> str:
     """The main file's text. `normalize` sorts its parts, qualifies its names, and writes maps as `map<…>`."""
-    return _Printer(compiled, normalize).file()
+    text = _Printer(compiled, normalize).file()
+    checked_size(text)  # a registry must be able to parse the text that it stores
+    return text
 
 
 class _Printer:

@@ -101,7 +101,9 @@ def _command(roots: list[str]) -> list[str]:
         return [sys.executable, "-I", "-S", "-c", _CHILD, *settings, *roots, f"-I{tools[0] / '_proto'}"]
     if program := shutil.which("protoc"):
         return [program, *roots]
-    raise MissingExtraError("Protobuf schemas need protoc: pip install 'kraft-node[registry]'", name="protoc")
+    raise MissingExtraError(
+        "Protobuf schemas need protoc: install kraft-node's extra `registry`", name="protoc"
+    )
 
 
 def _folders_of(package: str) -> list[Path]:

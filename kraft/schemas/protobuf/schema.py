@@ -33,6 +33,7 @@ class ProtobufSchema(Schema):
         if self._printed != text:
             # A registry keeps only the printed text. That text must compile, and give the same answers later.
             self._compiled = compile_schema(self._printed, referenced)
+        self._normalized = file_text(self._compiled, normalize=True)
 
     def printed(self) -> str:
         """The text in Confluent's layout, without comments."""
@@ -40,7 +41,7 @@ class ProtobufSchema(Schema):
 
     def normalized(self) -> str:
         """The text with sorted imports, options, fields and enums, and with qualified type names."""
-        return file_text(self._compiled, normalize=True)
+        return self._normalized
 
     def serialized(self) -> str:
         """The FileDescriptorProto in base64. Its messages have the same indexes as in the printed text."""

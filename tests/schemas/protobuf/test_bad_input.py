@@ -6,14 +6,15 @@ import tempfile
 import pytest
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
+from kraft.schemas.parsing import parse
 from kraft.schemas.protobuf import protoc
-from kraft.schemas.protobuf.schema import ProtobufSchema
-from kraft.schemas.schema import InvalidSchemaError, MissingExtraError
+from kraft.schemas.schema import InvalidSchemaError, MissingExtraError, SchemaType
 
 pytestmark = pytest.mark.cluster
 
 OPTION = """import "google/protobuf/descriptor.proto"; message A { optional A a = 1; }
 extend google.protobuf.FileOptions { optional A a = 5000; } option (a)"""
+MANY_FIELDS = "".join(f"optional A a{n} = {n};" for n in range(1, 2100))
 
 
 def descriptor(**fields) -> str:
@@ -22,7 +23,7 @@ def descriptor(**fields) -> str:
 
 def refusal(text: str, referenced: dict[str, str]) -> str:
     with pytest.raises(InvalidSchemaError) as caught:
-        ProtobufSchema(text, referenced)
+        parse(SchemaType.PROTOBUF, text, referenced)
     (line,) = str(caught.value).splitlines()
     assert len(line) < 400
     return line
@@ -35,11 +36,13 @@ BAD = {
     "a number twice": ("message A { optional bool a = 1; optional bool b = 1; }", "already been used"),
     "a long name": (f"message A {{ optional {'B' * 100_000} a = 1; }}", "BBB"),
     "a missing reference": ('import "b.proto";', "b.proto"),
-    "a surrogate": ("// \ud800", "Unicode"),
+    "a surrogate": ("// \ud800", "surrogate"),
     "a null": ("message \0", "control char"),
     "open comments": ("/* " * 20_000, "comment"),
     "deep messages": ("message A {" * 50_000, "nested"),
     "deep options": (f"{OPTION} = {{ {'a <' * 100_000}{'>' * 100_000} }};", "protoc: "),
+    "a deep option name": (f"{OPTION}{'.a /**/' * 100_000} = {{}};", "nested"),
+    "large when normalized": (f"package {'p' * 500}; message A {{ {MANY_FIELDS} }}", "larger than"),
     "a false entry": ("message A { option map_entry = true; }", "key = 1"),
     "a group in a oneof": ("message A { oneof x { group G = 1 {} } }", "use a message"),
     "a descriptor with code for a name": (
@@ -100,5 +103,5 @@ def test_the_compiler_has_limits(monkeypatch, limit, value, reason):
 def test_a_missing_compiler_names_the_extra(monkeypatch):
     monkeypatch.setattr(protoc, "find_spec", lambda name: None)
     monkeypatch.setenv("PATH", "")
-    with pytest.raises(MissingExtraError, match=r"kraft-node\[registry\]"):
-        ProtobufSchema("message A {}", {})
+    with pytest.raises(MissingExtraError, match="extra `registry`"):
+        parse(SchemaType.PROTOBUF, "message A {}", {})
