@@ -237,6 +237,9 @@ def dev(
             "--secure", help="TLS, ACLs and the users admin, writer and reader; writes clients' files"
         ),
     ] = False,
+    registry_port: Annotated[
+        int | None, typer.Option(help="Port of the schema registry, usually 8081; 0 picks a free port")
+    ] = None,
 ) -> None:
     """Run a whole cluster on this machine until Ctrl-C.
 
@@ -244,4 +247,5 @@ def dev(
     """
     from cli.dev import DevOptions, run_dev
 
-    raise typer.Exit(run_dev(DevOptions(controllers, brokers, data_dir, port, tuple(set_ or ()), secure)))
+    options = DevOptions(controllers, brokers, data_dir, port, tuple(set_ or ()), secure, registry_port)
+    raise typer.Exit(run_dev(options))

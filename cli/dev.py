@@ -27,6 +27,7 @@ from kraft.launch.local_cluster import (
     ClusterPlan,
     LocalCluster,
     plan_cluster,
+    with_registry,
 )
 from kraft.launch.secure import PASSWORD_FILE
 from kraft.process.bind_errors import bind_failure
@@ -47,6 +48,7 @@ class DevOptions(msgspec.Struct, frozen=True):
     port: int
     assignments: tuple[str, ...]
     secure: bool = False
+    registry_port: int | None = None
 
 
 def run_dev(options: DevOptions) -> int:
@@ -55,6 +57,8 @@ def run_dev(options: DevOptions) -> int:
     try:
         given = _given(options.assignments)
         plan = plan_cluster(options.controllers, options.brokers, directory.absolute(), options.port or None)
+        if options.registry_port is not None:
+            plan = with_registry(plan, options.registry_port)
         kept = _kept_cluster(plan)
         _check_ports(plan)
         _check_security(plan, secure=options.secure, has_data=bool(kept))
@@ -124,20 +128,19 @@ def _check_security(plan: ClusterPlan, *, secure: bool, has_data: bool) -> None:
 
 def _check_ports(plan: ClusterPlan) -> None:
     """Raise StartError if a port is in use, before any node starts."""
-    for node in plan.nodes:
-        if node.kafka_port is None:
+    ports = [(node.kafka_port, "--port") for node in plan.nodes]
+    for port, flag in ports + [(node.registry_port, "--registry-port") for node in plan.nodes]:
+        if port is None:
             continue
         with socket.socket() as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             try:
-                probe.bind((HOST, node.kafka_port))
+                probe.bind((HOST, port))
             except OverflowError:
-                raise ValueError(
-                    f"port {node.kafka_port}: out of range. Choose a --port up to 65535."
-                ) from None
+                raise ValueError(f"port {port}: out of range. Choose a {flag} up to 65535.") from None
             except OSError as error:
-                reason = bind_failure(f"port {node.kafka_port}", error)
-                raise StartError(f"{reason}. Choose another with --port.") from None
+                reason = bind_failure(f"port {port}", error)
+                raise StartError(f"{reason}. Choose another with {flag}.") from None
 
 
 async def _supervise(cluster: LocalCluster, *, kept: bool) -> int:
@@ -183,6 +186,8 @@ async def _start(cluster: LocalCluster, *, kept: bool) -> None:
     announce(f"logs in {plan.directory}/*.log")
     if cluster.settings.get("console.enable", "").strip().lower() != "false":
         announce(f"console: {scheme}://{HOST}:{plan.nodes[0].node_port}/")
+    for port in filter(None, (node.registry_port for node in plan.nodes)):
+        announce(f"schema registry: {scheme}://{HOST}:{port}")
     if cluster.security is not None:
         _announce_clients(cluster.security.clients, cluster.security.authority)
     announce(f"bootstrap: {plan.bootstrap}   (Ctrl-C stops)")

@@ -42,8 +42,9 @@ from metadata.records import (
 CONSUMER_OFFSETS: Final = "__consumer_offsets"
 TRANSACTION_STATE: Final = "__transaction_state"
 SHARE_GROUP_STATE: Final = "__share_group_state"
-INTERNAL_TOPICS: Final = frozenset({CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE})
-"""Kafka's `Topic.INTERNAL_TOPICS`."""
+SCHEMAS: Final = "__kraft_schemas"
+INTERNAL_TOPICS: Final = frozenset({CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE, SCHEMAS})
+"""Kafka's `Topic.INTERNAL_TOPICS`, and the schema registry's topic."""
 
 NO_METADATA_ID: Final = UUID(int=0)
 """The id of metadata logs that predate metadata ids."""

@@ -28,8 +28,8 @@ class PrivateCall(msgspec.Struct, Generic[A, R], frozen=True):
     """A call, and the operation on the cluster that the caller needs.
 
     The argument of a call that `changes` something goes to the audit log; `audited` removes its secrets. A
-    call may arrive twice, since brokers send it again after a lost reply. A call that `is_on_groups` needs
-    the operation on each of its groups instead, which its handler checks.
+    call may arrive twice, since brokers send it again after a lost reply. A call that `is_checked_by_handler`
+    needs rights on its groups or subjects instead.
     """
 
     name: str
@@ -37,8 +37,9 @@ class PrivateCall(msgspec.Struct, Generic[A, R], frozen=True):
     reply: type[R]
     needs: AclOperation
     changes: bool
-    is_on_groups: bool = False
+    is_checked_by_handler: bool = False
     audited: Callable[[A], A] | None = None
+    max_argument_bytes: int = MAX_ARGUMENT_BYTES
 
     def decode_argument(self, data: bytes) -> A:
         """Raises KafkaError(INVALID_REQUEST)."""

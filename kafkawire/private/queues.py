@@ -54,6 +54,11 @@ class GroupTasks(msgspec.Struct, frozen=True):
 
 
 DESCRIBE_TASKS: Final = PrivateCall(
-    "queues.tasks", list[str], list[GroupTasks], AclOperation.DESCRIBE, changes=False, is_on_groups=True
+    "queues.tasks",
+    list[str],
+    list[GroupTasks],
+    AclOperation.DESCRIBE,
+    changes=False,
+    is_checked_by_handler=True,
 )
 """Goes to the groups' coordinator. As in DescribeShareGroupOffsets, ACLs may hide some topics."""

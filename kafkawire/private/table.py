@@ -12,6 +12,7 @@ from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
 from kafkawire.private.joining import ROTATE_JOIN_TOKEN
 from kafkawire.private.mirrors import MIRROR_CALLS
 from kafkawire.private.queues import DESCRIBE_TASKS
+from kafkawire.private.registry import ASK_REGISTRY
 
 _CALLS: Final[list[PrivateCall[Any, Any]]] = [
     # the autopilot
@@ -30,6 +31,7 @@ _CALLS: Final[list[PrivateCall[Any, Any]]] = [
     # queues
     DESCRIBE_TASKS,
     *MIRROR_CALLS,
+    ASK_REGISTRY,
 ]
 
 PRIVATE_CALLS: Final[Mapping[str, PrivateCall[Any, Any]]] = {call.name: call for call in _CALLS}

@@ -52,6 +52,7 @@ class NodePlan(msgspec.Struct, frozen=True):
     node_port: int
     kafka_port: int | None
     reached_at: tuple[int, int] | None = None
+    registry_port: int | None = None
 
     @property
     def votes(self) -> bool:
@@ -130,6 +131,15 @@ def plan_cluster(controllers: int, brokers: int, directory: Path, port: int | No
         NodePlan(1 + index, "broker", reserve_port(HOST), kafka_port(index)) for index in range(brokers)
     ]
     return ClusterPlan((*voters, *others), directory)
+
+
+def with_registry(plan: ClusterPlan, port: int | None = None) -> ClusterPlan:
+    """Give the first broker a listener for the schema registry, by default on a free port."""
+    first = next(node for node in plan.nodes if node.serves)
+    changed = msgspec.structs.replace(first, registry_port=port or reserve_port(HOST))
+    return msgspec.structs.replace(
+        plan, nodes=tuple(changed if node is first else node for node in plan.nodes)
+    )
 
 
 def kraft_program(_: NodePlan) -> Sequence[str]:
@@ -225,6 +235,8 @@ def _arguments(plan: ClusterPlan, node: NodePlan, listener: str, settings: Mappi
     arguments += ["--log-dirs", ",".join(map(str, plan.log_dirs(node)))]
     if node.kafka_port is not None:
         arguments += ["--listeners", f"{listener}://{HOST}:{node.kafka_port}"]
+    if node.registry_port is not None:
+        arguments += ["--set", f"schema.registry.listener={HOST}:{node.registry_port}"]
     if node.reached_at is not None:
         arguments += ["--set", f"advertised.node.listener={HOST}:{node.public_node_port}"]
     if node.reached_at is not None and node.serves:

@@ -9,7 +9,7 @@ import uuid
 from collections import ChainMap
 from collections.abc import Callable, Coroutine, Mapping
 from functools import cache, partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from msgspec.structs import replace
 
@@ -54,6 +54,7 @@ from kraft.server.quorum.identity import RevertedError, VotersChangedError
 from kraft.server.quorum.storage.disk import ThreadDiskWorker
 from kraft.server.quorum.storage.stored import LOG_DIRECTORY
 from kraft.server.readiness import Phases, Readiness
+from kraft.server.registry_port.routes import add_registry_routes
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.audit import AuditLog
 from kraft.server.security.expiry import ExpiryWarnings
@@ -93,6 +94,13 @@ MAX_METADATA_BATCH = 3 * 1024 * 1024
 
 class NodeFailureError(Exception):
     """The node cannot start or continue. The message is one line for the operator."""
+
+
+class _Starts(NamedTuple):
+    """The functions that open a node's HTTP ports."""
+
+    node: Bind
+    registry: Bind | None = None
 
 
 class Node:
@@ -195,10 +203,10 @@ class Node:
             self._mark_directories(member, broker)
             watch = next(role.loop_watch for role in (broker, member) if role is not None)
             self._spawn(stack, authenticator.run())
-            admit_kafka = self._add_routes(stack, server, member, broker, watch, authenticator)
+            starts = self._add_routes(stack, server, member, broker, watch, authenticator)
             started = self._add_joining(stack, server, member, broker)
             ports = NodePorts(config.network)
-            reached = await self._listen(ports, partial(server.start, admit_kafka=admit_kafka), broker)
+            reached = await self._listen(ports, starts, broker)
             warn_if_reachable(without_login(config, self._tls))
             self._spawn(stack, ports.check_advertised())
             self._spawn(stack, self._tls.watch())
@@ -289,9 +297,13 @@ class Node:
         former = (voter.address if voter is not None and voter.port else None, self._config.former_address)
         await check_no_original(self._config, [each for each in former if each is not None], self._peer)
 
-    async def _listen(self, ports: NodePorts, start: Bind, broker: BrokerServer | None) -> BrokerAddresses:
+    async def _listen(
+        self, ports: NodePorts, starts: _Starts, broker: BrokerServer | None
+    ) -> BrokerAddresses:
         try:
-            return await ports.bind(start, None if broker is None else broker.listeners)
+            return await ports.bind(
+                starts.node, None if broker is None else broker.listeners, starts.registry
+            )
         except ListenError as error:
             if broker is not None:
                 await broker.listeners.close()
@@ -407,8 +419,8 @@ class Node:
         broker: BrokerServer | None,
         watch: LoopWatch,
         authenticator: Authenticator,
-    ) -> AdmitKafka:
-        """Add the HTTP routes. Returns the admission of Kafka clients on the same port."""
+    ) -> _Starts:
+        """Add the HTTP routes, and the admission of Kafka clients on the same port."""
         config, cluster_id = self._config, self._identity.cluster_id
         image = partial(_newest_image, member, broker)
         if broker is None:
@@ -427,7 +439,12 @@ class Node:
         if config.settings["console.enable"]:
             view = LocalClusterView(next(role for role in (member, broker) if role is not None), self._clock)
             add_console_routes(server, config, cluster_id, view, self._tls)
-        return admit_kafka
+        start = partial(server.start, admit_kafka=admit_kafka)
+        if broker is None:
+            return _Starts(start)
+        callers = cache(partial(self._http_callers, broker, authenticator))
+        registry = add_registry_routes(server.routes, broker.context.registry, callers)
+        return _Starts(start, partial(server.start_beside, registry))
 
     def _http_callers(self, broker: BrokerServer, authenticator: Authenticator) -> HttpCallers:
         from kraft.server.security.http_callers import HttpCallers

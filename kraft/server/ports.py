@@ -13,6 +13,7 @@ from kraft.server.broker.network.listener import Listeners
 from kraft.server.config import Address, NetworkConfig, SecurityProtocol
 from kraft.server.transport.binding import bind_host
 from kraft.server.transport.client.names import SharedLookupResolver
+from metadata.configs.registry_keys import REGISTRY_LISTENER
 from metadata.records import Endpoint, PeerEndpoint, SecuredListener
 
 Bind = Callable[[str, int], Awaitable[int]]
@@ -30,7 +31,9 @@ class NodePorts:
         self._network = network
         self._bound: dict[str, Address] = {}
 
-    async def bind(self, start_server: Bind, listeners: Listeners | None) -> BrokerAddresses:
+    async def bind(
+        self, start_server: Bind, listeners: Listeners | None, start_registry: Bind | None = None
+    ) -> BrokerAddresses:
         """Bind every port; returns the addresses to advertise. Raises ListenError."""
         network = self._network
         endpoints = []
@@ -38,6 +41,8 @@ class NodePorts:
             for name, advertised in network.advertised_listeners:
                 port = await self._bind(name, dict(network.listeners)[name], partial(listeners.bind, name))
                 endpoints.append(Endpoint(name, advertised.host, advertised.port or port))
+        if network.registry_listener is not None and start_registry is not None:
+            await self._bind(REGISTRY_LISTENER, network.registry_listener, start_registry)
         port = await self._bind("node.listener", network.node_listener, start_server)
         node = network.advertised_node_listener
         secured = tuple(

@@ -22,6 +22,7 @@ from metadata.configs.node_keys import (
     controller_setting,
 )
 from metadata.configs.quota_keys import QUOTAS
+from metadata.configs.registry_keys import REGISTRY
 from metadata.configs.sasl_keys import LOGINS
 from metadata.configs.share_keys import SHARE_GROUPS
 from metadata.configs.tls_keys import TLS
@@ -427,6 +428,7 @@ _GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
     ("Links between nodes, and secrets", LINKS),
     ("Client quotas", QUOTAS),
     ("Console", CONSOLE),
+    ("Schema registry", REGISTRY),
     ("Logs", LOG_MANAGER),
     ("Threads", THREADS),
     ("Producers and transactions", PRODUCERS),

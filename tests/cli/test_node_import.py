@@ -58,6 +58,8 @@ NOT_WHILE_IDLE = (
     "typer",
     "yaml",
     # the node's own code for later
+    "coordinator.schemas",
+    "kraft.schemas",
     "kraft.sdk",
     "kraft.server.metrics",
     "kraft.server.joining.entry",

@@ -62,6 +62,8 @@ from kraft.server.broker.network.dynamic_listeners import apply_tls_configs
 from kraft.server.broker.network.unsupported_clients import UnsupportedClients
 from kraft.server.broker.part import Job, Part, Stage
 from kraft.server.broker.quotas.client_quotas import ClientQuotas
+from kraft.server.broker.registry.context import RegistryContext, RunJob
+from kraft.server.broker.registry.registry import Registry
 from kraft.server.broker.replication.fetch_server import FetchServer
 from kraft.server.broker.replication.fetch_streams import FetchSettings
 from kraft.server.broker.replication.fetcher_manager import ReplicaFetcherManager
@@ -315,9 +317,9 @@ def _shares(
 
 
 def _context(
-    base: BrokerBase, coordination: _Coordination, maintenance: _Maintenance, dial: Dial | None
+    base: BrokerBase, coordination: _Coordination, maintenance: _Maintenance, network: BrokerNetwork
 ) -> BrokerContext:
-    configuration = base.configuration
+    configuration, topics = base.configuration, coordination.internal_topics
     access = AccessControl(configuration.value, lambda: base.metadata.image, base.clock.monotonic)
     traffic = BrokerTraffic(lambda: base.replicas.topics)
     shares = _shares(base, coordination, maintenance.durability, access, traffic)
@@ -343,8 +345,9 @@ def _context(
         unsupported_clients=UnsupportedClients(base.clock.monotonic),
         on_storage_failure=base.on_failure,
         shares=shares,
-        mirrors=Mirrors(
-            MirrorContext(base, coordination.groups, shares.groups, coordination.internal_topics, dial)
+        mirrors=Mirrors(MirrorContext(base, coordination.groups, shares.groups, topics, network.dial)),
+        registry=Registry(
+            RegistryContext(base, access, topics, coordination.lease.has_lapsed, network.run_schema_job)
         ),
     )
 
@@ -357,6 +360,8 @@ class BrokerNetwork(msgspec.Struct, frozen=True):
     clients: ClientSecurity = ClientSecurity()
     dial: Dial | None = None
     """Connects to the source of a mirror. None stands for TCP."""
+    run_schema_job: RunJob | None = None
+    """Parses for the registry. None stands for child processes."""
 
 
 class BrokerServer:
@@ -399,7 +404,7 @@ class BrokerServer:
         self._latest: MetadataImage | None = None
 
         # The parts that the node, its status and its metrics use.
-        self.context = _context(base, self._coordination, self._maintenance, network.dial)
+        self.context = _context(base, self._coordination, self._maintenance, network)
         self._clients = ClientService(self.context, self._coordination.producer_ids, network.clients)
         self.dispatcher, self.listeners = self._clients.dispatcher, self._clients.listeners
         self.metadata = base.metadata
@@ -444,6 +449,7 @@ class BrokerServer:
             self.high_watermarks,
             self.groups,
             self.transactions,
+            self.context.registry,
             self.context.mirrors,
             self._clients,
             self.context.shares,  # closes before the clients, or each connection would count as a lost worker

@@ -22,6 +22,7 @@ from kraft.server.broker.monitoring.client_instances import ClientInstances
 from kraft.server.broker.monitoring.traffic import BrokerTraffic
 from kraft.server.broker.network.unsupported_clients import UnsupportedClients
 from kraft.server.broker.quotas.client_quotas import ClientQuotas
+from kraft.server.broker.registry.registry import Registry
 from kraft.server.broker.shares.shares import Shares
 from kraft.server.broker.transactions.wiring import Transactions
 from kraft.server.stepping.turns import Turns
@@ -53,6 +54,7 @@ class BrokerContext(AdminContext, frozen=True):
     groups: GroupCoordinator
     shares: Shares
     mirrors: Mirrors
+    registry: Registry
     transactions: Transactions
     traffic: BrokerTraffic
     quotas: ClientQuotas

@@ -47,6 +47,7 @@ class NetworkConfig(msgspec.Struct, frozen=True):
     """The protocol of each listener by name, `node_listener_name` included."""
     node_listener_name: str
     """The name of `node_listener`: NODE, or its name in `controller.listener.names`."""
+    registry_listener: Address | None = None
 
     @property
     def node_protocol(self) -> SecurityProtocol:

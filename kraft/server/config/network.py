@@ -26,6 +26,7 @@ from kraft.server.config.values import (
     parse_protocols,
     protocol_of,
 )
+from metadata.configs.registry_keys import REGISTRY_LISTENER
 
 DEFAULT_KAFKA_PORT: Final = 9092
 DEFAULT_NODE_PORT: Final = 9093
@@ -61,6 +62,7 @@ def read_network(
     }
 
     own_name, own = _node_listener(reader, membership, listeners, controller_names)
+    registry = reader.take(REGISTRY_LISTENER, lambda text: parse_address(text) if text else None)
     if reader.valid(*MEMBERSHIP_KEYS, "node.listener"):
         _check_ports(reader, {**clients, own_name: own})
     for_nodes = (
@@ -79,6 +81,7 @@ def read_network(
         advertised_node_listener=for_nodes,
         protocols=protocols,
         node_listener_name=node_name,
+        registry_listener=registry if clients else None,
     )
 
 

@@ -468,6 +468,18 @@ class MirrorMetrics:
     PAUSED = plain("kraft_mirror_paused", "1 if the mirror is paused.", "mirror")
 
 
+class RegistryMetrics:
+    """Schema registry.
+
+    Scope `node`, from the registry's first use on. Only the registry's coordinator has the sizes.
+    """
+
+    RESPONSES = plain("kraft_registry_responses_total", "Responses of this broker, by HTTP status.", "status")
+    SUBJECTS = plain("kraft_registry_subjects", "Subjects, soft-deleted or not.")
+    SCHEMAS = plain("kraft_registry_schemas", "Ids that resolve.")
+    MEMORY = plain("kraft_registry_memory_bytes", "The memory that `schema.registry.max.bytes` limits.")
+
+
 SECTIONS: Final = (
     NodeMetrics,
     CertificateMetrics,
@@ -484,6 +496,7 @@ SECTIONS: Final = (
     GroupMetrics,
     QueueMetrics,
     MirrorMetrics,
+    RegistryMetrics,
 )
 
 

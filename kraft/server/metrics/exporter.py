@@ -27,6 +27,7 @@ from kraft.server.metrics.collectors.mirrors import collect_mirrors
 from kraft.server.metrics.collectors.process import LoopCollector, collect_process
 from kraft.server.metrics.collectors.quorum import ObserverCollector, VoterCollector
 from kraft.server.metrics.collectors.quotas import collect_quotas
+from kraft.server.metrics.collectors.registry import collect_registry
 from kraft.server.metrics.collectors.replicas import collect_partitions, collect_replica_totals
 from kraft.server.metrics.collectors.requests import RequestCollector
 from kraft.server.metrics.exposition import Exposition, scrape_pace
@@ -81,6 +82,7 @@ class Exporter:
             ]
             if broker.listeners.logins is not None:
                 node.collectors.append(partial(collect_logins, broker.listeners.logins.report))
+            node.collectors.append(partial(collect_registry, broker.context.registry))
             partitions.collectors.append(partial(collect_partitions, broker.replicas))
             partitions.collectors.append(partial(collect_mirrors, broker))
             groups.collectors.append(partial(collect_groups, broker))

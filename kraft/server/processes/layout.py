@@ -96,6 +96,7 @@ def _shifted_network(network: NetworkConfig, step: int) -> NetworkConfig:
         advertised_listeners=all_shifted(network.advertised_listeners),
         node_listener=shifted(network.node_listener),
         advertised_node_listener=shifted(network.advertised_node_listener),
+        registry_listener=None,  # the first process answers for the node
     )
 
 
@@ -123,4 +124,8 @@ def _problem(node: NodeConfig, further: list[NodeConfig]) -> str | None:
 
 
 def _bound(config: NodeConfig) -> tuple[Address, ...]:
-    return (*dict(config.network.listeners).values(), config.network.node_listener)
+    network = config.network
+    return (
+        *dict(network.listeners).values(),
+        *filter(None, (network.node_listener, network.registry_listener)),
+    )

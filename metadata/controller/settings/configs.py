@@ -50,7 +50,7 @@ from metadata.controller.decision import (
 from metadata.controller.partitions.bulk_changes import AT_ONCE
 from metadata.controller.partitions.partitions import elect_for_leaderless
 from metadata.controller.settings.min_isr import MIN_ISR, clear_elrs_ahead, outdated_elrs, with_cleared_elrs
-from metadata.image import ConfigResource
+from metadata.image import SCHEMAS, ConfigResource
 from metadata.levels import Level, allows, require
 from metadata.records import CLUSTER_DEFAULT, ConfigRecord, ConfigResourceType, MetadataRecord
 
@@ -163,6 +163,8 @@ def _alter(
             raise KafkaError(ErrorCode.INVALID_CONFIG, f"A resource can have at most {MAX_KEYS} configs.")
     if target.type is ConfigResourceType.TOPIC:
         check_topic_configs(view, after)
+        if target.name == SCHEMAS and after.get("cleanup.policy") != before.get("cleanup.policy"):
+            raise KafkaError(ErrorCode.INVALID_CONFIG, f"{SCHEMAS} stays compacted, or schemas would expire.")
         if target.name not in view.image.topics:  # Kafka reports a bad value first
             raise KafkaError(
                 ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"The topic '{target.name}' does not exist."

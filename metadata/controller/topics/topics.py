@@ -50,12 +50,14 @@ from metadata.controller.topics.topic_names import (
 )
 from metadata.image import (
     CONSUMER_OFFSETS,
+    SCHEMAS,
     SHARE_GROUP_STATE,
     TRANSACTION_STATE,
     MetadataImage,
     PartitionImage,
     TopicImage,
 )
+from metadata.levels import Level, allows
 from metadata.partition_records import AddedPartitions, partitions_record
 from metadata.quotas.buckets import Buckets, TokenBucket, Windows, milliseconds
 from metadata.records import (
@@ -78,6 +80,12 @@ INTERNAL_TOPIC_CONFIGS: Final = {
         "compression.type": "producer",
         "retention.ms": "-1",
         "retention.bytes": "-1",
+        "unclean.leader.election.enable": "false",
+    },
+    SCHEMAS: {
+        **_COMPACTED,
+        "max.message.bytes": str(8 << 20),
+        "segment.bytes": str(16 << 20),
         "unclean.leader.election.enable": "false",
     },
 }
@@ -186,6 +194,8 @@ class Topics:
             try:
                 _check_unique(topic.name, repeated)
                 _check_new_name(view.image, topic.name, taken)
+                if topic.name == SCHEMAS and not command.internal:
+                    check_not_internal(topic.name)
                 replicas = self._replicas(view, topic, placed.get(topic.name, []))
                 overrides = _overrides(view, topic)
                 charges.charge(len(replicas))
@@ -365,6 +375,8 @@ def _delete(view: View, command: DeleteTopics, charges: MutationCharges) -> Deci
             continue
         try:
             _check_unique(topic.name, repeated)
+            if topic.name == SCHEMAS and allows(view.image, Level.SCHEMAS):  # ids would be given again
+                check_not_internal(topic.name)
             charges.charge(len(topic.partitions))
         except KafkaError as error:
             results.append(DeleteTopicResult(topic.name, topic.topic_id, error.code, error.message))

@@ -187,7 +187,7 @@ def test_each_private_call_needs_describe_and_each_that_changes_needs_more(node:
         return {name for name, response in asked.items() if response.error_code == CLUSTER_DENIED}
 
     assert refused(node.connect("stranger")) == {
-        name for name, call in PRIVATE_CALLS.items() if not call.is_on_groups
+        name for name, call in PRIVATE_CALLS.items() if not call.is_checked_by_handler
     }
     _, describer = node.user(("DESCRIBE", "CLUSTER"))
     assert refused(describer) == {name for name, call in PRIVATE_CALLS.items() if call.changes}

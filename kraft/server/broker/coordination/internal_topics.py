@@ -13,7 +13,7 @@ from kraft.server.broker.metadata.cache import MetadataCache
 from metadata.configs.topic_keys import MIN_SEGMENT_BYTES
 from metadata.controller.commands.all_commands import ConfigEntry, CreateTopics, CreateTopicsReply, NewTopic
 from metadata.controller.topics.topics import INTERNAL_TOPIC_CONFIGS
-from metadata.image import CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE, MetadataImage
+from metadata.image import CONSUMER_OFFSETS, SCHEMAS, SHARE_GROUP_STATE, TRANSACTION_STATE, MetadataImage
 from metadata.levels import Level, require
 from metadata.machines import count_machines
 from metadata.new_replicas import takes_new_replicas
@@ -25,6 +25,7 @@ _PREFIXES = {
     CONSUMER_OFFSETS: "offsets.topic",
     TRANSACTION_STATE: "transaction.state.log",
     SHARE_GROUP_STATE: "share.coordinator.state.topic",
+    SCHEMAS: "schema.registry.topic",
 }
 """The prefix of each internal topic's configuration keys."""
 
@@ -69,6 +70,8 @@ class InternalTopics:
             return
         if name == SHARE_GROUP_STATE:
             require(self._metadata.image, Level.QUEUES, name)
+        elif name == SCHEMAS:
+            require(self._metadata.image, Level.SCHEMAS, "The schema registry")
         task = self._creating.get(name)
         if task is None:
             task = self._creating[name] = asyncio.ensure_future(self._create(name))
@@ -96,12 +99,14 @@ class InternalTopics:
         image = self._metadata.image
         machines = count_machines(each for each in image.brokers.values() if takes_new_replicas(image, each))
         replicas = min(wanted.replicas, max(machines, 1))
-        segment_bytes = max(number(f"{prefix}.segment.bytes"), MIN_SEGMENT_BYTES)
-        values = INTERNAL_TOPIC_CONFIGS[name] | {"segment.bytes": str(segment_bytes)}
+        partitions, values = 1, dict(INTERNAL_TOPIC_CONFIGS[name])
+        if name != SCHEMAS:
+            partitions = number(f"{prefix}.num.partitions")
+            values["segment.bytes"] = str(max(number(f"{prefix}.segment.bytes"), MIN_SEGMENT_BYTES))
         if wanted.min_isr is not None:
             values["min.insync.replicas"] = str(min(wanted.min_isr, replicas))
         configs = (ConfigEntry(*each) for each in values.items())
-        return NewTopic(name, number(f"{prefix}.num.partitions"), replicas, configs=tuple(configs))
+        return NewTopic(name, partitions, replicas, configs=tuple(configs))
 
 
 def _is_led(image: MetadataImage, name: str) -> bool:

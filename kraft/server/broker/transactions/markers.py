@@ -24,7 +24,7 @@ from kraft.server.transport.server.link import Link
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.log import Origin
 from logstore.preparation import LongPreparation
-from metadata.image import CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE
+from metadata.image import CONSUMER_OFFSETS, SCHEMAS, SHARE_GROUP_STATE, TRANSACTION_STATE
 from replication.leader import LeaderRole
 from replication.mirrors.rules import takes_markers
 from replication.partition import LocalReplica
@@ -121,9 +121,9 @@ class MarkerWriter:
     def _find(self, topic: str, index: int) -> LocalReplica:
         """The partition to write to.
 
-        `__transaction_state` and `__share_group_state` are rejected: only their coordinators append there.
+        Internal topics without transactions are rejected: only their coordinators append there.
         """
-        if topic in (TRANSACTION_STATE, SHARE_GROUP_STATE):
+        if topic in (TRANSACTION_STATE, SHARE_GROUP_STATE, SCHEMAS):
             raise KafkaError(ErrorCode.INVALID_TOPIC_EXCEPTION)
         return self._replicas.find(topic, index)
 

@@ -31,7 +31,7 @@ from kraft.server.transport.server.acceptor import Acceptor, AdmitKafka, refuse_
 from kraft.server.transport.server.dispatcher import LinkDispatcher
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
-from kraft.server.transport.server.routes import NODES, Routes
+from kraft.server.transport.server.routes import NODES, OWN_LOGIN, Routes
 from kraft.version import __version__
 
 _BACKLOG = 128
@@ -39,6 +39,10 @@ _BACKLOG = 128
 _OFFERS = {handshake.RELEASE_HEADER: __version__, handshake.FRAMES_HEADER: handshake.FRAMES_VERSION}
 
 _HttpHandler = Callable[[web.Request], Awaitable[web.StreamResponse]]
+
+
+async def _only_http(_: object) -> str:
+    return "this port serves only HTTP. Use a port from listeners"
 
 
 class AuthenticationFailures:
@@ -89,10 +93,9 @@ class NodeServer:
         self._events = Events("transport", node=node_id)
         self.handlers = Handlers(limits, on_bug or BugLog(self._events))
         self.failures = AuthenticationFailures(self._events, self._clock.monotonic)
-        self.app = web.Application(client_max_size=limits.max_frame, middlewares=[self._middleware()])
-        self._port = HttpPort(self.app, self._most_strangers, silent_seconds=limits.handshake_seconds)
-        self._acceptor: Acceptor | None = None
-        self.routes = Routes(self.app, security.tls, self.failures.add)
+        self._ports: list[HttpPort] = []
+        self._acceptors: list[Acceptor] = []
+        self.app, self.routes, self._port = self._application()
         self.routes.add("POST", handshake.HELLO_PATH, self._hello, NODES)
         self.routes.add("POST", handshake.PROOF_PATH, self._proof, NODES)
         self.routes.add("GET", handshake.LINK_PATH, self._link, NODES)
@@ -107,32 +110,50 @@ class NodeServer:
     async def start(self, host: str, port: int, admit_kafka: AdmitKafka = refuse_kafka) -> int:
         """Listen and return the bound port; `port` 0 picks a free port. Raises OSError."""
         self.routes.check_declared()
-        await self._port.start()
+        return await self._listen(self._port, host, port, admit_kafka)
+
+    async def start_beside(self, handler: _HttpHandler, host: str, port: int) -> int:
+        """Like `start`, for a further port with the same TLS. `handler` has all its routes, and a login."""
+        _, routes, served = self._application()
+        routes.add("*", r"/{path:[\s\S]*}", handler, OWN_LOGIN)
+        return await self._listen(served, host, port, _only_http)
+
+    def _application(self) -> tuple[web.Application, Routes, HttpPort]:
+        app = web.Application(client_max_size=self._limits.max_frame)
+        routes = Routes(app, self._tls, self.failures.add)
+        app.middlewares.append(self._middleware(routes))
+        self._ports.append(HttpPort(app, self._most_strangers, silent_seconds=self._limits.handshake_seconds))
+        return app, routes, self._ports[-1]
+
+    async def _listen(self, served: HttpPort, host: str, port: int, admit_kafka: AdmitKafka) -> int:
+        await served.start()
         sockets = await bind_host(host, port)
         port = int(sockets[0].getsockname()[1])
-        self._acceptor = Acceptor(self._port.accept, admit_kafka, self.failures.add, self._tls, self._limits)
+        acceptor = Acceptor(served.accept, admit_kafka, self.failures.add, self._tls, self._limits)
+        self._acceptors.append(acceptor)
         for bound in sockets:
             start_listening(bound, _BACKLOG)
-            self._acceptor.listen(bound)
+            acceptor.listen(bound)
         return port
 
     async def close(self) -> None:
         """Stop listening, abort every link, and wait for the links' tasks."""
-        if self._acceptor is not None:
-            await self._acceptor.close()
+        for acceptor in self._acceptors:
+            await acceptor.close()
         for link in self.links:
             link.close()
-        await self._port.close()
+        for port in self._ports:
+            await port.close()
 
     def _most_strangers(self) -> int:
         return min(self._most_anonymous, open_files.limit() // open_files.HTTP_SHARE)
 
-    def _middleware(self) -> Middleware:
+    def _middleware(self, routes: Routes) -> Middleware:
         @web.middleware
         async def reject_invalid(request: web.Request, handler: _HttpHandler) -> web.StreamResponse:
             """Answer an invalid request with an HTTP error status, and close its connection."""
             try:
-                await self.routes.admit(request)
+                await routes.admit(request)
                 return await handler(request)
             except AuthenticationError as error:
                 self.failures.add(error, request.remote)

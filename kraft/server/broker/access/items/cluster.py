@@ -119,7 +119,7 @@ def _cluster_operations(call: Screening) -> frozenset[AclOperation]:
 def private_call(_: Screening, message: PrivateCallRequest) -> AuditedAction | None:
     """The permission of the named call. An unknown name needs ALTER."""
     call = PRIVATE_CALLS.get(message.name)
-    if call is not None and call.is_on_groups:
+    if call is not None and call.is_checked_by_handler:
         return None
     return AuditedAction(
         AclOperation.ALTER if call is None else call.needs, ResourceType.CLUSTER, CLUSTER_NAME

@@ -25,7 +25,7 @@ from kraft.server.stepping.budgets import DESCRIBED_PARTITIONS_PER_STEP
 from kraft.server.stepping.steps import Steps, collect, in_chunks
 from metadata.autopilot.settings import is_enabled
 from metadata.controller.commands.all_commands import CreateTopics, CreateTopicsReply, NewTopic
-from metadata.image import INTERNAL_TOPICS, MetadataImage, PartitionImage, TopicImage
+from metadata.image import INTERNAL_TOPICS, SCHEMAS, MetadataImage, PartitionImage, TopicImage
 from metadata.records import NO_LEADER
 
 _AskedTopic = MetadataRequest.MetadataRequestTopic
@@ -116,7 +116,7 @@ class MetadataHandler:
         await self._context.turns.finish(in_chunks(errors.update, unknown))
         others = (name for name in errors if name not in INTERNAL_TOPICS)
         errors |= await self._create(request, list(islice(others, MAX_AUTO_CREATED)))
-        await self._create_internal(name for name in sorted(INTERNAL_TOPICS) if name in errors)
+        await self._create_internal(name for name in sorted(INTERNAL_TOPICS - {SCHEMAS}) if name in errors)
         steps = self._response(request, message, errors)
         return await self._context.turns.finish(steps, request.connection)
 

@@ -1,7 +1,7 @@
 """PrivateCall (key 10000): the calls of `kafkawire.private`. Version 0.
 
-The broker answers the calls in `_OWN_CALLS`, MIRROR_CALLS and DESCRIBE_TASKS. It forwards every other call to
-the active controller.
+The broker answers the calls in `_OWN_CALLS`, MIRROR_CALLS, DESCRIBE_TASKS and ASK_REGISTRY. It forwards every
+other call to the active controller.
 """
 
 from __future__ import annotations
@@ -13,13 +13,15 @@ import msgspec
 
 from kafkawire.access.acls import ResourceType
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.private.call import MAX_ARGUMENT_BYTES, Nothing
+from kafkawire.private.call import Nothing
 from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS, UnsupportedClient
 from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
 from kafkawire.private.mirrors import MIRROR_CALLS
 from kafkawire.private.queues import DESCRIBE_TASKS, GroupTasks
+from kafkawire.private.registry import ASK_REGISTRY
 from kafkawire.private.table import PRIVATE_CALLS
 from kafkawire.protocol.cluster.private_call import PrivateCallRequest, PrivateCallResponse
+from kraft.server.broker.access.rights import caller_of
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.cluster.disk_calls import describe_space, list_strays, remove_strays
 from kraft.server.broker.handlers.cluster.mirror_calls import MirrorCalls
@@ -59,11 +61,16 @@ class PrivateCallHandler:
         call = PRIVATE_CALLS.get(message.name)
         if call is None:
             raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, f"this node does not know {message.name[:100]!r}")
-        if len(message.argument) > MAX_ARGUMENT_BYTES:
-            raise KafkaError(ErrorCode.INVALID_REQUEST, f"an argument has at most {MAX_ARGUMENT_BYTES} bytes")
+        if len(message.argument) > (limit := call.max_argument_bytes):
+            raise KafkaError(ErrorCode.INVALID_REQUEST, f"an argument has at most {limit} bytes")
         argument = bytes(message.argument)
         if call is DESCRIBE_TASKS:
             return msgspec.json.encode(await self._tasks(request, DESCRIBE_TASKS.decode_argument(argument)))
+        if call is ASK_REGISTRY:
+            asked = ASK_REGISTRY.decode_argument(argument)
+            return msgspec.json.encode(
+                await self._context.registry.service.request(caller_of(request), asked)
+            )
         if call in MIRROR_CALLS:
             calls = MirrorCalls(self._context, request)
             return msgspec.json.encode(await calls.answer(call.name, call.decode_argument(argument)))

@@ -1,0 +1,85 @@
+"""The metadata and rules of data contracts, which a version inherits from its predecessor and its config."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from coordinator.schemas.errors import Code, RegistryError
+from coordinator.schemas.values import Config, Content, Metadata, RuleSet
+
+VERSION_PROPERTY: Final = "confluent:version"
+"""Makes a version differ from an earlier version with the same text."""
+MAX_BYTES: Final = 64 << 10
+
+
+def check_size(value: object) -> None:
+    """Raise RegistryError if a config, or metadata and rules, are too large."""
+    if len(msgspec.json.encode(value)) > MAX_BYTES:
+        raise RegistryError(
+            Code.TOO_LARGE, f"A config, or metadata and rules, have at most {MAX_BYTES} bytes."
+        )
+
+
+def properties_of(content: Content) -> dict[str, str]:
+    """The properties in a schema's metadata."""
+    return (content.metadata.properties if content.metadata else None) or {}
+
+
+def inherited(content: Content, previous: Content | None, config: Config) -> Content:
+    """The config's defaults, then the content's contract or else its predecessor's, then the overrides."""
+    metadata, rules = content.metadata, content.rule_set
+    if previous is not None:
+        metadata = previous.metadata if metadata is None else metadata
+        rules = previous.rule_set if rules is None else rules
+    return replace(
+        content,
+        metadata=_merged_metadata(config.default_metadata, metadata, config.override_metadata),
+        rule_set=_merged_rules(config.default_rule_set, rules, config.override_rule_set),
+    )
+
+
+def numbered(content: Content, number: int) -> Content:
+    """The content with its version among its properties."""
+    stamp = Metadata(properties={VERSION_PROPERTY: str(number)})
+    return replace(content, metadata=_merged_metadata(content.metadata, stamp))
+
+
+def has_same_contract(one: Content, other: Content) -> bool:
+    """Whether metadata and rules are equal, apart from empty fields and VERSION_PROPERTY."""
+    return _essence(one) == _essence(other)
+
+
+def _essence(content: Content) -> object:
+    rules = {
+        kind: [{name: field for name, field in rule.items() if field} for rule in value]
+        if isinstance(value, list)
+        else value
+        for kind, value in (content.rule_set or {}).items()
+        if value
+    }
+    return numbered(content, 0).metadata, rules
+
+
+def _merged_metadata(*layers: Metadata | None) -> Metadata | None:
+    if not (given := [each for each in layers if each is not None]):
+        return None
+    return Metadata(
+        {path: sorted(tags) for each in given for path, tags in (each.tags or {}).items()} or None,
+        {name: text for each in given for name, text in (each.properties or {}).items()} or None,
+        sorted({name for each in given for name in each.sensitive or ()}) or None,
+    )
+
+
+def _merged_rules(*layers: RuleSet | None) -> RuleSet | None:
+    """A later rule replaces an earlier rule of the same name."""
+    merged: RuleSet = {}
+    for kind, value in (item for each in layers for item in (each or {}).items()):
+        if isinstance(value, list) and isinstance(earlier := merged.get(kind), list):
+            names = {str(rule.get("name")) for rule in value}
+            merged[kind] = [*(rule for rule in earlier if str(rule.get("name")) not in names), *value]
+        elif value is not None:
+            merged[kind] = value
+    return None if all(each is None for each in layers) else merged

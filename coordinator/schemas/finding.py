@@ -1,0 +1,90 @@
+"""Finds subjects, versions and ids. Functions whose names begin with `find` raise RegistryError."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterator
+
+from coordinator.schemas.errors import Code, RegistryError
+from coordinator.schemas.names import ANY_CONTEXT, bare, context_of
+from coordinator.schemas.shard import RegistryShard
+from coordinator.schemas.values import LATEST, SchemaId, Version
+
+
+def versions_of(shard: RegistryShard, subject: str, *, deleted: bool = False) -> list[Version]:
+    """A subject's versions, oldest first. `deleted` includes the soft-deleted versions."""
+    return [each for each in shard.versions.get(subject, ()) if deleted or not each.is_deleted]
+
+
+def find_versions(shard: RegistryShard, subject: str, *, deleted: bool = False) -> list[Version]:
+    """Like `versions_of`, but never empty."""
+    if versions := versions_of(shard, subject, deleted=deleted):
+        return versions
+    raise RegistryError(Code.NO_SUBJECT, f"Subject '{subject}' not found.")
+
+
+def find_version(shard: RegistryShard, subject: str, number: int, *, deleted: bool = False) -> Version:
+    """One version. `number` may be LATEST."""
+    version = shard.version(subject, number)
+    if version is not None and (deleted or not version.is_deleted):
+        return version
+    versions = find_versions(shard, subject, deleted=deleted)
+    if number != LATEST:
+        raise RegistryError(Code.NO_VERSION, f"Version {number} not found.")
+    return versions[-1]
+
+
+def holders_of(shard: RegistryShard, schema_id: SchemaId) -> Iterator[Version]:
+    """The versions that have an id, soft-deleted or not. The state may change between two items."""
+    for holder in tuple(shard.holders.get(schema_id, ())):
+        if (version := shard.version(*holder)) is not None and version.schema_id == schema_id:
+            yield version
+
+
+def holder_in(shard: RegistryShard, schema_id: SchemaId, subject: str) -> Version | None:
+    """The first version with an id in the subject of this name, within the id's context."""
+    subject, holders = schema_id.context + bare(subject), shard.holders.get(schema_id, [])
+    at = bisect_left(holders, (subject, 0))
+    return shard.version(*holders[at]) if at < len(holders) and holders[at][0] == subject else None
+
+
+def find_id(shard: RegistryShard, number: int, scope: str = "") -> SchemaId:
+    """The schema that a record means by `number`.
+
+    A scope that names a context selects that context. Otherwise the first context counts in which the
+    subject has the id, and then the default context.
+    """
+    own = SchemaId(context_of(scope), number)
+    if scope and not own.context and not holder_in(shard, own, scope):
+        others = (SchemaId(context, number) for context in sorted(shard.counters))
+        own = next((each for each in others if holder_in(shard, each, scope)), own)
+    if own not in shard.schemas:
+        raise RegistryError(Code.NO_SCHEMA, f"Schema {number} not found.")
+    return own
+
+
+def find_guid(shard: RegistryShard, guid: str) -> list[SchemaId]:
+    """The ids of a GUID in all contexts."""
+    if guid.lower() not in shard.by_guid:
+        raise RegistryError(Code.NO_SCHEMA, f"Schema {guid[:40]!a} not found.")
+    return shard.by_guid[guid.lower()].copy()
+
+
+def subjects_with(shard: RegistryShard, prefix: str) -> list[str]:
+    """The subjects of the prefix's context that begin with the prefix. The context may be ANY_CONTEXT."""
+    if prefix.startswith(ANY_CONTEXT):
+        prefixes = (context + prefix.removeprefix(ANY_CONTEXT) for context in sorted(shard.counters))
+        return [subject for each in prefixes for subject in _within_context(shard.subjects, each)]
+    return _within_context(shard.subjects, prefix)
+
+
+def _within_context(subjects: list[str], prefix: str) -> list[str]:
+    found = subjects[_beginning_with(subjects, prefix)]
+    if not context_of(prefix):
+        del found[_beginning_with(found, ":.")]
+    return found
+
+
+def _beginning_with(names: list[str], prefix: str) -> slice:
+    start = bisect_left(names, prefix)
+    return slice(start, bisect_left(names, True, start, key=lambda name: not name.startswith(prefix)))

@@ -1,0 +1,123 @@
+"""The work that needs a parser. Jobs and their results travel as bytes, to a worker and back."""
+
+from __future__ import annotations
+
+import hashlib
+from functools import lru_cache
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from coordinator.schemas.registering import Parsed
+from coordinator.schemas.values import Forms, Source
+from kraft.schemas.parsing import parse
+from kraft.schemas.schema import (
+    Direction,
+    Finding,
+    InvalidSchemaError,
+    MissingExtraError,
+    Schema,
+    SchemaType,
+    Verdict,
+)
+
+MAX_FINDINGS: Final = 50
+MAX_MESSAGE_LENGTH: Final = 1000
+
+
+class Parse(Struct, frozen=True, tag=True):
+    """Gives `Parsed`."""
+
+    source: Source
+    normalize: bool = False
+
+
+class Check(Struct, frozen=True, tag=True):
+    """Gives the `Findings` of a schema as the successor of version `number`."""
+
+    source: Source
+    old: Source
+    number: int
+    level: str
+    lenient: bool
+
+
+class Serialize(Struct, frozen=True, tag=True):
+    """Gives a Protobuf schema's descriptor in base64."""
+
+    source: Source
+
+
+Job = Parse | Check | Serialize
+
+
+class Findings(Struct, frozen=True):
+    """A verdict, as lines."""
+
+    refusals: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+
+
+def digest(text: str) -> str:
+    """The digest of a form. Unlike a GUID's MD5, it has no known collisions."""
+    return hashlib.sha256(text.encode()).hexdigest()[:40]
+
+
+def perform(job: bytes) -> bytes:
+    """Do a job. The outcome is a pair: the result or None, and the reason why the schema is invalid."""
+    try:
+        return msgspec.msgpack.encode((_result(msgspec.msgpack.decode(job, type=Job)), ""))
+    except (InvalidSchemaError, MissingExtraError, UnicodeError) as error:
+        reason = str(error)[:MAX_MESSAGE_LENGTH].encode(errors="replace").decode()
+        return msgspec.msgpack.encode((None, reason))
+
+
+def _result(job: Job) -> Parsed | Findings | str:
+    schema, flaw = _parsed(job.source)
+    match job:
+        case Parse():
+            normalized = schema.normalized()
+            text = normalized if job.normalize else schema.printed()
+            return Parsed(text, Forms(digest(text), digest(normalized), schema.record_names()), flaw)
+        case Check():
+            verdicts = _verdicts(schema, job)
+            return Findings(
+                _lines(job, [each for verdict in verdicts for each in verdict.refusals]),
+                _lines(job, [each for verdict in verdicts for each in verdict.warnings]),
+            )
+        case Serialize():
+            from kraft.schemas.protobuf.schema import ProtobufSchema
+
+            assert isinstance(schema, ProtobufSchema)
+            return schema.serialized()
+
+
+@lru_cache(2)
+def _parsed(source: Source) -> tuple[Schema, str]:
+    """A schema and its flaw."""
+    arguments = SchemaType(source.schema_type), source.text, dict(source.referenced)
+    try:
+        return parse(*arguments), ""
+    except InvalidSchemaError as error:
+        return parse(*arguments, is_stored=True), str(error)[:MAX_MESSAGE_LENGTH]
+
+
+def _verdicts(schema: Schema, job: Check) -> list[Verdict]:
+    remedy = "Use another subject, or set the compatibility to NONE."
+    if job.old.schema_type != job.source.schema_type:
+        problem = f"the type changes from {job.old.schema_type} to {job.source.schema_type}"
+        return [Verdict((Finding("schemaType", "SCHEMA_TYPE_CHANGED", problem, remedy),))]
+    try:
+        old, _ = _parsed(job.old)
+    except InvalidSchemaError as error:  # an import keeps what another registry has accepted
+        return [
+            Verdict((Finding("schema", "OLD_SCHEMA_INVALID", f"the old text is invalid: {error}", remedy),))
+        ]
+    directions = (each for each in Direction if job.level.startswith((each, "FULL")))
+    return [schema.check(old, each, lenient=job.lenient) for each in directions]
+
+
+def _lines(job: Check, findings: list[Finding]) -> tuple[str, ...]:
+    lines = (f"Against version {job.number}: {each}"[:MAX_MESSAGE_LENGTH] for each in findings[:MAX_FINDINGS])
+    return tuple(dict.fromkeys(lines))

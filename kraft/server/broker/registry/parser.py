@@ -1,0 +1,66 @@
+"""Parses and checks schemas for the coordinator, a few at a time."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from typing import Final, TypeVar
+
+import msgspec
+
+from coordinator.schemas.errors import Code, RegistryError
+from coordinator.schemas.references import source_of
+from coordinator.schemas.registering import Parsed, Plan
+from coordinator.schemas.shard import RegistryShard
+from coordinator.schemas.values import Content, Source, Version
+from kraft.schemas import identity
+from kraft.server.broker.registry.context import RunJob
+from kraft.server.broker.registry.jobs import MAX_FINDINGS, Check, Findings, Job, Parse, Serialize
+
+_R = TypeVar("_R")
+
+JOBS_AT_ONCE: Final = 2
+"""More than one, so that one slow schema holds up no other."""
+
+
+def guid_of(content: Content) -> str:
+    """The GUID that Confluent's registry gives to the same content."""
+    references = [(each.name, each.subject, each.version) for each in content.references]
+    metadata = msgspec.to_builtins(content.metadata)
+    return str(identity.guid_of(content.schema, references, metadata, content.rule_set))
+
+
+class Parser:
+    """Each method raises RegistryError."""
+
+    def __init__(self, run_job: RunJob) -> None:
+        self._run_job = run_job
+        self._slots = asyncio.Semaphore(JOBS_AT_ONCE)
+
+    async def parse(self, source: Source, *, normalize: bool = False) -> Parsed:
+        """Validate and print a text."""
+        return await self._run(Parse(source, normalize), Parsed)
+
+    async def serialize(self, source: Source) -> str:
+        """A Protobuf schema's descriptor in base64."""
+        return await self._run(Serialize(source), str)
+
+    async def check(self, shard: RegistryShard, plan: Plan, versions: Iterable[Version]) -> Findings:
+        """Check the plan's schema against each version, up to the first version that refuses it."""
+        level, lenient = str(plan.config.compatibility_level), plan.config.compatibility_policy == "LENIENT"
+        warnings: tuple[str, ...] = ()
+        for version in () if level == "NONE" else versions:
+            if (stored := shard.schemas.get(version.schema_id)) is not None:  # or deleted meanwhile
+                old = source_of(shard, version.schema_id.context, stored.content)
+                found = await self._run(Check(plan.source, old, version.number, level, lenient), Findings)
+                warnings = (warnings + found.warnings)[:MAX_FINDINGS]
+                if found.refusals:
+                    return Findings(found.refusals, warnings)
+        return Findings((), warnings)
+
+    async def _run(self, job: Job, expected: type[_R]) -> _R:
+        async with self._slots:
+            result, problem = msgspec.msgpack.decode(await self._run_job(msgspec.msgpack.encode(job)))
+        if result is None:
+            raise RegistryError(Code.INVALID_SCHEMA, f"Invalid schema: {problem}")
+        return msgspec.convert(result, expected)

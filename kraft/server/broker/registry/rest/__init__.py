@@ -1,0 +1,1 @@
+"""Confluent's REST API as a function, without HTTP. `api` has the table of routes."""

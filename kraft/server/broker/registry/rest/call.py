@@ -1,0 +1,144 @@
+"""One request as its handler sees it: checked parameters, and the common shapes of responses."""
+
+from __future__ import annotations
+
+import asyncio
+import codecs
+import re
+from collections.abc import Iterable, MutableMapping
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from coordinator.decision import LogRecord
+from coordinator.schemas.errors import Code, RegistryError
+from coordinator.schemas.names import checked_scope, checked_subject, context_of
+from coordinator.schemas.references import source_of
+from coordinator.schemas.settings import unaliased
+from coordinator.schemas.shard import RegistryShard
+from coordinator.schemas.values import LATEST, MAX_NUMBER, Version
+from kafkawire.access.acls import AclOperation
+from kraft.server.broker.registry.parser import Parser
+from kraft.server.broker.registry.rest.rights import Rights
+from kraft.server.broker.registry.visit import Visit
+from kraft.server.stepping.steps import Steps
+
+_T = TypeVar("_T")
+
+MAX_LIST_BYTES: Final = 12 << 20
+_INTEGER: Final = re.compile(r"-?[0-9]{1,18}")
+
+
+def integer(text: str) -> int | None:
+    """The number in a text, or None."""
+    return int(text) if _INTEGER.fullmatch(text) else None
+
+
+def version_number(text: str) -> int:
+    """The version in a path, or LATEST. Raises RegistryError."""
+    number = LATEST if text.lower() == "latest" else integer(text)
+    if number is None or not (number == LATEST or 0 < number <= MAX_NUMBER):
+        message = f"The version {text[:40]!a} is not valid. Use a number from 1 to {MAX_NUMBER}, or latest."
+        raise RegistryError(Code.INVALID_VERSION, message)
+    return number
+
+
+def context_named(name: str) -> str:
+    """The context that a path calls `.eu`, `eu` or `:.eu:`. Raises RegistryError."""
+    return context_of(checked_scope(f":.{name.strip(':').removeprefix('.')}:"))
+
+
+class Call(msgspec.Struct):
+    """`context` is that of the URL's prefix. The methods raise RegistryError."""
+
+    visit: Visit
+    parser: Parser
+    rights: Rights
+    registering: MutableMapping[str, asyncio.Lock]
+    """A lock for each subject with registrations, which would otherwise outdate each other's checks."""
+    context: str
+    query: dict[str, list[str]]
+    body: bytes
+    warnings: tuple[str, ...] = ()
+
+    @property
+    def shard(self) -> RegistryShard:
+        return self.visit.shard
+
+    def text(self, name: str, default: str = "") -> str:
+        """A parameter of the query."""
+        return self.query.get(name, [default])[0]
+
+    def flag(self, name: str) -> bool:
+        """Whether a parameter is `true`, in any case."""
+        return self.text(name).lower() == "true"
+
+    def decoded(self, shape: type[_T], code: Code) -> _T:
+        """The body. `code` refuses JSON of another shape."""
+        try:
+            return msgspec.json.decode(self.body.removeprefix(codecs.BOM_UTF8), type=shape, strict=False)
+        except msgspec.ValidationError as error:
+            raise RegistryError(code, f"The body is not valid: {str(error)[:200]}") from None
+        except (msgspec.DecodeError, ValueError, RecursionError) as error:
+            raise RegistryError(Code.BAD_REQUEST, f"The body is not valid: {str(error)[:200]}") from None
+
+    def scope(self, name: str) -> str:
+        """The subject or context of a name."""
+        return checked_scope(name, self.context)
+
+    def subject(self, name: str, needs: AclOperation | None = AclOperation.DESCRIBE) -> str:
+        """The subject that a name or an alias stands for."""
+        subject = unaliased(self.shard, checked_subject(name, self.context))
+        if needs is not None:
+            self.rights.require(needs, subject)
+        return subject
+
+    def change(self, needs: AclOperation, scope: str, description: str, records: list[LogRecord]) -> None:
+        """Write records, and then the line of the audit log. An attempt that must be repeated has no line."""
+        self.rights.require(needs, scope)
+        self.visit.write(records)
+        self.rights.require(needs, scope, description)
+
+    def shows(self, version: Version) -> bool:
+        """Whether the parameters `deleted` and `deletedOnly` select a version."""
+        return self.flag("deletedOnly") == version.is_deleted or (version.is_deleted and self.flag("deleted"))
+
+    def described(self, version: Version) -> dict[str, Any]:
+        """A version with its schema."""
+        if (stored := self.shard.schemas.get(version.schema_id)) is None:  # deleted during this request
+            raise RegistryError(Code.NO_SCHEMA, f"Schema {version.schema_id.number} not found.")
+        place = {"subject": version.subject, "version": version.number, "id": version.schema_id.number}
+        deleted = {"deleted": True} if version.is_deleted else {}
+        return {**place, "guid": stored.guid, **msgspec.to_builtins(stored.content), **deleted}
+
+    async def formatted(self, version: Version) -> dict[str, Any]:
+        """Like `described`, in the `format` of the query."""
+        described = self.described(version)
+        content = self.shard.schemas[version.schema_id].content
+        if content.schema_type == "PROTOBUF" and self.text("format").lower() == "serialized":
+            source = source_of(self.shard, version.schema_id.context, content)
+            described["schema"] = await self.parser.serialize(source)
+        return described
+
+    async def page(self, items: Iterable[object]) -> bytes:
+        """The part of a list that `offset` and `limit` select, made in steps. None stands for no item."""
+        offset, limit = integer(self.text("offset") or "0"), integer(self.text("limit") or "-1")
+        if offset is None or limit is None:
+            raise RegistryError(Code.BAD_REQUEST, "offset and limit must be numbers.")
+        return await self.visit.turns.finish(_encoded(items, offset, limit if limit > 0 else MAX_NUMBER))
+
+
+def _encoded(items: Iterable[object], offset: int, limit: int) -> Steps[bytes]:
+    parts: list[bytes] = []
+    size = 0
+    for item in items:
+        if item is not None and (offset := offset - 1) < 0:
+            parts.append(msgspec.json.encode(item))
+            if (size := size + len(parts[-1])) > MAX_LIST_BYTES:
+                raise RegistryError(
+                    Code.TOO_LARGE, f"The list is too long. Use limit={len(parts) - 1} and offset."
+                )
+            if len(parts) == limit:
+                break
+        yield
+    return b"[%b]" % b",".join(parts)

@@ -1,0 +1,177 @@
+"""The routes that take a schema: lookups, checks, registrations and imports."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Annotated, Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from coordinator.decision import LogRecord
+from coordinator.schemas import contracts, registering
+from coordinator.schemas.errors import Code, RegistryError
+from coordinator.schemas.finding import find_version, find_versions, holder_in, versions_of
+from coordinator.schemas.names import checked_subject, context_of
+from coordinator.schemas.references import MAX_REFERENCES
+from coordinator.schemas.registering import Plan, Proposal, look_up, plan_of
+from coordinator.schemas.settings import check_writable
+from coordinator.schemas.values import LATEST, Content, Metadata, Mode, Reference, RuleSet, SchemaId, Version
+from kafkawire.access.acls import AclOperation
+from kraft.process.events import Events
+from kraft.schemas.limits import MAX_SCHEMA_BYTES
+from kraft.server.broker.registry.adopting import adopted_schema, checked_type
+from kraft.server.broker.registry.parser import guid_of
+from kraft.server.broker.registry.rest.call import Call, version_number
+
+ATTEMPTS: Final = 10
+"""Checks of one registration, while deletes or configs keep outdating them."""
+
+
+class _Body(msgspec.Struct, rename="camel"):
+    schema: str | None = None
+    schema_type: str | None = None
+    references: Annotated[tuple[Reference, ...], msgspec.Meta(max_length=MAX_REFERENCES)] | None = None
+    metadata: Metadata | None = None
+    rule_set: RuleSet | None = None
+    version: int | None = None
+    id: int | None = None
+    guid: str | None = None
+
+
+async def _read(call: Call, subject: str) -> tuple[_Body, Proposal]:
+    """A reference would disclose its target, so the caller must be allowed to read the target."""
+    body = call.decoded(_Body, Code.INVALID_SCHEMA)
+    schema_type = checked_type(body.schema_type or "AVRO")
+    content = Content(schema_type, body.schema or "", body.references or (), body.metadata, body.rule_set)
+    if len(content.schema.encode()) > MAX_SCHEMA_BYTES:
+        raise RegistryError(Code.TOO_LARGE, f"A schema has at most {MAX_SCHEMA_BYTES} bytes.")
+    contracts.check_size((content.metadata, content.rule_set))
+    for each in content.references:
+        target = checked_subject(each.subject, context_of(subject))
+        await call.visit.turns.finish(call.rights.require_version(target, each.version))
+    return body, Proposal(subject, content, call.flag("normalize"))
+
+
+async def find(call: Call, name: str) -> dict[str, Any]:
+    """The version of a subject that has a schema."""
+    _, proposal = await _read(call, call.subject(name))
+    deleted = call.flag("deleted")
+    find_versions(call.shard, proposal.subject, deleted=deleted)
+    plan = plan_of(call.shard, proposal)
+    if (found := look_up(call.shard, plan, None, deleted=deleted)) is None:
+        forms = (await call.parser.parse(plan.source, normalize=plan.normalize)).forms
+        may_be_from_descriptor = plan.content.schema_type == "PROTOBUF"
+        found = look_up(call.shard, plan, forms, deleted=deleted, loosely=may_be_from_descriptor)
+    if found is None:
+        raise RegistryError(Code.NO_SCHEMA, "Schema not found.")
+    return await call.formatted(found)
+
+
+async def check(call: Call, name: str, text: str | None = None) -> dict[str, Any]:
+    """Check a schema against one version, or against those that a registration would be checked against."""
+    _, proposal = await _read(call, subject := call.subject(name))
+    plan = plan_of(call.shard, proposal)
+    if text is None:
+        versions = registering.predecessors(call.shard, plan)
+    elif (number := version_number(text)) == LATEST:
+        versions = versions_of(call.shard, subject)[-1:]
+    elif subject in call.shard.versions:
+        versions = [find_version(call.shard, subject, number)]
+    else:
+        raise RegistryError(Code.NO_VERSION, f"Version {number} not found.")
+    (await call.parser.parse(plan.source)).check_flawless()
+    found = await call.parser.check(call.shard, plan, versions)
+    call.warnings = found.warnings
+    return {
+        "is_compatible": not found.refusals,
+        **({"messages": found.refusals} if call.flag("verbose") else {}),
+    }
+
+
+async def register(call: Call, name: str) -> dict[str, Any]:
+    """Add a schema to a subject, unless the subject has the schema."""
+    body, proposal = await _read(call, call.subject(name, AclOperation.WRITE))
+    proposal = replace(proposal, number=body.version or 0)
+    wanted_id = body.id if body.id is not None and body.id >= 0 else None
+    async with call.registering.setdefault(proposal.subject, asyncio.Lock()):
+        for _ in range(ATTEMPTS):
+            plan = plan_of(call.shard, proposal)
+            if plan.mode is Mode.IMPORT and wanted_id is not None:
+                version = await _import(call, plan, wanted_id, body.guid)
+            else:
+                version = await _find_or_add(call, plan, wanted_id or None)  # Go's clients send 0 for no id
+            if version is not None:
+                return await call.formatted(version)
+    raise RegistryError(Code.TIMEOUT, "The subject keeps changing during the check. Try again.")
+
+
+async def _find_or_add(call: Call, plan: Plan, wanted_id: int | None) -> Version | None:
+    """Returns None if the plan is outdated."""
+    if (found := look_up(call.shard, plan, None)) is None:
+        parsed = await call.parser.parse(plan.source, normalize=plan.normalize)
+        if (found := look_up(call.shard, plan, parsed.forms)) is None:
+            parsed.check_flawless()
+            _check_mode(call, plan, wanted_id)
+            return await _add(call, plan, parsed)
+    if wanted_id not in (None, found.schema_id.number):
+        message = f"The schema has the id {found.schema_id.number}, not {wanted_id}."
+        raise RegistryError(Code.ID_MISMATCH, message)
+    return found
+
+
+def _check_mode(call: Call, plan: Plan, wanted_id: int | None) -> None:
+    subject = plan.proposal.subject
+    check_writable(call.shard, subject)
+    if plan.mode is Mode.IMPORT:
+        raise RegistryError(Code.NOT_PERMITTED, f"Subject '{subject}' is in import mode, which needs an id.")
+    if wanted_id is not None:
+        raise RegistryError(
+            Code.NOT_PERMITTED, f"Subject '{subject}' is not in import mode, and takes no id."
+        )
+
+
+async def _add(call: Call, plan: Plan, parsed: registering.Parsed) -> Version | None:
+    subject = plan.proposal.subject
+    found = await call.parser.check(call.shard, plan, registering.predecessors(call.shard, plan))
+    if found.refusals:
+        raise RegistryError(
+            Code.INCOMPATIBLE,
+            f'Schema being registered is incompatible with an earlier schema for subject "{subject}", '
+            f"whose compatibility is {plan.config.compatibility_level}. {' '.join(found.refusals)}",
+        )
+    if (decided := registering.register(call.shard, plan, parsed, guid_of)) is None:
+        return None
+    records, version = decided
+    _write(call, records, version, "register")
+    call.warnings = found.warnings
+    if found.warnings:
+        Events("registry").warning(
+            "registry.values_altered", subject=subject, version=version.number, reason=found.warnings[0]
+        )
+    return version
+
+
+async def _import(call: Call, plan: Plan, wanted_id: int, guid: str | None) -> Version | None:
+    """Ids are shared by all subjects, so only an administrator of the cluster may choose an id."""
+    call.rights.require(AclOperation.ALTER, "")
+    parsed = await call.parser.parse(plan.source)
+    if plan_of(call.shard, proposal := plan.proposal) != plan:
+        return None
+    text = parsed.text if registering.is_descriptor(plan.content) else plan.content.schema
+    given = proposal.content
+    content = replace(plan.content, schema=text, metadata=given.metadata, rule_set=given.rule_set)
+    subject, number = proposal.subject, proposal.number
+    schema_id = SchemaId(context_of(subject), wanted_id)
+    if number in (0, LATEST):
+        present = holder_in(call.shard, schema_id, subject)
+        number = present.number if present else registering.next_number(call.shard, subject)
+    version = Version(subject, number, schema_id)
+    if records := registering.put_version(call.shard, version, adopted_schema(content, guid, parsed.forms)):
+        _write(call, records, version, "import")
+    return version
+
+
+def _write(call: Call, records: list[LogRecord], version: Version, verb: str) -> None:
+    change = f"{verb} version {version.number} of {version.subject} with id {version.schema_id.number}"
+    call.change(AclOperation.WRITE, version.subject, change, records)

@@ -1,0 +1,35 @@
+"""The registry's routes on a broker. The first request imports the code that answers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final
+
+from aiohttp import web
+from aiohttp.typedefs import Handler
+
+from kraft.server.broker.registry.registry import Registry
+from kraft.server.stepping.late import Late
+from kraft.server.transport.server.routes import OWN_LOGIN, Routes
+
+if TYPE_CHECKING:
+    from kraft.server.security.http_callers import HttpCallers
+
+_PATH: Final = r"/{path:/?(?:subjects|schemas|compatibility|config|mode|contexts|associations)(?:/[\s\S]*)?}"
+
+
+def add_registry_routes(routes: Routes, registry: Registry, callers: Callable[[], HttpCallers]) -> Handler:
+    """Add the routes, and return their handler."""
+
+    def build() -> Handler:
+        from kraft.server.registry_port.responder import Responder
+
+        return Responder(registry.service, callers()).respond
+
+    responder = Late("kraft.server.registry_port.responder", build)
+
+    async def respond(request: web.Request) -> web.StreamResponse:
+        return await (await responder.get())(request)
+
+    routes.add("*", _PATH, respond, OWN_LOGIN)
+    return respond

@@ -1,0 +1,41 @@
+"""The configuration keys of the schema registry."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from metadata.configs.node_keys import broker_setting
+from metadata.configs.types import INT_MAX, LONG_MAX, Between, ConfigType
+
+REGISTRY_LISTENER: Final = "schema.registry.listener"
+
+REGISTRY: Final = (
+    broker_setting(
+        REGISTRY_LISTENER,
+        ConfigType.STRING,
+        None,
+        "Ours. A further address that serves only the registry, such as `:8081`, with the TLS of "
+        "`node.listener`.",
+    ),
+    broker_setting(
+        "schema.registry.max.bytes",
+        ConfigType.LONG,
+        512 << 20,
+        "Ours. Memory of the stored schemas, beyond which the registry takes no more. 0 allows no schema.",
+        Between(0, LONG_MAX),
+    ),
+    broker_setting(
+        "schema.registry.topic.replication.factor",
+        ConfigType.SHORT,
+        3,
+        "Ours. Replicas of `__kraft_schemas`; fewer while there are fewer brokers.",
+        Between(1, INT_MAX),
+    ),
+    broker_setting(
+        "schema.registry.topic.min.isr",
+        ConfigType.INT,
+        2,
+        "Ours. `min.insync.replicas` of `__kraft_schemas`; at most its number of replicas.",
+        Between(1, INT_MAX),
+    ),
+)
