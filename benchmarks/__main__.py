@@ -50,6 +50,7 @@ MEASURED = (
     "loop_holds",
     "clients",
     "arrow",
+    "cold_reads",
     "beside_kafka",
 )
 ADMIN = (

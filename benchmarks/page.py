@@ -14,6 +14,8 @@ BEGIN, END = "<!-- written by `make bench ARGS=--write-page`: begin -->", "<!-- 
 
 SUBJECTS = {
     "beside_kafka": "Beside Apache Kafka",
+    "cold_reads": "Beside a reader of cold records",
+    "autopilot": "While the autopilot moves replicas",
     "paused_leader": "A paused leader",
     "large_restarts": "Restarts with many partitions",
     "queues": "Queues",

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Sequence
+from functools import partial
 
 import msgspec
 
@@ -32,11 +33,12 @@ from logstore.moving import LogCopy
 from logstore.preparation import LongPreparation, prepare_at_once
 from logstore.producers.producers import NO_EPOCH, ProducerState, ProducerStates, RememberedBatch
 from logstore.producers.replay import control_of
-from logstore.recovery.integrity import Integrity
+from logstore.recovery.integrity import MAX_VERIFIED_BYTES, Integrity
 from logstore.recovery.recovery import LoadedLog, LogLoader
 from logstore.recovery.summary import LogSummary, has_valid_end, prepare, restore, summarize
 from logstore.retention import delete_expired_segments
 from logstore.segments.deletion import ExpiredFile
+from logstore.segments.loads import Load
 from logstore.segments.slices import EMPTY_SLICE, LogSlice
 from logstore.time_search import TimeSearch, TimestampOffset, find_by_time, find_max_timestamp
 from logstore.validation import (
@@ -92,6 +94,8 @@ class Log:
         """The log's compaction."""
         self.integrity = Integrity(content, loaded.inherited)
         """The log's verification and corruption state."""
+        self.loads = loaded.files.loads
+        """Runs any read of this log without waiting for the disk."""
         self.is_moving = False
         """Whether the files are being copied to another directory. Compaction would undo that work."""
         self._content = content
@@ -377,7 +381,7 @@ class Log:
 
         Stops before `up_to` and within `max_bytes`; `at_least_one` allows a larger first batch. Raises
         StorageError, or KafkaError: OFFSET_OUT_OF_RANGE outside the log, CORRUPT_MESSAGE for a corrupt batch
-        (see `integrity`).
+        (see `integrity`). Waits for the disk, except within an attempt of `loads`.
         """
         content = self._content
         if not content.start_offset <= offset <= content.end_offset:
@@ -398,6 +402,15 @@ class Log:
         except KafkaError as error:
             raise self.integrity.unreadable(offset) from error
         return self.integrity.confirm(found, offset) if found.size or at_least_one else found
+
+    def read_at_hand(self, offset: int, max_bytes: int, up_to: int, at_least_one: bool = True) -> LogSlice:
+        """As `read`, without waiting. If the slice has an `awaited` load, read again after that load."""
+        if offset >= self.integrity.fresh_from and offset >= self._content.segments.active.base_offset:
+            return self.read(offset, max_bytes, up_to=up_to, at_least_one=at_least_one)  # just written
+        size = min(max_bytes, MAX_VERIFIED_BYTES)
+        read = partial(self.read, offset, size, up_to=up_to, at_least_one=at_least_one)
+        found = self.loads.attempt((offset, at_least_one), read)
+        return EMPTY_SLICE._replace(awaited=found) if isinstance(found, Load) else found
 
     def known_checksum(self, offset: int) -> int | None:
         """The checksum of the uncompacted batch that ends with `offset`, if it is known without a read."""

@@ -134,6 +134,7 @@ class LogCopy:
         path = path_of(self.directory, segment.base_offset, LOG)
         with contextlib.closing(self._storage.open(path, create=True)) as target:
             yield from in_thread(partial(target.truncate, copied.size))
+            yield from segment.at_hand(lambda: self._is_current(copied) and segment.file.open_at_hand())
             while copied.size < end and self._is_current(copied):
                 size = min(chunk, end - copied.size)
                 work = partial(_copy_range, segment.file.reader(), target, copied.size, size)

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable
+from functools import partial
 from typing import NamedTuple
 
 from kafkawire.errors import ErrorCode, KafkaError
@@ -92,12 +93,16 @@ def _first_at_or_after(segments: Segments, timestamp: int, *, start: int, up_to:
 
 
 def _first_in(segment: Segment, timestamp: int, start: int) -> TimeSearch:
-    for position, header in segment.scan(_position_before(segment, timestamp, start)):
-        if header.largest_timestamp >= timestamp:
-            batch = segment.read_batch(position, header)
-            if found := (yield from _first_in_batch(header, batch, timestamp, start)):
-                return found
-        yield None
+    position = yield from segment.at_hand(partial(_position_before, segment, timestamp, start))
+    end = segment.size
+    while position < end and (batches := (yield from segment.next_headers(position))):
+        for at, header in batches:
+            if header.largest_timestamp >= timestamp:
+                batch = yield from segment.at_hand(partial(segment.read_batch, at, header))
+                if found := (yield from _first_in_batch(header, batch, timestamp, start)):
+                    return found
+            position = at + header.size
+            yield None
     return None
 
 
@@ -160,14 +165,17 @@ def _first_with_max_timestamp(segments: Segments, *, start: int, up_to: int) -> 
 def _largest_between(segment: Segment, start: int, up_to: int) -> LogSteps[int]:
     timestamp, offset = segment.largest_timestamp
     if timestamp == NO_TIMESTAMP:
-        return (yield from _largest_from(segment, segment.locate(start), start, up_to))
+        position = yield from segment.at_hand(partial(segment.locate, start))
+        return (yield from _largest_from(segment, position, start, up_to))
     if offset >= up_to:
         # The index covers all but the batches after its last entry.
-        position = segment.position_before(up_to)
+        position = yield from segment.at_hand(partial(segment.position_before, up_to))
         known = segment.indexes.times.largest_before(up_to)
         timestamp = max(known, (yield from _largest_from(segment, position, segment.base_offset, up_to)))
-    if segment.base_offset < start and not _is_reached_from(segment, timestamp, start):
-        return (yield from _largest_from(segment, segment.locate(start), start, up_to))
+    is_reached = partial(_is_reached_from, segment, timestamp, start)
+    if segment.base_offset < start and not (yield from segment.at_hand(is_reached)):
+        position = yield from segment.at_hand(partial(segment.locate, start))
+        return (yield from _largest_from(segment, position, start, up_to))
     return timestamp
 
 
@@ -181,15 +189,17 @@ def _is_reached_from(segment: Segment, timestamp: int, start: int) -> bool:
 
 def _largest_from(segment: Segment, position: int, start: int, up_to: int) -> LogSteps[int]:
     largest = NO_TIMESTAMP
-    for at, header in segment.scan(position):
-        if header.next_offset > up_to:
-            break
-        if header.base_offset < start:
-            batch = segment.read_batch(at, header)
-            largest = max(largest, (yield from _largest_in_batch(header, batch, start)))
-        else:
-            largest = max(largest, header.largest_timestamp)
-        yield None
+    while batches := (yield from segment.next_headers(position)):
+        for at, header in batches:
+            if header.next_offset > up_to:
+                return largest
+            if header.base_offset < start:
+                batch = yield from segment.at_hand(partial(segment.read_batch, at, header))
+                largest = max(largest, (yield from _largest_in_batch(header, batch, start)))
+            else:
+                largest = max(largest, header.largest_timestamp)
+            position = at + header.size
+            yield None
     return largest
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
+from logstore.segments.loads import StartLoad, load_at_once
+
 P = TypeVar("P")
 
 
@@ -18,6 +20,7 @@ class PendingWork(Generic[P]):
     `awake` has the partitions with running deadlines or recent appends. `wake` is called when new work
     arrives. `on_truncated` is called right after a truncation, before the next append. `keep_cut` is
     called before a truncation that may cut committed records, with the offset of the first record that goes.
+    `start_load` runs the load of a fetch's cold read, and then calls back.
     """
 
     def __init__(
@@ -25,6 +28,7 @@ class PendingWork(Generic[P]):
         wake: Callable[[], None],
         on_truncated: Callable[[P], None] = _ignore,
         keep_cut: Callable[[P, int], None] = _ignore,
+        start_load: StartLoad = load_at_once,
     ) -> None:
         self.isr_changes: dict[P, None] = {}
         self.unsynced: dict[P, None] = {}
@@ -33,6 +37,7 @@ class PendingWork(Generic[P]):
         self._wake = wake
         self.on_truncated = on_truncated
         self.keep_cut = keep_cut
+        self.start_load = start_load
 
     def want_isr_change(self, partition: P) -> None:
         self.isr_changes[partition] = None

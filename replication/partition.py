@@ -310,7 +310,7 @@ class LocalReplica:
 
         `last_epoch` is the epoch of the consumer's last record. If that record is not in the leader's log,
         the result has the diverging epoch and no records. Raises KafkaError NOT_LEADER_OR_FOLLOWER,
-        FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, OFFSET_OUT_OF_RANGE.
+        FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, OFFSET_OUT_OF_RANGE. See also `Log.read_at_hand`.
         """
         if claimed_epoch != -1:
             self.check_epoch(claimed_epoch)
@@ -333,7 +333,7 @@ class LocalReplica:
         limit = stable if read_committed else self.high_watermark
         if offset >= limit:
             return ClientRead(EMPTY_SLICE, self.high_watermark, stable, start, [] if read_committed else None)
-        records = log.read(offset, max_bytes, up_to=limit, at_least_one=at_least_one)
+        records = log.read_at_hand(offset, max_bytes, limit, at_least_one)
         aborted = log.aborted_transactions(offset, records.next_offset) if read_committed else None
         return ClientRead(records, self.high_watermark, stable, start, aborted)
 
@@ -459,11 +459,11 @@ class LocalReplica:
     # -- the leader's end of replication ------------------------------------------------------------
 
     def read_for_follower(self, offset: int, max_bytes: int, *, at_least_one: bool = True) -> LogSlice:
-        """Read from `offset` on for a follower, including uncommitted records."""
+        """Read from `offset` on for a follower, including uncommitted records. See `Log.read_at_hand`."""
         end = self.log.end_offset
         if offset >= end:
             return EMPTY_SLICE
-        return self.log.read(offset, max_bytes, up_to=end, at_least_one=at_least_one)
+        return self.log.read_at_hand(offset, max_bytes, end, at_least_one)
 
     def fetched_by(
         self,

@@ -12,11 +12,13 @@ A fetch acknowledges the follower's log, so the partition is fetched only after 
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final, NamedTuple
 
 from kafkawire.errors import KafkaError
 from kafkawire.records import check_crc, read_header
 from logstore.log import EpochEnd, Log
+from logstore.segments.loads import Load
 from logstore.validation import comparable_checksum
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
@@ -73,6 +75,12 @@ def truncate_if_different(follower: LocalReplica, batch: ComparedBatch, checksum
         return False
     follower.truncate_to_agreement(EpochEnd(batch.epoch - 1, batch.offset))
     return True
+
+
+def load_for_comparison(follower: LocalReplica, batch: ComparedBatch) -> Load | None:
+    """The load without which `truncate_if_different` would wait for the disk. Raises StorageError."""
+    found = follower.log.loads.attempt(batch, partial(_checksum, follower.log, batch.offset))
+    return found if isinstance(found, Load) else None
 
 
 def _checksum(log: Log, offset: int) -> int:

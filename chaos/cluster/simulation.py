@@ -67,6 +67,7 @@ from chaos.judge.anomalies import Judgement, check
 from chaos.judge.history import Committed, Ending, OffsetFetched, Outcome, Polled, Sent, Settled
 from chaos.simulation.disk import CuttableStorage, DiskConditions
 from chaos.simulation.network import NetworkConditions
+from chaos.simulation.page_cache import ForgetfulCache
 from chaos.simulation.scenario import RANDOM, Scenario, override
 from chaos.simulation.trace import Trace
 from kafkawire.aliases import TopicIdPartition
@@ -94,6 +95,8 @@ KEY_WRITER = 76
 OPERATOR = 78
 PROBER = 79
 TRIAL = "cut-trial"
+COLD_SHARE = 0.25
+"""The share of the histories in which the page caches lack all but the newest records."""
 
 
 class AllFaults(FailingDirectories, ChangingMachines, full_disks.FullDisks):
@@ -219,7 +222,12 @@ class ClusterHistory:
             storage_class=self.storage_class,
         )
         nodes = (*controllers, *range(1, shape.brokers + 1))
-        return {node_id: Machine(site, node_id, DiskConditions()) for node_id in nodes}
+        machines = {node_id: Machine(site, node_id, DiskConditions()) for node_id in nodes}
+        rng = self.plan.chance("page caches")
+        if rng.random() < COLD_SHARE and self.plan.has("cold-reads"):
+            for machine in machines.values():
+                machine.storage.cache = ForgetfulCache(rng, rng.choice((0.05, 0.3, 1.0)))
+        return machines
 
     def _on_process_start(self, process: NodeProcess) -> None:
         if process.member is not None:

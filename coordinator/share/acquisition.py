@@ -43,7 +43,7 @@ class Batches(Protocol[B_co]):
         """Whether unreadable records may come back, as from another replica."""
 
     def at(self, offset: int) -> B_co | None:
-        """The first batch that ends after `offset`, if there is one.
+        """The first batch that ends after `offset`, if there is one and it is at hand.
 
         Raises KafkaError, with CORRUPT_MESSAGE if the record at `offset` is unreadable.
         """

@@ -61,6 +61,7 @@ class BatchReader:
     def _fill(self, size: int) -> LogSteps[None]:
         start = self.position
         size = min(size, self._segment.size - start)
+        yield from self._segment.at_hand(self._segment.file.open_at_hand)
         aside = BlockingCall(partial(self._segment.file.reader(), start, size), size)
         yield aside
         self._start, self._data = start, aside.result

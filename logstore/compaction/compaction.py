@@ -14,6 +14,7 @@ If retention deletes segments meanwhile, the cleaning continues with the rest. S
 from __future__ import annotations
 
 import contextlib
+from functools import partial
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, RawRecord
@@ -216,8 +217,10 @@ class _Cleaning:
         """Restore the producer state at the end of the dirty range. Usually a snapshot lies there."""
         content, end = self._content, self._cleanable.end
         while True:
+            start, states = yield from content.segments.files.loads.in_steps(
+                lambda: load_producers(content.snapshots, content.segments.all, end)
+            )
             segments = tuple(content.segments.all)
-            start, states = load_producers(content.snapshots, segments, end)
             replay = replay_range(states, segments, start, end, self._now_ms)
             if (yield from self._until_deleted(segments[0], replay)) is not None:
                 break
@@ -255,7 +258,7 @@ class _Cleaning:
         """Collect a segment's keys; return False when the key map is full."""
         position = 0
         if segment.base_offset < self._cleanable.first_offset:
-            position = segment.locate(self._cleanable.first_offset)
+            position = yield from segment.at_hand(partial(segment.locate, self._cleanable.first_offset))
             self._content.segments.keep_warm(segment)
         reader = BatchReader(segment, position, self._chunk)
         while not reader.at_end:

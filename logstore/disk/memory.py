@@ -13,6 +13,7 @@ from typing import Protocol
 from zlib import crc32
 
 from kafkawire.aliases import Buffer
+from logstore.disk.page_cache import PageCache
 from logstore.disk.storage import File, MakeRoom, Stamp, StorageError, StorageFullError
 
 SECTOR = 512
@@ -203,6 +204,7 @@ class MemoryStorage:
     def __init__(self, rng: CrashRandomness, *, capacity: int | None = None) -> None:
         self._rng = rng
         self.capacity = capacity
+        self.cache = PageCache()
         self.on_full: tuple[MakeRoom, ...] = ()
         self.lifetime = 0
         self._files: dict[str, _Inode] = {}

@@ -14,6 +14,7 @@ from functools import partial
 from typing import Final, Protocol, TypeVar
 
 from kafkawire.aliases import Buffer
+from logstore.disk.page_cache import PageCache, SystemCache
 from logstore.disk.write_back import PIECE, check_written, write_back
 
 T = TypeVar("T")
@@ -84,6 +85,7 @@ class File(Syncable, Protocol):
 class Storage(Protocol):
     """A tree of directories and files, addressed by `/`-joined paths."""
 
+    cache: PageCache
     on_full: tuple[MakeRoom, ...]
     """Called when an operation finds no space. The operation is repeated for as long as space is freed."""
 
@@ -232,6 +234,7 @@ class LocalFile:
 class LocalStorage:
     """The disk of this machine; see `Storage`."""
 
+    cache: PageCache = SystemCache()
     on_full: tuple[MakeRoom, ...] = ()
 
     def repeat(self, operation: Callable[[], T], error: OSError, path: str, size: int = 0) -> T:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Sequence
+from functools import partial
 
 from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
@@ -107,23 +108,28 @@ def replay_segment(
         states.note_gap(max(start, segment.base_offset), int(min(end, segment.next_offset)))
 
     try:
-        resume_at = segment.locate(start)
+        resume_at, done = (yield from segment.at_hand(partial(segment.locate, start))), 0
         yield None
-        while resume_at < (size := segment.size):
-            for done, (position, header) in enumerate(segment.scan(resume_at), 1):
+        while resume_at < segment.size:
+            if not (batches := (yield from segment.next_headers(resume_at))):  # a corrupt length
+                note_gap()
+                break
+            for position, header in batches:
                 if header.base_offset >= end:
                     return aborted
+                note = partial(_note_unverified, states, segment, position, header, now_ms)
                 try:
-                    if transaction := _note_unverified(states, segment, position, header, now_ms):
+                    if (
+                        transaction := (yield from segment.at_hand(note))
+                        if header.is_transactional
+                        else note()
+                    ):
                         aborted.append(transaction)
                 except KafkaError:
                     note_gap()
-                resume_at = position + header.size
+                resume_at, done = position + header.size, done + 1
                 if done % _BATCHES_PER_STEP == 0:
                     yield None
-            if resume_at < size:  # a corrupt length ended the scan
-                note_gap()
-                break
         if segment.hole is not None and segment.hole.offset < end:
             states.note_gap(max(start, segment.hole.offset), int(min(end, segment.next_offset)))
     except KafkaError:

@@ -32,7 +32,7 @@ from logstore.recovery.epoch_evidence import (
 from logstore.recovery.removed_files import restore_file
 from logstore.recovery.salvage import find_anchored_batch
 from logstore.segments.aborted import AbortedTransaction
-from logstore.segments.scan import extend_run, scan_headers, scan_valid
+from logstore.segments.scan import MAX_VERIFIED_BATCHES, extend_run, scan_headers, scan_valid
 from logstore.segments.segment import Segment
 from logstore.segments.slices import LogSlice
 from logstore.steps import LogSteps
@@ -41,8 +41,6 @@ MAX_VERIFIED_BYTES = 4 << 20
 """Limit of the bytes that a read verifies and returns. The first batch may be larger."""
 _WINDOW_OF_SMALL_BATCHES = 1 << 20
 """The same limit for batches so small that MAX_VERIFIED_BATCHES ends the read earlier."""
-MAX_VERIFIED_BATCHES = 480
-"""Limit of the batches that a read verifies and returns."""
 
 
 class UnverifiedRange(msgspec.Struct):
@@ -253,15 +251,35 @@ class Integrity:
             number = segments.holding(offset)
             while segments.all[number].file is not found.file:  # compaction may have emptied segments
                 number += 1
-            size, next_offset, base_offset = self._valid_prefix(found, segments.all[number])
+            segment = segments.all[number]
+            size, next_offset, base_offset = self._loaded_prefix(found, segment) or self._valid_prefix(
+                found, segment
+            )
             if not size:
-                self._mark_damaged(segments.all[number], max(offset, segments.all[number].base_offset))
+                self._mark_damaged(segment, max(offset, segment.base_offset))
                 raise _damaged(offset)
-            found = LogSlice(found.file, found.position, size, next_offset)
+            found = LogSlice(found.file, found.position, size, next_offset, is_old=True)
             if base_offset <= offset:
                 return found
         self._confirm_gap(offset, found)
         return found
+
+    def _loaded_prefix(self, found: LogSlice, segment: Segment) -> tuple[int, int, int] | None:
+        """As `_valid_prefix`, if a load has verified the batches and left no doubt. Raises WouldWait."""
+        size = min(found.size + BATCH_OVERHEAD, segment.size - found.position)
+        segment.file.expect(found.position, size)
+        run, epochs = segment.file.take_run(found.position, size), self.content.epochs
+        if (
+            run is None
+            or run.base_offset < segment.base_offset
+            or run.epoch != epochs.epoch_at(run.base_offset)
+        ):
+            return None
+        limit = min(segment.next_offset, epochs.end_offset_for(run.epoch, segment.next_offset).end_offset)
+        for end, next_offset in reversed(run.ends):
+            if end <= found.size and next_offset <= limit:
+                return end, next_offset, run.base_offset
+        return None
 
     def _valid_prefix(self, found: LogSlice, segment: Segment) -> tuple[int, int, int]:
         """The bytes of valid batches, their end offset, and the first base offset."""

@@ -22,6 +22,7 @@ OFFSET_ENTRY = 8
 TIME_ENTRY = 12
 
 _TIME = Struct(">qi")
+_PIECE = 8192
 
 
 class CorruptIndexError(Exception):
@@ -173,9 +174,13 @@ class TimeIndex:
             raise CorruptIndexError(f"{len(data)} bytes are not a whole number of entries")
         index = cls(base_offset)
         if data:
-            timestamps, offsets = zip(*_TIME.iter_unpack(data), strict=True)
-            index._timestamps.extend(timestamps)
-            index._offsets.extend(offsets)
+            words = array("i", data)
+            offsets = index._offsets = words[2::3]
+            del words[2::3]
+            timestamps = index._timestamps = array("q", words.tobytes())
+            if sys.byteorder == "little":
+                offsets.byteswap()
+                timestamps.byteswap()
             if offsets[0] < 0 or timestamps[0] < 0:
                 raise CorruptIndexError("an entry is negative")
             if not (_grows(index._timestamps) and _grows(index._offsets)):
@@ -186,4 +191,6 @@ class TimeIndex:
 
 
 def _grows(values: array[int]) -> bool:
-    return all(map(lt, values, values[1:]))
+    # In pieces, between which a thread can hand over the GIL.
+    pieces = (values[start : start + _PIECE + 1] for start in range(0, len(values), _PIECE))
+    return all(all(map(lt, piece, piece[1:])) for piece in pieces)

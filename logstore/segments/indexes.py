@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from struct import Struct
 
 from logstore.disk.files import OFFSET_INDEX, TIME_INDEX, path_of, read_whole, write_whole
@@ -13,6 +14,7 @@ NO_TIMESTAMP = -1
 MAX_TIMESTAMP = 2**63 - 1
 
 _REBUILD_CHUNK = 64 * 1024
+_SMALL_INDEX = 64 * 1024
 _LAST_TIME = Struct(">qi")
 
 
@@ -115,6 +117,18 @@ class Indexes:
         for position, header in in_order(scan_headers(file, 0, size, chunk=_REBUILD_CHUNK), base_offset):
             indexes.add(position, header.size, header.next_offset, header.largest_timestamp)
         return indexes
+
+
+def are_at_hand(storage: Storage, directory: str, base_offset: int) -> bool:
+    """Whether both files are cached, and decode within a millisecond. Raises StorageError."""
+    for suffix in (OFFSET_INDEX, TIME_INDEX):
+        path = path_of(directory, base_offset, suffix)
+        if not storage.cache.has_name(path):
+            return False
+        with contextlib.suppress(FileNotFoundError), contextlib.closing(storage.open(path)) as file:
+            if (size := file.size()) > _SMALL_INDEX or not storage.cache.has(file, 0, size):
+                return False
+    return True
 
 
 def peek_largest_timestamp(

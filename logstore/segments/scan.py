@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from struct import Struct
+from typing import NamedTuple
 
 from crc32c import crc32c
 
@@ -18,6 +19,8 @@ _CHECKED = Struct(">qiibI2xi")
 """Base offset, length, leader epoch, magic, checksum and last offset delta."""
 MAX_SPAN = 2**31
 """Limit of a segment's offset range: relative offsets are int32."""
+MAX_VERIFIED_BATCHES = 480
+"""Limit of the batches that a read verifies and returns."""
 
 
 def scan_headers(
@@ -106,6 +109,27 @@ def extend_run(ends: list[tuple[int, int]], data: memoryview, epoch: int, limit:
             return
         position, offset = following, base_offset + delta + 1
         ends.append((position, offset))
+
+
+class VerifiedRun(NamedTuple):
+    """Valid batches of one leader epoch: the first base offset, and each end position and end offset."""
+
+    base_offset: int
+    epoch: int
+    ends: list[tuple[int, int]]
+
+
+def verify_run(data: bytes) -> VerifiedRun | None:
+    """Verify the first batches of `data`, as far as that is possible without their log."""
+    if len(data) < BATCH_OVERHEAD:
+        return None
+    base_offset, _, epoch, *_ = _CHECKED.unpack_from(data)
+    ends = [(0, base_offset)]
+    extend_run(ends, memoryview(data), epoch, base_offset + MAX_SPAN, MAX_VERIFIED_BATCHES + 1)
+    position, offset = ends[-1]
+    if len(data) - position >= BATCH_OVERHEAD and _CHECKED.unpack_from(data, position)[0] < offset:
+        ends.pop()  # the last batch or its successor has a wrong offset
+    return VerifiedRun(base_offset, epoch, ends[1:])
 
 
 def _check_in_pieces(file: File, position: int, header: BatchHeader) -> bool:

@@ -10,6 +10,8 @@ from __future__ import annotations
 import contextlib
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
+from functools import partial
+from itertools import islice
 from typing import NamedTuple, TypeVar
 
 from kafkawire.errors import ErrorCode, KafkaError
@@ -18,15 +20,20 @@ from logstore.disk.files import LOG, OFFSET_INDEX, path_of
 from logstore.disk.storage import StorageError
 from logstore.segments.aborted import AbortedTransactions
 from logstore.segments.index import CorruptIndexError, IndexEntry
-from logstore.segments.indexes import NO_TIMESTAMP, Indexes, peek_largest_timestamp
+from logstore.segments.indexes import NO_TIMESTAMP, Indexes, are_at_hand, peek_largest_timestamp
+from logstore.segments.loads import Load, WouldWait
 from logstore.segments.scan import in_order, scan_headers
 from logstore.segments.segment_files import SegmentFile, SegmentFiles
 from logstore.segments.slices import EMPTY_SLICE, LogSlice
+from logstore.steps import LogSteps
 
 RECENT_BATCHES = 4096
 """Limit of the newest batches whose positions are cached. Half of the cache is evicted at a time."""
 
 _RESUME_POINTS = 32
+_LOOKED_PAST = 16 * 1024
+"""Bytes after a read's limit in which the read may look at headers."""
+_HEADERS_AT_ONCE = 100
 _NO_LIMIT = 2**63 - 1
 
 _Found = TypeVar("_Found")
@@ -296,16 +303,35 @@ class Segment:
         """The indexes, loaded or rebuilt on demand; raises StorageError, KafkaError."""
         if self._indexes is None:
             try:
-                self._indexes = self._load_indexes(self.next_offset)
+                self._indexes = self._indexes_from_thread() or self._load_indexes(self.next_offset)
             except CorruptIndexError:
                 return self.rebuild_indexes()
         return self._indexes
 
+    def _indexes_from_thread(self) -> Indexes | None:
+        """None if the caller must read the indexes, or find out why they are unreadable. Raises WouldWait."""
+        loads, subject = self.file.loads, (self.file.version, OFFSET_INDEX)
+        if loads.read is None:
+            return None
+        if (load := loads.finished.get(subject)) is not None:
+            indexes: Indexes | None = load.outcome
+            load.discard()
+            return indexes
+        if are_at_hand(self._storage, self._directory, self.base_offset):
+            return None
+
+        def work() -> Indexes | None:
+            with contextlib.suppress(CorruptIndexError):
+                return self._load_indexes(self.next_offset)
+            return None
+
+        raise WouldWait(Load(loads, self.file.path, subject, work))
+
     def rebuild_indexes(self) -> Indexes:
         """Rebuild the indexes from the batches in the file; raises StorageError, KafkaError."""
         try:
-            self._indexes = Indexes.rebuild(
-                self.file, self.base_offset, size=self.size, interval=self._interval
+            self._indexes = self.file.loads.waiting(
+                partial(Indexes.rebuild, self.file, self.base_offset, size=self.size, interval=self._interval)
             )
         except KafkaError:
             self.file.report_damage()
@@ -350,6 +376,22 @@ class Segment:
         except KafkaError:
             self.file.report_damage()
             raise
+
+    def at_hand(self, read: Callable[[], _Found]) -> LogSteps[_Found]:
+        """See `Loads.in_steps`."""
+        return self.file.loads.in_steps(read)
+
+    def next_headers(self, position: int) -> LogSteps[list[tuple[int, BatchHeader]]]:
+        """The first results of `scan`, at least one unless the scan ends. Raises as `scan` does."""
+
+        def read() -> list[tuple[int, BatchHeader]]:
+            batches = self.scan(position)
+            found = list(islice(batches, 1))
+            with contextlib.suppress(KafkaError, WouldWait):  # the next call begins there
+                found.extend(islice(batches, _HEADERS_AT_ONCE - 1))
+            return found
+
+        return self.at_hand(read)
 
     def read_batch(self, position: int, header: BatchHeader) -> bytes:
         """The batch at `position`. Raises KafkaError(CORRUPT_MESSAGE) if it is corrupt; StorageError."""
@@ -446,6 +488,7 @@ class Segment:
 
     def _read_older(self, offset: int, max_bytes: int, up_to: int, at_least_one: bool) -> LogSlice:
         start = self.locate(offset)
+        self.file.expect(start, min(max_bytes + _LOOKED_PAST, self.size - start))
         end, next_offset = self._trusting_index(lambda: self._find_end(start, start + max_bytes, up_to))
         if end <= start:
             found = next(self.scan(start), None)

@@ -12,7 +12,7 @@ a short read. Every reader then meets them as it meets a corrupt batch. A failed
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Hashable, Iterator
 from functools import partial
 
 from kafkawire.aliases import Buffer
@@ -26,6 +26,9 @@ from logstore.disk.storage import (
     descriptors_are_scarce,
     logs_have_their_share,
 )
+from logstore.segments.cold_ranges import ColdRanges
+from logstore.segments.loads import Load, Loads, WouldWait
+from logstore.segments.scan import VerifiedRun
 
 OPEN_FOR_READING = 2
 """Limit of a log's closed segments that stay open for their readers."""
@@ -95,10 +98,11 @@ class FileSync:
 class SegmentFile:
     """A `File` that may give up its descriptor between two operations."""
 
-    __slots__ = ("_files", "_is_closed", "_unlinked", "edits", "held", "path", "pinned")
+    __slots__ = ("_cold", "_files", "_is_closed", "_unlinked", "edits", "held", "path", "pinned")
 
     def __init__(self, files: SegmentFiles, path: str, descriptor: Descriptor | None) -> None:
         self._files = files
+        self._cold: ColdRanges | None = None
         self._is_closed = False
         self._unlinked: Descriptor | None = None
         self.path = path
@@ -142,21 +146,92 @@ class SegmentFile:
         held.file.write_at(position, data)
 
     def read_at(self, position: int, size: int) -> bytes:
+        """See `File`. Within an attempt, raises WouldWait for bytes that are not at hand."""
+        if self._files.loads.read is not None or (self._cold is not None and self._cold.finished):
+            kept = self.kept(position, size)
+            if kept is not None:
+                return kept
         return self._read(self.held or self.descriptor(), position, size)
 
     def reader(self) -> Callable[[int, int], bytes]:
-        """`read_at` for another thread. Raises StorageError."""
-        return partial(self._read, self.descriptor())
+        """`read_at` for another thread, which leaves cold bytes out of the cache. Raises StorageError."""
+        return partial(self._read_in_passing, self.descriptor())
+
+    def _read_in_passing(self, held: Descriptor, position: int, size: int) -> bytes:
+        cache = self._files.storage.cache
+        if cache.has(held.file, position, size):
+            return self._read(held, position, size)
+        cache.prefetch(held.file, position, size)
+        data = self._read(held, position, size)
+        cache.drop(held.file, position, len(data))
+        return data
 
     def _read(self, held: Descriptor, position: int, size: int) -> bytes:
         try:
             return held.file.read_at(position, size)
         except StorageError as error:
-            if self._files.must_read or not self._files.is_repairable or not is_disk_failure(error):
-                raise
+            return self._failed_read(error)
+
+    def _failed_read(self, error: StorageError) -> bytes:
+        if self._files.must_read or not self._files.is_repairable or not is_disk_failure(error):
+            raise error
         self._files.has_failed_reads = True
         self.report_damage()
         return b""
+
+    # Reading without waiting.
+
+    @property
+    def loads(self) -> Loads:
+        """The loads of the file's log."""
+        return self._files.loads
+
+    @property
+    def version(self) -> Hashable:
+        """A value that changes when earlier loads of this file become void."""
+        return self, self.path, self.edits
+
+    def open_for_thread(self) -> Descriptor:
+        """A descriptor for a load, which needs none while queued. Raises StorageError, FileNotFoundError."""
+        return self.held or self._unlinked or Descriptor.of(self._files.storage.open(self.path))
+
+    def open_at_hand(self) -> Descriptor:
+        """As `descriptor`. Within an attempt, raises WouldWait if the disk must find the file first."""
+        loads, storage = self._files.loads, self._files.storage
+        if self.held is None and self._unlinked is None and loads.read is not None:
+            subject = self.version
+            if not (loads.was_loaded(subject) or storage.cache.has_name(self.path)):
+                raise WouldWait(Load(loads, self.path, subject, partial(storage.stamp, self.path)))
+        return self.descriptor()
+
+    def _ranges(self) -> ColdRanges:
+        if self._cold is None:
+            self._cold = ColdRanges(self._files.loads, self._files.storage.cache)
+        return self._cold
+
+    def kept(self, position: int, size: int) -> bytes | None:
+        """See `ColdRanges.kept`. A failed load counts as a failed read."""
+        held = self.open_at_hand()
+        try:
+            return self._ranges().kept(self, held.file, position, size)
+        except StorageError as error:
+            return self._failed_read(error)
+
+    def expect(self, position: int, size: int) -> None:
+        """Announce a read of batches, so that one load serves the whole read. See `ColdRanges.expect`."""
+        if self._files.loads.read is not None and size > 0:
+            held = self.open_at_hand()
+            self._ranges().expect(self, held.file, position, size)
+
+    def take_run(self, position: int, size: int) -> VerifiedRun | None:
+        """See `ColdRanges.take_run`."""
+        return None if self._cold is None else self._cold.take_run(self, position, size)
+
+    def is_from_disk(self, position: int) -> bool:
+        """Whether a load has recently brought this position into the cache."""
+        return self._cold is not None and self._cold.trail_at(position) is not None
+
+    # Other operations.
 
     def size(self) -> int:
         held = self.descriptor()
@@ -210,7 +285,7 @@ class SegmentFile:
     def close(self) -> None:
         """Close the file for good, as soon as running operations have ended."""
         self._is_closed = True
-        self.held = self.pinned = self._unlinked = None
+        self.held = self.pinned = self._unlinked = self._cold = None
 
 
 class SegmentFiles:
@@ -224,6 +299,7 @@ class SegmentFiles:
         "has_failed_reads",
         "is_repairable",
         "is_retired",
+        "loads",
         "must_read",
         "storage",
         "suspects",
@@ -232,6 +308,7 @@ class SegmentFiles:
     def __init__(self, storage: Storage, directory: str) -> None:
         self.storage = storage
         self.directory = directory
+        self.loads = Loads()
         self.is_retired = False
         """Whether the paths may belong to another log by now."""
         self.is_repairable = False

@@ -123,8 +123,8 @@ class Segments:
             segment = self.all[number]
             if segment.base_offset >= up_to:
                 break
-            found = segment.read(offset, max_bytes, up_to, at_least_one)
             self.keep_warm(segment)
+            found = segment.read(offset, max_bytes, up_to, at_least_one)
             if found.size or segment.locate(offset) < segment.size:
                 return found
         return EMPTY_SLICE

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import builtins
 import contextlib
+from functools import partial
 from typing import NamedTuple
 
 from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import check_crc, headers
 from logstore.disk.storage import File
+from logstore.segments.loads import Load
 from logstore.segments.segment_files import SegmentFile
 
 
@@ -25,6 +27,25 @@ class LogSlice(NamedTuple):
     size: int
     next_offset: int
     """The offset of the next read; -1 if the slice is empty."""
+    is_old: bool = False
+    """Whether the batches are not fresh, so that the page cache may lose them at any time."""
+    awaited: Load | None = None
+    """Set in the empty slice that stands for records that are not at hand."""
+
+    def kept(self, start: int, size: int) -> builtins.bytes | Load | None:
+        """None if a part of the slice is in the page cache. Otherwise the part's bytes, or their load.
+
+        Raises StorageError.
+        """
+        file, position = self.file, self.position + start
+        if not isinstance(file, SegmentFile):
+            return None
+        return file.loads.attempt((file, position), partial(file.kept, position, size))
+
+    @property
+    def is_from_disk(self) -> bool:
+        """Whether the batches had to be loaded."""
+        return isinstance(self.file, SegmentFile) and self.file.is_from_disk(self.position)
 
     def bytes(self) -> bytes:
         """Read the slice. Reports a short file, and raises KafkaError(CORRUPT_MESSAGE); StorageError."""

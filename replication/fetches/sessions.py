@@ -7,6 +7,7 @@ notified partitions are read. Idle partitions cost nothing.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
+from functools import partial
 from itertools import chain, islice
 from math import inf
 
@@ -15,7 +16,8 @@ import msgspec
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from logstore.log import EMPTY_SLICE, EpochEnd, LogSlice
-from logstore.recovery.integrity import MAX_VERIFIED_BATCHES
+from logstore.segments.loads import Load
+from logstore.segments.scan import MAX_VERIFIED_BATCHES
 from replication.fetches.fetch_messages import (
     NEW_SESSION,
     FetchedPartition,
@@ -40,6 +42,8 @@ MAX_MISFITS = 8
 """A reply counts as full after this many partitions whose next batch did not fit."""
 MAX_VERIFIED = 8 * MAX_VERIFIED_BATCHES
 """A reply counts as full after this many batches whose checksums the leader may have had to verify."""
+MAX_LOADING = 16
+"""The backlog rests while this many partitions of a session wait for the disk."""
 OFFSETS_EVERY = 0.05
 """Seconds between the replies whose records take along the new high watermarks of other partitions."""
 _NO_ERROR = int(ErrorCode.NONE)  # looking up and encoding an enum member would cost every reply
@@ -92,6 +96,8 @@ class ReplicaSession:
         """Partitions in which the follower lacks committed records. No producer waits for them, so they queue
         apart from `_changed`."""
         self._backlog_first = False
+        self._loading: dict[TopicIdPartition, None] = {}
+        """Partitions whose next records are not at hand. The end of their load queues them again."""
         self._quiet: dict[TopicIdPartition, None] = {}
         """Partitions whose only news may be offsets that can wait. They join `_changed` now and then."""
         self._quiet_until = -inf
@@ -105,7 +111,7 @@ class ReplicaSession:
     @property
     def has_news(self) -> bool:
         """Whether `collect` may have a reason to reply before the fetch's wait is over."""
-        return bool(self._changed or self._backlog or self._refusals)
+        return bool(self._changed or self._refusals or (self._backlog and len(self._loading) < MAX_LOADING))
 
     def notify(self, partition: LocalReplica) -> None:
         """Queue a partition that may have new records or a new role, and wake the waiting fetch."""
@@ -235,6 +241,7 @@ class ReplicaSession:
         self._forget(asked.key)
 
     def _forget(self, key: TopicIdPartition) -> None:
+        self._loading.pop(key, None)
         fetching = self._fetching.pop(key, None)
         if fetching is not None:
             fetching.partition.watchers.pop(self, None)
@@ -254,7 +261,7 @@ class ReplicaSession:
 
     def _next_keys(self) -> tuple[TopicIdPartition, ...]:
         """The partitions to read for one reply. The two queues take turns at going first."""
-        if not self._backlog:
+        if not self._backlog or len(self._loading) >= MAX_LOADING:
             return tuple(islice(self._changed, MAX_PARTITIONS))
         self._backlog_first = not self._backlog_first
         keys = (
@@ -328,6 +335,8 @@ class ReplicaSession:
             if fetching is None or fetching.in_flight:
                 self._dequeue(key)
                 continue
+            if self._loading and self._awaits_disk(fetching):
+                continue
             if fetching.partition.settings.leader_throttle is not None and self._pause_if_throttled(fetching):
                 continue
             try:
@@ -340,11 +349,34 @@ class ReplicaSession:
                 room -= records.size
                 if not fetching.partition.log.integrity.is_fresh(fetching.offset):
                     verified += min(records.next_offset - fetching.offset, MAX_VERIFIED_BATCHES)
+            elif records.awaited is not None:
+                self._load(fetching, records.awaited)
+                continue
             elif slices and self._is_owed_records(fetching):  # the next batch is larger than the room
                 misfits += 1
                 continue
             read.append((fetching, entry))
         return read, slices
+
+    def _awaits_disk(self, fetching: _Fetching) -> bool:
+        if fetching.key in self._loading and fetching.role is fetching.partition.role:
+            self._dequeue(fetching.key)
+            return True
+        return len(self._loading) >= MAX_LOADING and fetching.key in self._backlog
+
+    def _load(self, fetching: _Fetching, load: Load) -> None:
+        self._dequeue(fetching.key)
+        self._loading[fetching.key] = None
+        fetching.partition.outbox.start_load(load, partial(self._end_load, fetching.key))
+
+    def _end_load(self, key: TopicIdPartition) -> None:
+        self._loading.pop(key, None)
+        if (fetching := self._fetching.get(key)) is not None:
+            self._enqueue(key, fetching)
+            if key in self._backlog:  # first, so that loads do not run ahead of the link
+                self._backlog = {key: None} | self._backlog
+        if self.wake is not None:
+            self.wake()
 
     def _is_owed_records(self, fetching: _Fetching) -> bool:
         return fetching.partition.log.end_offset > fetching.offset and not fetching.is_withheld

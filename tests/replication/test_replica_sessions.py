@@ -15,7 +15,7 @@ from kraft.server.transport.before_0_5 import (
     fetch_from_wire,
     fetch_to_wire,
 )
-from logstore.recovery.integrity import MAX_VERIFIED_BATCHES
+from logstore.segments.scan import MAX_VERIFIED_BATCHES
 from replication.fetches.fetch_messages import NEW_SESSION, FetchFrom
 from replication.fetches.fetcher import BATCHES_PER_STEP, FIRST_RETRY_AFTER, LAST_RETRY_AFTER
 from replication.fetches.sessions import MAX_VERIFIED

@@ -180,7 +180,7 @@ class FileServer:
         )
 
 
-def serve_kernel(descriptor: int, server: FileServer) -> None:
+def serve_kernel(descriptor: int, server: FileServer, read_delay: float = 0.0) -> None:
     """Serve pending requests. Exits the process when the file system is unmounted."""
     for _ in range(AT_ONCE):
         try:
@@ -193,18 +193,26 @@ def serve_kernel(descriptor: int, server: FileServer) -> None:
             if error.errno in (errno.ENOENT, errno.EINTR):
                 continue  # the request was cancelled
             raise
-        reply = server.serve(parse_request(memoryview(data)))
-        if reply is not None:
-            with contextlib.suppress(FileNotFoundError):  # the request was cancelled
-                os.write(descriptor, reply)
+        request = parse_request(memoryview(data))
+        reply = server.serve(request)
+        if read_delay and request.opcode == Opcode.READ:
+            asyncio.get_running_loop().call_later(read_delay, _reply, descriptor, reply)
+        else:
+            _reply(descriptor, reply)
 
 
-async def serve(directory: Path, ready_fd: int) -> None:
+def _reply(descriptor: int, reply: bytes | None) -> None:
+    if reply is not None:
+        with contextlib.suppress(FileNotFoundError):  # the request was cancelled
+            os.write(descriptor, reply)
+
+
+async def serve(directory: Path, ready_fd: int, read_delay: float) -> None:
     """Mount the volume, and serve requests until the process ends."""
     volume = Volume(CAPACITY)
     server = FileServer(volume)
     descriptor = mount_fuse(directory)
-    asyncio.get_running_loop().add_reader(descriptor, serve_kernel, descriptor, server)
+    asyncio.get_running_loop().add_reader(descriptor, serve_kernel, descriptor, server, read_delay)
 
     async def control(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while line := await reader.readline():
@@ -229,10 +237,11 @@ def main() -> int:
     parser.add_argument("directory", type=Path)
     parser.add_argument("--ready-fd", type=int, required=True)
     parser.add_argument("--parent-pid", type=int, required=True)
+    parser.add_argument("--read-delay", type=float, default=0.0, help="seconds that each read takes")
     arguments = parser.parse_args()
     die_with_parent(arguments.parent_pid)
     try:
-        asyncio.run(serve(arguments.directory, arguments.ready_fd))
+        asyncio.run(serve(arguments.directory, arguments.ready_fd, arguments.read_delay))
     except OSError as error:
         print(f"disk: {error.strerror or error}", file=sys.stderr)
         return 1

@@ -49,6 +49,7 @@ from kraft.server.broker.disks.log_moves import LogMoves
 from kraft.server.broker.disks.log_scrubber import LogScrubber, ScrubberSettings
 from kraft.server.broker.disks.log_syncs import LogSyncs
 from kraft.server.broker.disks.stalls import StallDetector
+from kraft.server.broker.disks.watched_loads import WatchedLoads
 from kraft.server.broker.groups.coordinator import GroupCoordinator
 from kraft.server.broker.groups.wiring import group_coordinator
 from kraft.server.broker.metadata.cache import MetadataCache
@@ -380,8 +381,12 @@ class BrokerServer:
         # The controller counts a link as broken until the next heartbeat, and its grace time is short.
         links = ControllerLinks(identity.node_id, network.controllers, make_peer, self._heartbeat_now)
         session_timeout = configuration.seconds("broker.session.timeout.ms")
+        stalls = StallDetector(STALL_THRESHOLD, STALL_COOLDOWN, self._stalled, time.thread_time)
         outbox = PendingWork(
-            self._outbox_filled, directories.checkpoints.log_truncated, directories.cut_records.keep
+            self._outbox_filled,
+            directories.checkpoints.log_truncated,
+            directories.cut_records.keep,
+            WatchedLoads(stalls).start,
         )
         base = self._base = BrokerBase(
             identity=identity,
@@ -392,7 +397,7 @@ class BrokerServer:
             metadata=MetadataCache(),
             turns=turns,
             controller=ControllerClient(links.peers, clock.monotonic, turns, self._controller_replied),
-            stalls=StallDetector(STALL_THRESHOLD, STALL_COOLDOWN, self._stalled, time.thread_time),
+            stalls=stalls,
             broker_links=BrokerLinks(identity.node_id, make_peer, session_timeout, clock.monotonic),
             replicas=Replicas(identity.node_id, directories, configuration, outbox, self._fetcher_changed),
         )

@@ -14,8 +14,10 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Final, NamedTuple, TypeVar
 
 from kafkawire.aliases import Buffer
+from kraft.server.stepping.loading import in_read_thread
 from kraft.server.stepping.turns import Turns
 from logstore.preparation import MAX_DECOMPRESSED_BYTES, LongPreparation
+from logstore.segments.loads import Load
 from logstore.steps import BlockingCall, LogSteps
 
 T = TypeVar("T")
@@ -70,6 +72,9 @@ class RecordWork:
     async def search(self, steps: LogSteps[T]) -> T:
         """Run a search of a log. Searches that decompress large batches run one at a time."""
         step = await self._turns.finish(_until_aside(steps))
+        while isinstance(step, Load):
+            await in_read_thread(step)
+            step = await self._turns.finish(_until_aside(steps))
         if not isinstance(step, BlockingCall):
             return step
         async with self._large.permits:

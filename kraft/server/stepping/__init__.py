@@ -6,7 +6,8 @@ of work selects the scheduler:
     work                                 scheduler     order
     -----------------------------------  ------------  ----------------------------------------------------
     a long request of a client           `turns`       young before old; ends when the client leaves
-    the disk reads of fetches            `read_turns`  round robin; never behind long requests
+    the reads of fetches                 `read_turns`  round robin; never behind long requests
+    reads that would wait for the disk   `loading`     by arrival, in the threads of each log directory
     the decisions of a controller        `step_queue`  strictly by arrival
     upkeep of logs in the background     `spread`      pauses between turns; slow steps in `disk_threads`
     a loop in one coroutine              `pace`        one turn in each pass

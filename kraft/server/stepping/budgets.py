@@ -43,6 +43,8 @@ ITEMS_PER_STEP: Final = 128
 PRODUCED_PARTITIONS_PER_STEP: Final = 200
 """Batches of a produce request to verify, or to respond to. A request with more batches is long."""
 FETCHED_PARTITIONS_PER_STEP: Final = 16
+BACKLOG_BYTES_PER_STEP: Final = 256 * 1024
+"""Bytes of old records after which a fetch leaves the rest of the pass to others."""
 DESCRIBED_PARTITIONS_PER_STEP: Final = 16
 """Partitions of a Metadata response."""
 COMMITTED_OFFSETS_PER_STEP: Final = 2000

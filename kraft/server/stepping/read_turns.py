@@ -1,6 +1,6 @@
 """Limits the time that all fetches together spend on reading in one pass of the event loop.
 
-Reads are slow on a cold disk, and after a restart while batches are verified. Fetches that arrive or wake in
+Reads of old batches are slow, since they verify. Fetches that arrive or wake in
 a pass share READ_BUDGET seconds. Unfinished fetches take turns for another READ_BUDGET seconds. These fetches
 have their own queue, because a consumer must not wait behind the long requests of `Turns`.
 """
@@ -51,10 +51,11 @@ class ReadTurns:
         self._is_scheduled = False
         self._left = READ_BUDGET
         until = self._now() + READ_BUDGET
-        while self._waiting:
+        for _ in range(len(self._waiting)):
             read = self._waiting.popleft()
             if not read(until):
                 self._waiting.append(read)
             if self._now() >= until:
-                self._schedule()
-                return
+                break
+        if self._waiting:
+            self._schedule()

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from typing import Final
 
 from coordinator.decision import NO_PRODUCER_ID, LogRecord, Shard, TransactionMarker
 from kafkawire.records import headers, parse_control_record, records
 from kraft.server.stepping.budgets import REPLAYED_BYTES_PER_STEP
+from logstore.log import Log
+from logstore.steps import LogSteps
 from replication.partition import LocalReplica
 
 REPLAYED_AT_ONCE: Final = 500
 """Records of one batch that are replayed in one step."""
 
 
-def replay_log(partition: LocalReplica, shard: Shard) -> Iterator[None]:
+def replay_log(partition: LocalReplica, shard: Shard) -> LogSteps[None]:
     """Replay the whole log, and yield between chunks. Raises KafkaError, StorageError.
 
     A deposed leader's records were truncated before this election. Records above the high watermark count
@@ -23,12 +26,17 @@ def replay_log(partition: LocalReplica, shard: Shard) -> Iterator[None]:
     log = partition.log
     offset = log.start_offset
     while offset < log.end_offset:
-        part = log.read(offset, REPLAYED_BYTES_PER_STEP, up_to=log.end_offset)
-        if part.size == 0:
+        data, next_offset = yield from log.loads.in_steps(partial(_read, log, offset))
+        if not data:
             return
-        yield from _replay_batches(part.verified(), offset, shard)
-        offset = part.next_offset
-        yield
+        yield from _replay_batches(data, offset, shard)
+        offset = next_offset
+        yield None
+
+
+def _read(log: Log, offset: int) -> tuple[bytes, int]:
+    part = log.read(offset, REPLAYED_BYTES_PER_STEP, up_to=log.end_offset)
+    return part.verified(), part.next_offset
 
 
 def _replay_batches(data: bytes, start: int, shard: Shard) -> Iterator[None]:

@@ -43,7 +43,10 @@ from kraft.server.broker.coordination.host import ShardHost, as_coordinator, res
 from kraft.server.broker.coordination.replaying import replay_log
 from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.budgets import PASS_BUDGET
+from kraft.server.stepping.loading import in_read_thread
 from logstore.disk.storage import StorageError, StorageFullError
+from logstore.segments.loads import Load
+from logstore.steps import LogStep
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
@@ -405,7 +408,7 @@ class CoordinatorRuntime(Generic[S]):
         self._activate(loading, shard)
         return False
 
-    async def _take_steps(self, loading: _Loading, steps: Iterator[None]) -> bool:
+    async def _take_steps(self, loading: _Loading, steps: Iterator[LogStep]) -> bool:
         """Take one step in each pass of the event loop, however many partitions are being loaded.
 
         Returns False if the leadership changed meanwhile: the log may have been truncated or closed.
@@ -416,10 +419,12 @@ class CoordinatorRuntime(Generic[S]):
                 if self._states.get(partition.index) is not loading or not _leads(partition, loading.epoch):
                     return False
                 try:
-                    next(steps)
+                    step = next(steps)
                 except StopIteration:
                     return True
                 await asyncio.sleep(0)
+            if isinstance(step, Load):
+                await in_read_thread(step)
 
     def close(self) -> None:
         """Unload all shards at shutdown."""

@@ -22,10 +22,12 @@ from kraft.server.broker.disks.log_syncs import LogSyncs
 from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.budgets import LOGS_PER_INTERVAL, LOGS_PER_STEP
 from kraft.server.stepping.disk_threads import in_disk_thread
+from kraft.server.stepping.loading import when_at_hand
 from kraft.server.stepping.pace import in_turns
 from kraft.server.stepping.spread import spread
 from logstore.disk.storage import StorageError
 from logstore.segments.deletion import ExpiredFile
+from logstore.segments.loads import Load
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
@@ -221,6 +223,11 @@ class Durability(Part):
             tasks.note_deletion(partition, range(start, log.start_offset))
         return count
 
+    def _delete_at_hand(self, partition: LocalReplica, spared: SparedRecords, now_ms: int) -> int | Load:
+        """Retention confirms a segment's age from a batch, which is seldom cached."""
+        delete = partial(self._delete_some, partition, spared, now_ms)
+        return partition.log.loads.attempt("retention", delete) if self._exists(partition) else 0
+
     async def _retain(self) -> None:
         spared = await self._find_spared()
         now_ms = self._directories.expiry.now_ms()
@@ -230,11 +237,8 @@ class Durability(Part):
             partition.log.producers.forget_replicated(partition.high_watermark)
             # Segments that are written meanwhile wait for the next check, or other logs might wait for ever.
             deleted, present = 0, partition.log.segment_count
-            while (
-                deleted < present
-                and self._exists(partition)
-                and (count := self._delete_some(partition, spared, now_ms))
-            ):
+            delete = partial(self._delete_at_hand, partition, spared, now_ms)
+            while deleted < present and (count := await when_at_hand(delete)):
                 deleted += count
                 await asyncio.sleep(0)
             if deleted:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
 
 import msgspec
 
@@ -20,9 +21,12 @@ from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.budgets import BACKGROUND_PAUSE, CLEANER_LOGS_PER_STEP
+from kraft.server.stepping.loading import when_at_hand
 from kraft.server.stepping.spread import spread
+from logstore.compaction.cleanable import CleanableRange
 from logstore.compaction.compaction import CleaningAborted
 from logstore.disk.storage import StorageError, StorageFullError
+from logstore.segments.loads import Load
 from metadata.delta import MetadataDelta
 from metadata.image import MetadataImage
 from replication.missed_purges import purge_limit
@@ -158,13 +162,17 @@ class LogCleaner(Part):
             ):
                 continue
             try:
-                cleanable = partition.log.compaction.cleanable(_stable_end(partition), now_ms)
+                cleanable = await when_at_hand(partial(self._cleanable, partition, now_ms))
             except KafkaError as error:
                 self._mark_uncleanable(partition, error)
                 continue
-            if cleanable.is_due(partition.log.config):
+            if cleanable is not None and cleanable.is_due(partition.log.config):
                 due[partition] = cleanable.ratio
         return due
+
+    def _cleanable(self, partition: LocalReplica, now_ms: int) -> CleanableRange | Load | None:
+        measure = partial(partition.log.compaction.cleanable, _stable_end(partition), now_ms)
+        return partition.log.loads.attempt("cleanable", measure) if self._is_wanted(partition) else None
 
     def _may_be_damaged(self, key: tuple[bytes, int], start_then: int | None) -> bool:
         """Whether an uncleanable log still exists, and its damage may not have been deleted."""

@@ -26,11 +26,14 @@ from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.part import Part, Stage
 from kraft.server.broker.replication.replica_copies import COPY, CopyReply, CopyRequest, read_copy
 from kraft.server.stepping.budgets import LOGS_PER_INTERVAL, LOGS_PER_STEP
+from kraft.server.stepping.loading import when_at_hand
 from kraft.server.stepping.spread import spread
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerError
 from logstore.disk.storage import StorageError, StorageFullError
+from logstore.log import LogSlice
 from logstore.recovery.repair import Repair, RepairAborted, RepairTooLarge, repairing
+from logstore.segments.loads import Load
 from logstore.segments.segment import Segment
 from logstore.steps import LogStep
 from replication.fetches.fetch_messages import ReplicaHealth
@@ -331,9 +334,13 @@ class LogScrubber(Part):
 
     async def _copy_next(self, partition: LocalReplica, work: Repair, peer: Peer | None) -> None:
         request = CopyRequest(*partition.key, work.next_offset, work.up_to)
-        if peer is None:
+
+        def read_here() -> tuple[LogSlice, CopyReply] | Load:
             self._check(partition, work)
-            found, reply = read_copy(partition, request)
+            return partition.log.loads.attempt(request, partial(read_copy, partition, request))
+
+        if peer is None:
+            found, reply = await when_at_hand(read_here)
             steps = work.add(found.bytes(), *reply)
         else:
             result = await peer.call(COPY, list(request), timeout=_COPY_TIMEOUT)

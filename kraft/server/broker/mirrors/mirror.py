@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from itertools import islice
 from typing import Final
 
@@ -21,6 +22,7 @@ from kafkawire.private.mirrors import (
     ProblemKind,
     RangeComparison,
 )
+from kafkawire.records import BatchHeader
 from kraft.process.events import Events
 from kraft.server.broker.mirrors.access_sync import AccessSync
 from kraft.server.broker.mirrors.context import MirrorContext
@@ -37,6 +39,8 @@ from kraft.server.broker.mirrors.source import (
     records_of,
 )
 from kraft.server.broker.mirrors.topic_sync import TopicSurvey
+from kraft.server.stepping.loading import when_at_hand
+from logstore.segments.loads import Load
 from metadata.controller.commands.mirror_commands import SourceTopic
 from metadata.controller.mirrors.topic_states import refusal
 from metadata.records import MirrorRecord
@@ -210,9 +214,12 @@ class Mirror:
         theirs = [header for _, header in islice(source_headers(records_of(result)), MAX_COMPARED)]
         if not theirs or theirs[-1].next_offset <= asked.start:
             raise SourceError(ProblemKind.DAMAGED, f"the source returns no batch at offset {asked.start}")
-        return compare(
-            read_headers(replicas.find(*key).log, asked.start, end, max_bytes), theirs, asked.start, end
-        )
+
+        def read_ours() -> list[BatchHeader] | Load:
+            log = replicas.find(*key).log
+            return log.loads.attempt(asked.start, partial(read_headers, log, asked.start, end, max_bytes))
+
+        return compare(await when_at_hand(read_ours), theirs, asked.start, end)
 
 
 @contextmanager

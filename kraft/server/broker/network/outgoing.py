@@ -4,6 +4,9 @@ A response is a list of parts, each `bytes` or a `LogSlice`. Large slices are se
 slices are read and sent in pieces of PIECE bytes; an unsent rest is read again later. Records therefore take
 no memory while a client does not read. Under TLS everything is sent in pieces, and one encrypted piece may
 wait in the transport.
+
+Old records may leave the page cache between their read and their sending. The connection then waits for a
+load. Old records also get smaller turns, so that a backlog gives way to the tail.
 """
 
 from __future__ import annotations
@@ -15,10 +18,12 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from kraft.server.stepping.loading import start_load
 from kraft.server.system.open_files import duplicate_for_client
 from kraft.server.system.sending import MORE_FOLLOWS, send_file
 from logstore.disk.storage import StorageError
 from logstore.log import LogSlice
+from logstore.segments.loads import Load
 
 ResponsePart = bytes | LogSlice
 
@@ -28,6 +33,11 @@ PIECE: Final = 128 * 1024
 """Bytes that are read from files and sent together."""
 TURN_BYTES: Final = 4 * 1024 * 1024
 """Budget of one client per pass of the event loop, in bytes of `sendfile`."""
+OLD_COST: Final = 4
+COLD_COST: Final = 16
+"""Cost of a byte of old records, and of records from the disk, relative to fresh records."""
+CACHED_FOR: Final = 2.0
+"""Seconds for which the fresh records of a response count as cached."""
 PIECE_COST: Final = 4
 """Cost of a byte that is read and written, relative to `sendfile`."""
 PART_COST: Final = 16 * 1024
@@ -49,6 +59,8 @@ class Outgoing:
         self._unsent_before = (0, 0, 0)
         """Unsent bytes at the last call of `has_progressed`."""
         self._paused = False
+        self._is_loading = False
+        self._queued_at = 0.0
         self._closed = False
         self._is_encrypted = transport.get_extra_info("sslcontext") is not None
         self.socket = None if self._is_encrypted else _borrow_socket(transport)
@@ -98,6 +110,8 @@ class Outgoing:
             if (data := _read_if_small(parts)) is not None:
                 self._transport.write(data)
                 return
+        if not self._queue:
+            self._queued_at = self._loop.time()
         self._queue.extend(parts)
         if self._watched < 0 and self._next_pass is None and not self._paused:
             self._send_queue()
@@ -105,7 +119,7 @@ class Outgoing:
     def _send_queue(self) -> None:
         """Send until the socket is full or the connection's budget is spent."""
         left = TURN_BYTES
-        while self._queue and not self._closed and not self._paused:
+        while self._queue and not self._closed and not self._paused and not self._is_loading:
             if left <= 0:
                 self._stop_watching()
                 self._next_pass = self._loop.call_soon(self._continue)
@@ -158,8 +172,8 @@ class Outgoing:
     def _piece(self, *, is_direct: bool) -> bytes | None:
         """Read up to PIECE bytes, stopping before a slice for `sendfile`.
 
-        Returns None if a slice was truncated or deleted. The connection must then close, or the client would
-        misread the following bytes.
+        Returns None if a load has begun, or if a slice was truncated or deleted. The connection must then
+        close, or the client would misread the following bytes.
         """
         views: list[bytes | memoryview] = []
         room = PIECE
@@ -167,12 +181,18 @@ class Outgoing:
         for part in self._queue:
             if isinstance(part, bytes):
                 view: bytes | memoryview = memoryview(part)[start : start + room]
-            elif is_direct and _is_for_sendfile(part):
+            elif views and is_direct and _is_for_sendfile(part):
                 break
             else:
                 wanted = min(part.size - start, room)
+                kept = self._kept(part, start, wanted)
+                if isinstance(kept, Load):
+                    if views:
+                        break
+                    self._load(kept)
+                    return None
                 try:
-                    view = part.file.read_at(part.position + start, wanted)
+                    view = part.file.read_at(part.position + start, wanted) if kept is None else kept
                 except StorageError:
                     view = b""
                 if len(view) < wanted:
@@ -184,6 +204,25 @@ class Outgoing:
             if room <= 0:
                 break
         return b"".join(views)
+
+    def _kept(self, part: LogSlice, start: int, size: int) -> bytes | Load | None:
+        """See `LogSlice.kept`. An unreadable slice has no bytes."""
+        if not part.is_old and self._loop.time() - self._queued_at < CACHED_FOR:
+            return None
+        try:
+            return part.kept(start, size)
+        except StorageError:
+            return b""
+
+    def _load(self, load: Load) -> None:
+        self._is_loading = True
+        self._stop_watching()
+        start_load(load, self._end_load)
+
+    def _end_load(self) -> None:
+        self._is_loading = False
+        if self._next_pass is None and not self._closed:
+            self._next_pass = self._loop.call_soon(self._continue)
 
     def _is_more_than(self, count: int) -> bool:
         """Whether more than `count` bytes are queued."""
@@ -209,7 +248,10 @@ class Outgoing:
         """Send from a large slice with `sendfile`. Returns the same as `_send_piece`."""
         assert self.socket is not None
         assert isinstance(part, LogSlice)
-        left = min(part.size - self._sent, TURN_BYTES)
+        cost = (COLD_COST if part.is_from_disk else OLD_COST) if part.is_old else 1
+        left = min(part.size - self._sent, TURN_BYTES // cost)
+        if self._kept(part, self._sent, left) is not None:
+            return self._send_piece(is_direct=True)
         try:
             sent = send_file(self.socket.fileno(), part.file.fileno(), part.position + self._sent, left)
         except BlockingIOError:
@@ -220,7 +262,7 @@ class Outgoing:
             self.abort()
             return None
         self._advance(sent)
-        return sent
+        return sent * cost
 
     def _watch(self) -> bool:
         """Continue when the socket is writable. Returns False if no descriptor is free."""
@@ -284,11 +326,14 @@ def joined_if_small(parts: Sequence[ResponsePart]) -> Sequence[ResponsePart]:
 
 
 def _read_if_small(parts: Sequence[ResponsePart]) -> bytes | None:
-    """None for a large response, and for a slice that is gone, which `Outgoing._piece` then meets too."""
+    """None for a large response, and for a slice that is cold or gone, as `Outgoing._piece` then finds."""
     size = sum([len(each) if isinstance(each, bytes) else each.size for each in parts])
     if size > SENDFILE_FROM:
         return None
     try:
+        for each in parts:
+            if not isinstance(each, bytes) and each.is_old and isinstance(each.kept(0, each.size), Load):
+                return None
         data = b"".join([each if isinstance(each, bytes) else each.present() for each in parts])
     except StorageError:
         return None

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from kraft.process.clock import Clock
 from kraft.server.broker.part import Part
 from kraft.server.broker.replication.fetch_streams import STREAM, StreamSender
 from kraft.server.broker.replication.fetcher_manager import CHECKSUMS
+from kraft.server.stepping.loading import when_at_hand
 from kraft.server.stepping.pace import in_turns
 from kraft.server.transport.before_0_5 import FETCH, NUDGE, FetchCallServer
 from kraft.server.transport.messages import CallResult
@@ -16,6 +18,8 @@ from kraft.server.transport.server.channel import ServedChannel
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
 from logstore.disk.storage import StorageError
+from logstore.log import EpochEnd
+from logstore.segments.loads import Load
 from metadata.image import EMPTY_IMAGE, MetadataImage
 from replication.fetches.fetch_messages import decode_as
 from replication.fetches.sessions import ReplicaSessions
@@ -90,12 +94,17 @@ class FetchServer(Part):
         found = []
         try:
             async for batch in in_turns(decode_as(value, list[ComparedBatch]), self._clock):
-                leader = self._replicas.up_to_date((batch.topic_id, batch.partition))
-                found.append(leader_checksum(leader, batch))
+                checksum: int | EpochEnd = await when_at_hand(partial(self._checksum, batch))
+                found.append(checksum)
         except StorageError as error:
             self._on_storage_failure(error)
             raise
         return CallResult(found)
+
+    def _checksum(self, batch: ComparedBatch) -> int | EpochEnd | Load:
+        leader = self._replicas.up_to_date((batch.topic_id, batch.partition))
+        read = partial(leader_checksum, leader, batch)
+        return read() if leader is None else leader.log.loads.attempt(batch, read)
 
     def metadata_received(self, image: MetadataImage) -> None:
         """End the sessions of brokers that are not registered any more."""

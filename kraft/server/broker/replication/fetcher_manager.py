@@ -15,6 +15,7 @@ from kraft.process.events import Events
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.part import Part, Stage
 from kraft.server.broker.replication.fetch_streams import FetchSettings, StreamReceiver
+from kraft.server.stepping.loading import loaded
 from kraft.server.stepping.pace import in_turns
 from kraft.server.transport.before_0_5 import CallFetcher
 from kraft.server.transport.client.client import Peer
@@ -23,7 +24,12 @@ from logstore.disk.storage import StorageError
 from logstore.log import EpochEnd
 from replication.fetches.fetch_messages import ReplicaFetch, StreamFetch, decode_as
 from replication.fetches.fetcher import ReplicaFetcher
-from replication.reused_epochs import NO_CHECKSUM, batch_to_compare, truncate_if_different
+from replication.reused_epochs import (
+    NO_CHECKSUM,
+    batch_to_compare,
+    load_for_comparison,
+    truncate_if_different,
+)
 
 CHECKSUMS = "replica.checksums"
 """The call by which a follower compares its logs with the leader's; see `replication.reused_epochs`."""
@@ -155,8 +161,10 @@ class ReplicaFetcherManager(Part):
                 raise
             checksums = [NO_CHECKSUM] * len(asked)  # the leader runs an earlier release
         async for (replica, batch), checksum in in_turns(zip(asked, checksums, strict=True), self._clock):
-            still_follows = replica.follows(fetcher.leader_id, batch.leader_epoch)
-            if still_follows and truncate_if_different(replica, batch, checksum):
+            still_follows = partial(replica.follows, fetcher.leader_id, batch.leader_epoch)
+            while still_follows() and (load := load_for_comparison(replica, batch)) is not None:
+                await loaded(load)
+            if still_follows() and truncate_if_different(replica, batch, checksum):
                 self._events.warning(
                     "log.epoch_reused", topic=replica.topic, partition=replica.index, epoch=batch.epoch
                 )

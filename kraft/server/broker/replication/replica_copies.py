@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any, NamedTuple
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import read_header
 from kraft.server.broker.part import Part
+from kraft.server.stepping.loading import when_at_hand
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
 from logstore.disk.storage import StorageError
 from logstore.segments.aborted import AbortedTransaction
+from logstore.segments.loads import Load
 from logstore.segments.slices import LogSlice
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
@@ -71,21 +74,27 @@ class CopyServer(Part):
         """See `Part`."""
         handlers.handle(COPY, self.copy)
 
-    def copy(self, _link: Link, value: Any) -> CallResult:
+    def copy(self, _link: Link, value: Any) -> CallResult | Awaitable[CallResult]:
         """Handle `COPY`: return up to 1 MiB and the next offset, which is `up_to` at the end.
 
         Raises KafkaError: INVALID_REQUEST, UNKNOWN_TOPIC_OR_PARTITION, OFFSET_NOT_AVAILABLE (above the local
         high watermark), OFFSET_OUT_OF_RANGE, CORRUPT_MESSAGE; StorageError.
         """
-        asked = CopyRequest.from_wire(value)
+        attempt = partial(self._attempt, CopyRequest.from_wire(value))
+        return when_at_hand(attempt) if isinstance(result := attempt(), Load) else result
+
+    def _attempt(self, asked: CopyRequest) -> CallResult | Load:
         partition = self._replicas.by_key((asked.topic_id, asked.partition))
         if partition is None:
             raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
         try:
-            found, reply = read_copy(partition, asked)
+            read = partition.log.loads.attempt(asked, partial(read_copy, partition, asked))
         except StorageError as failure:
             self._on_storage_failure(failure)
             raise
+        if isinstance(read, Load):
+            return read
+        found, reply = read
         return CallResult([reply.next_offset, [list(each) for each in reply.aborted]], [found])
 
 

@@ -37,6 +37,7 @@ from kraft.server.broker.handlers.records.fetch_coalescing import (
     coalescing_key,
 )
 from kraft.server.broker.handlers.records.fetch_lingers import Linger
+from kraft.server.broker.handlers.records.fetch_loads import FetchLoads
 from kraft.server.broker.handlers.records.fetch_sessions import (
     CLOSING_EPOCH,
     OPENING_EPOCH,
@@ -56,6 +57,7 @@ from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.stepping.budgets import FETCHED_PARTITIONS_PER_STEP
 from kraft.server.stepping.read_turns import ReadTurns
 from kraft.server.stepping.steps import Steps, clear_in_steps, in_chunks
+from logstore.segments.loads import Load
 from replication.partition import LocalReplica
 
 MANY_PARTITIONS = 100
@@ -137,7 +139,7 @@ class FetchHandler:
         fetched = self.fetched(connection, request.header, fetch, session, wanted)
         linger = None if key is None else self.coalescer.lingers.of(connection)
         if linger is None:
-            if not self.read_turns.read_now(partial(fetched.read, self.now)):
+            if not self.read_turns.read_now(partial(fetched.read, self.now)) or fetched.awaited:
                 _DelayedFetch(self, request, fetch, session, fetched).continue_in_steps()
                 return None
             if fetched.is_enough or fetch.max_wait_ms <= 0:
@@ -215,6 +217,10 @@ class FetchHandler:
             return FetchResults(guarded, fetch, wanted, session.names, max_bytes)
         return FetchResults(reads, fetch, wanted, session.names, max_bytes)
 
+    def start_load(self, load: Load, waiter: Callable[[], None]) -> None:
+        """See `StartLoad`."""
+        self._context.replicas.outbox.start_load(load, waiter)
+
     def partition(self, part: FetchPartition) -> LocalReplica | None:
         """The local replica to watch; None if this broker has no replica."""
         return self._reads.partition(part)
@@ -291,6 +297,7 @@ class _DelayedFetch:
         """Whether `_try_complete` will be called: in the next pass, or at the end of a linger."""
         self._is_reading = False
         self._is_expired = False
+        self._loads: FetchLoads | None = None
 
     def encode(self) -> list[ResponsePart]:
         """Encode the response from the latest results."""
@@ -438,11 +445,24 @@ class _DelayedFetch:
             if not (self.fetched.read(self._handler.now, until) and self._read_changed_until(until)):
                 return False
             self._is_reading = False
+            if self.fetched.awaited and self._waits_for_loads():
+                self._is_reading = bool(self._changed)
+                return not self._is_reading
             if self._is_expired or self.fetched.is_enough:
                 self._respond()
         except Exception as error:  # noqa: BLE001 - the root of a deferred request
             close_after(self._connection, error)
         return True
+
+    def _waits_for_loads(self) -> bool:
+        if self._loads is None:
+            self._loads = FetchLoads(self._handler.start_load, self._loaded, self._try_complete)
+        return self._loads.holds_back(self.fetched)
+
+    def _loaded(self, index: int) -> None:
+        partition = self._handler.partition(self.fetched.wanted[index])
+        if partition is not None and partition in self._watched:
+            self.notify(partition)
 
     def _read_changed_until(self, until: float) -> bool:
         changed = self._changed
@@ -497,6 +517,9 @@ class _DelayedFetch:
         slot, self._slot = self._slot, None
         if self._timer is not None:
             self._timer.cancel()
+        if self._loads is not None:
+            self._loads.close()
+            self._loads = None
         self._handler.waiting_partitions -= self._counted
         self._counted = 0
         watched, self._watched = self._watched, {}

@@ -13,16 +13,23 @@ from kafkawire.codec.primitives import TopicRef
 from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
 from kraft.server.broker.handlers.records.client_reads import ClientReads
 from kraft.server.broker.handlers.records.guarded_reads import GuardedReads
-from kraft.server.stepping.budgets import FETCHED_PARTITIONS_PER_STEP
+from kraft.server.stepping.budgets import BACKLOG_BYTES_PER_STEP, FETCHED_PARTITIONS_PER_STEP
 from kraft.server.stepping.steps import Steps
 from logstore.log import LogSlice
+from logstore.segments.loads import Load
 
 READ_COMMITTED: Final = 1
+MAX_LOADS: Final = 64
+"""Limit of the partitions that one fetch loads."""
 
 
 def is_urgent(result: FetchResult) -> bool:
     """Whether the client must act on the result before it can get records."""
     return result.error_code != 0 or result.preferred_read_replica >= 0 or result.diverging_epoch is not None
+
+
+def _records(result: FetchResult) -> LogSlice:
+    return result.records  # type: ignore[return-value] # `ClientReads` returns slices
 
 
 class FetchResults:
@@ -33,12 +40,14 @@ class FetchResults:
 
     __slots__ = (
         "_found",
+        "_loaded",
         "_max_bytes",
         "_min_bytes",
         "_names",
         "_read_committed",
         "_reads",
         "_total_found",
+        "awaited",
         "is_urgent",
         "results",
         "size",
@@ -67,11 +76,20 @@ class FetchResults:
         self._total_found = 0
         self.size = 0
         """Bytes of all records in `results`."""
+        self.awaited: dict[int, Load] = {}
+        """The loads of the partitions whose records are not at hand, by index."""
+        self._loaded: tuple[int, ...] = ()
+        """The indexes of all partitions that have needed a load."""
 
     @property
     def is_enough(self) -> bool:
         """Whether to respond: enough bytes are found, a result is urgent, or nothing is wanted."""
         return self._total_found >= self._min_bytes or self.is_urgent or not self.wanted
+
+    @property
+    def has_fresh_records(self) -> bool:
+        """Whether the results have records from the tail of a log."""
+        return any(each.size and not each.is_old for each in map(_records, self.results))
 
     def tailed_partition(self) -> tuple[TopicRef, int] | None:
         """The lowest partition with records, if the results have all records that the client may read."""
@@ -80,28 +98,32 @@ class FetchResults:
         return min([result[:2] for result in self.results if result.records.size])
 
     def _leaves_records(self, part: FetchPartition, result: FetchResult) -> bool:
-        records: LogSlice = result.records  # type: ignore[assignment] # `ClientReads` returns slices
+        records: LogSlice = result.records  # type: ignore[assignment] # as `_records`, without the call
         end = result.last_stable_offset if self._read_committed else result.high_watermark
         return (records.next_offset if records.size else part.fetch_offset) < end
 
     def read(self, now: Callable[[], float], until: float) -> bool:
         """Read every partition that has no result yet, within the request's and the broker's bounds.
 
-        Returns False if the time `until` has passed first.
+        Returns False if the time `until` has passed first, and after each large read of a backlog.
         """
         found = 0
         for part in self.wanted[len(self.results) :]:
-            if found and now() > until:  # only records make a read slow
+            if found and (now() > until or self._has_read_backlog()):  # only records make a read slow
                 return False
-            result, found = self._read_partition(part)
+            result, found = self._read_partition(part, len(self.results))
             self.results.append(result)
             self._found.append(found)
         return True
 
+    def _has_read_backlog(self) -> bool:
+        last = _records(self.results[-1])
+        return last.is_old and last.size >= BACKLOG_BYTES_PER_STEP
+
     def read_in_steps(self) -> Steps[None]:
         """Read every partition, in steps."""
         for number, part in enumerate(self.wanted):
-            result, found = self._read_partition(part)
+            result, found = self._read_partition(part, number)
             self.results.append(result)
             self._found.append(found)
             if found or number % FETCHED_PARTITIONS_PER_STEP == 0:
@@ -109,11 +131,14 @@ class FetchResults:
 
     def read_again(self, index: int) -> None:
         """Read the changed partition with this index again."""
+        if self.awaited and _records(self.results[index]).is_old:
+            return  # appends change nothing here, and the records might need another load
+        self.awaited.pop(index, None)
         self.size -= self.results[index].records.size
         self._total_found -= self._found[index]
-        self.results[index], self._found[index] = self._read_partition(self.wanted[index])
+        self.results[index], self._found[index] = self._read_partition(self.wanted[index], index)
 
-    def _read_partition(self, part: FetchPartition) -> tuple[FetchResult, int]:
+    def _read_partition(self, part: FetchPartition, index: int) -> tuple[FetchResult, int]:
         room = self._max_bytes - self.size
         result = self._reads.read(
             part,
@@ -122,8 +147,11 @@ class FetchResults:
             read_committed=self._read_committed,
             at_least_one=self.size == 0,
         )
-        size = found = result.records.size
-        if self._leaves_records(part, result):
+        records: LogSlice = result.records  # type: ignore[assignment] # as `_records`, without the call
+        size = found = records.size
+        if records.awaited is not None:
+            self._await(index, records.awaited)
+        elif self._leaves_records(part, result):
             # Batches are not split, so a partition with more data counts as filled up to its limit.
             found = max(size, min(part.max_bytes, room))
         if not size and is_urgent(result):
@@ -131,3 +159,14 @@ class FetchResults:
         self.size += size
         self._total_found += found
         return result, found
+
+    def _await(self, index: int, load: Load) -> None:
+        """Load no more partitions than the response has room for. Later fetches load the others."""
+        if index not in self._loaded:
+            if len(self._loaded) >= MAX_LOADS:
+                return
+            promised = sum([self.wanted[each].max_bytes for each in self.awaited])
+            if (self.size or self.awaited) and self.size + promised >= self._max_bytes:
+                return
+            self._loaded += (index,)
+        self.awaited[index] = load

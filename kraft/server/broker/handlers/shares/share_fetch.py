@@ -32,7 +32,7 @@ from logstore.log import LogSlice
 WAIT_AFTER_ERROR: Final = 0.1
 """Longest wait in seconds of a fetch whose errors the client knows already. New errors do not wait."""
 LEASE_WAIT: Final = 2.0
-"""Seconds for which any fetch may wait while records lack only the leader's lease."""
+"""Seconds for which any fetch may wait while records lack only the leader's lease, or their load."""
 _RECORD_LIMIT: Final = 1
 """The acquire mode that obeys MaxRecords exactly (KIP-1206)."""
 
@@ -119,7 +119,7 @@ class DelayedShareFetch(DelayedAcknowledge):
         else:
             has_found = self._has_enough() and self._acquire()
         wait = self._wait
-        if not wait and self._lacks_lease:
+        if not wait and (self._lacks_lease or any(driver.awaits_disk for driver in self._drivers)):
             wait = self._arrived + LEASE_WAIT - self._context.clock.monotonic()
         if has_found or wait <= 0 or (self._errors and not self._errors.items() <= session.reported.items()):
             self._finish()

@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final, NamedTuple
 from uuid import UUID
 
@@ -27,8 +28,10 @@ from kraft.server.broker.shares.leader.manager import SharePartitionManager
 from kraft.server.broker.shares.leader.oldest import timestamp_at
 from kraft.server.broker.shares.leader.retention import TaskRetention
 from kraft.server.broker.shares.state.persister import StatePersister
+from kraft.server.stepping.loading import when_at_hand
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
+from logstore.segments.loads import Load
 from metadata.configs.share_settings import ShareSettings, share_settings
 from replication.partition import LocalReplica
 
@@ -135,7 +138,7 @@ class TaskCounter:
             some = questions[start : start + PARTITIONS_PER_CALL]
             if leader == self._context.node_id:
                 await asyncio.sleep(0)
-                answers += self._answers(some)
+                answers += await self._answers(some)
             elif (peer := self._context.peer(leader)) is not None:
                 try:
                     reply = await peer.call(TASKS, list(map(tuple, some)), timeout=TIMEOUT)
@@ -146,7 +149,7 @@ class TaskCounter:
                 break
         return answers + [each.unanswered() for each in questions[len(answers) :]]
 
-    def answer(self, questions: object) -> CallResult:
+    async def answer(self, questions: object) -> CallResult:
         """The leader's reply to TASKS. Raises KafkaError."""
         try:
             asked = msgspec.convert(questions, list[_Question])
@@ -154,26 +157,29 @@ class TaskCounter:
             raise KafkaError(ErrorCode.INVALID_REQUEST, str(error)) from None
         if len(asked) > PARTITIONS_PER_CALL:
             raise KafkaError(ErrorCode.INVALID_REQUEST, f"more than {PARTITIONS_PER_CALL} partitions")
-        return CallResult(msgspec.to_builtins(self._answers(asked)))
+        return CallResult(msgspec.to_builtins(await self._answers(asked)))
 
-    def _answers(self, questions: Sequence[_Question]) -> list[PartitionTasks]:
+    async def _answers(self, questions: Sequence[_Question]) -> list[PartitionTasks]:
         answers = []
         for question in questions:
-            replica = self._context.replicas.by_key((question.topic_id, question.partition))
             try:
-                answers.append(question.unanswered() if replica is None else self._answer(replica, question))
+                answers.append(await when_at_hand(partial(self._answer, question)))
             except KafkaError:  # the leader has changed
                 answers.append(question.unanswered())
         return answers
 
-    def _answer(self, replica: LocalReplica, question: _Question) -> PartitionTasks:
-        tasks = self._unfinished(replica, question)
+    def _answer(self, question: _Question) -> PartitionTasks | Load:
+        replica = self._context.replicas.by_key((question.topic_id, question.partition))
+        if replica is None:
+            return question.unanswered()
+        if isinstance(tasks := self._unfinished(replica, question), Load):
+            return tasks
         deleted = max(
             tasks.counts.deleted or 0, self._retention.deleted_tasks(question.group_id, replica.key)
         )
         return replace(tasks, counts=replace(tasks.counts, deleted=deleted))
 
-    def _unfinished(self, replica: LocalReplica, question: _Question) -> PartitionTasks:
+    def _unfinished(self, replica: LocalReplica, question: _Question) -> PartitionTasks | Load:
         context, now_ms = self._context, self._context.clock.wall_ms()
         if (summary := self._manager.summary(question.group_id, replica.key)) is not None:
             return _of_loaded(summary, now_ms)
@@ -190,7 +196,9 @@ class TaskCounter:
         start = max(stored, log_start)
         finished = max(0, question.finished - (start - stored))  # retention may have deleted finished tasks
         depth = max(0, end - start - finished)
-        oldest_ms = _age(timestamp_at(replica, start), now_ms) if depth else 0
+        if isinstance(timestamp := timestamp_at(replica, start) if depth else now_ms, Load):
+            return timestamp
+        oldest_ms = _age(timestamp, now_ms)
         shown = None if question.start_offset == UNSET else start
         counts = TaskCounts(0, 0, deleted=start - stored)
         return PartitionTasks(question.topic, question.partition, shown, depth, oldest_ms, counts)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections import deque
 from collections.abc import Iterable, Iterator
+from functools import partial
 from typing import Final, NamedTuple
 
 from coordinator.share.partition import DeadRecord
@@ -77,7 +78,7 @@ class DeadLetterReader:
             if offset >= replica.high_watermark:
                 raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE, f"offset {offset} is not committed yet")
             try:
-                batch = self._batch_at(offset)
+                batch = yield from replica.log.loads.in_steps(partial(self._batch_at, offset))
             except KafkaError as error:
                 self._pass_unreadable(offset, error)
             else:

@@ -43,7 +43,9 @@ from kraft.server.broker.shares.leader.oldest import NO_TIMESTAMP, timestamp_at
 from kraft.server.broker.shares.leader.roll_call import RollCall
 from kraft.server.broker.shares.leader.stored_batches import Payload, StoredBatches
 from kraft.server.stepping.backoff import Backoff
+from kraft.server.stepping.loading import start_load
 from logstore.disk.storage import StorageError
+from logstore.segments.loads import Load
 from logstore.steps import guarded
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
@@ -107,6 +109,8 @@ class SharePartitionDriver:
         """Fetches that would have records, and wait for the end of a write."""
         self.is_awake = False
         """Whether `_work` is scheduled."""
+        self.awaits_disk = False
+        self._oldest_ms = NO_TIMESTAMP
         self._state = State.UNLOADED
         self._context = context
         self._now = context.broker.clock.monotonic
@@ -191,7 +195,7 @@ class SharePartitionDriver:
         if core is None or not core.supply(end := self._log_end(core)):
             return 0
         try:
-            found = log.read(max(core.next_offset, log.start_offset), enough, up_to=end)
+            found = log.read_at_hand(max(core.next_offset, log.start_offset), enough, end)
         except (KafkaError, StorageError):
             return enough  # the acquisition reports the failure
         return enough if found.next_offset < end else found.size
@@ -212,6 +216,9 @@ class SharePartitionDriver:
         core.acquire(member, acquisition, now)
         payloads = [batches.payload(batch, ranges) for batch, ranges in acquisition.pieces]
         batches.finish(core.start)
+        if batches.awaited is not None:
+            self.awaits_disk = True
+            self.replica.outbox.start_load(batches.awaited, self._end_disk_wait)
         self._set_timer(core.next_deadline)
         if acquisition.unreadable:
             self._report_unreadable(acquisition.unreadable[0][0], acquisition.unreadable[-1][1])
@@ -222,6 +229,10 @@ class SharePartitionDriver:
         if acquisition.error:
             raise KafkaError(acquisition.error)
         return None
+
+    def _end_disk_wait(self) -> None:
+        self.awaits_disk = False
+        self.wake()
 
     def _report_unreadable(self, first: int, end: int) -> None:
         if (now := self._now()) >= self._reports_at:
@@ -291,6 +302,10 @@ class SharePartitionDriver:
             return None
         start, end = max(core.start, replica.log.start_offset), self._log_end(core)
         depth, problem = core.depth(start, end), self._dead_letters and self._dead_letters.problem
+        if depth:
+            self._find_oldest(start)
+        else:
+            self._oldest_ms = NO_TIMESTAMP
         return ShareSummary(
             self.group_id,
             replica.topic,
@@ -301,10 +316,18 @@ class SharePartitionDriver:
             in_flight=core.records_in(Phase.ACQUIRED),
             backing_off=core.records_in(Phase.BACKING_OFF) + core.records_in(Phase.HELD_BACK),
             awaiting_dead_letter=core.awaiting_dead_letter,
-            oldest_timestamp_ms=timestamp_at(replica, start) if depth else NO_TIMESTAMP,
+            oldest_timestamp_ms=self._oldest_ms,
             dead_letter_problem=str(problem or ""),
             counters=replace(core.counters),
         )
+
+    def _find_oldest(self, start: int) -> None:
+        """Renew the timestamp of the oldest task. During a load, the last known timestamp stays."""
+        if self.replica.role is self.role:
+            if isinstance(found := timestamp_at(self.replica, start), Load):
+                start_load(found, partial(self._find_oldest, start))
+            else:
+                self._oldest_ms = found
 
     # -- the work of one pass ---------------------------------------------------------------------
 

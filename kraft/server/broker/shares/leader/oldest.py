@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final
 
 from kafkawire.errors import KafkaError
 from kafkawire.records import BATCH_OVERHEAD, read_header
 from logstore.disk.storage import StorageError
+from logstore.segments.loads import Load
 from replication.partition import LocalReplica
 
 NO_TIMESTAMP: Final = -1
@@ -14,11 +16,15 @@ _MOST_BATCHES: Final = 8
 """Limit of the transaction markers and emptied batches that are passed over."""
 
 
-def timestamp_at(replica: LocalReplica, offset: int) -> int:
+def timestamp_at(replica: LocalReplica, offset: int) -> int | Load:
     """The first timestamp (ms) of the first committed batch with records that ends after `offset`, or -1.
 
     Only the header is read, so the result may be that of an earlier record of the batch.
     """
+    return replica.log.loads.attempt((timestamp_at, offset), partial(_read_timestamp, replica, offset))
+
+
+def _read_timestamp(replica: LocalReplica, offset: int) -> int:
     log = replica.log
     try:
         for _ in range(_MOST_BATCHES):

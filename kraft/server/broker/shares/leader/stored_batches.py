@@ -14,6 +14,7 @@ from array import array
 from bisect import bisect_right
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from operator import attrgetter
 from typing import Final
 
@@ -28,6 +29,7 @@ from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, headers, r
 from kraft.server.broker.shares.leader.unreadable import can_be_repaired, end_of_unreadable
 from logstore.disk.storage import StorageError
 from logstore.log import Log, LogSlice
+from logstore.segments.loads import Load
 from replication.partition import LocalReplica
 
 WINDOW: Final = 64 * 1024
@@ -135,13 +137,15 @@ class StoredBatches:
         self._windows: list[_Window] = []
         """At most two, the latest used first. Redeliveries thus do not push out the new records."""
         self.start = self.end = 0
+        self.awaited: Load | None = None
+        """The load of the batches at which the last acquisition has stopped."""
 
     def begin(self, end: int, *, read_committed: bool) -> None:
         """Prepare for one acquisition below `end`."""
         if read_committed != self._read_committed:
             self._read_committed = read_committed
             self.clear()
-        self.start, self.end = self._replica.log.start_offset, end
+        self.start, self.end, self.awaited = self._replica.log.start_offset, end, None
 
     def finish(self, start: int) -> None:
         """End an acquisition. Keeps only the batches that are in memory, and have offsets from `start` on."""
@@ -161,15 +165,15 @@ class StoredBatches:
                     if window is not self._windows[0]:
                         self._windows.reverse()
                     return batch
-            try:
-                found, aborted = self._find(offset, WINDOW)
-            except KafkaError:  # damage may hide the outcome of a later batch only
-                found, aborted = self._find(offset, 1)
-            if not found.size:
+            log, read = self._replica.log, partial(self._window_at, offset)
+            if self.awaited is not None:
                 return None
-            window = self._read(offset, found, aborted)
-            self._windows = [window, *self._windows[:1]]
-            if (batch := window.at(offset)) is None:
+            new = read() if log.integrity.is_fresh(offset) else log.loads.attempt(offset, read)
+            if not isinstance(new, _Window):
+                self.awaited = new
+                return None
+            self._windows = [new, *self._windows[:1]]
+            if (batch := new.at(offset)) is None:
                 raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"no batch at offset {offset}")
             return batch
         except StorageError as error:
@@ -188,6 +192,13 @@ class StoredBatches:
         except StorageError as error:
             self._on_storage_failure(error)
             return offset
+
+    def _window_at(self, offset: int) -> _Window | None:
+        try:
+            found, aborted = self._find(offset, WINDOW)
+        except KafkaError:  # damage may hide the outcome of a later batch only
+            found, aborted = self._find(offset, 1)
+        return self._read(offset, found, aborted) if found.size else None
 
     def _find(self, offset: int, size: int) -> tuple[LogSlice, Collection[int]]:
         """Batches, and the producers that have aborted a transaction among them."""

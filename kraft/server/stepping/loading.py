@@ -1,0 +1,83 @@
+"""Runs the loads of cold reads in threads (see `logstore.segments.loads`).
+
+Each log directory has its own threads. A slow disk thus delays neither another disk's readers nor any sync.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import cache, partial
+from typing import Final, TypeVar
+from weakref import WeakKeyDictionary
+
+from logstore.segments.loads import Load
+
+T = TypeVar("T")
+
+THREADS_PER_DISK: Final = 4
+KEPT_FOR: Final = 1.0
+"""Seconds for which the result of a load waits for its readers."""
+MAX_KEPT_BYTES: Final = 64 << 20
+"""Limit of the memory that a process's finished loads take. The newest load may exceed the limit."""
+
+_kept: WeakKeyDictionary[Load, int] = WeakKeyDictionary()
+
+
+@cache
+def _threads(log_directory: str) -> ThreadPoolExecutor:
+    return ThreadPoolExecutor(THREADS_PER_DISK, thread_name_prefix=f"read {log_directory}")
+
+
+def log_directory_of(load: Load) -> str:
+    """The entry of `log.dirs` from which a load reads."""
+    return os.path.dirname(os.path.dirname(load.path))
+
+
+def in_read_thread(load: Load) -> asyncio.Future[None]:
+    """Run a load that is a step of `Loads.in_steps`."""
+    return asyncio.get_running_loop().run_in_executor(_threads(log_directory_of(load)), load)
+
+
+def start_load(load: Load, waiter: Callable[[], None]) -> None:
+    """Run a load, unless an equal load is running. Then call `waiter`, which must not raise."""
+    if load.join(waiter):
+        run_joined(load)
+
+
+def run_joined(load: Load) -> asyncio.Future[None]:
+    """Run and finish a load for which `Load.join` has returned True."""
+    work = in_read_thread(load)
+    work.add_done_callback(partial(_finish, load))
+    return work
+
+
+async def loaded(load: Load) -> None:
+    """As `start_load`, for a coroutine."""
+    is_over = asyncio.Event()
+    start_load(load, is_over.set)
+    await is_over.wait()
+
+
+async def when_at_hand(attempt: Callable[[], T | Load]) -> T:
+    """Repeat an attempt after each of its loads. The attempt must check that its log is still in use."""
+    while isinstance(result := attempt(), Load):
+        await loaded(result)
+    return result
+
+
+def _finish(load: Load, work: asyncio.Future[None]) -> None:
+    work.get_loop().call_later(KEPT_FOR, _discard, load)
+    load.finish()
+    if load.kept_bytes:
+        while _kept and sum(_kept.values()) + load.kept_bytes > MAX_KEPT_BYTES:
+            _discard(next(iter(_kept)))
+        _kept[load] = load.kept_bytes
+    work.result()  # a bug goes to the event loop's handler
+
+
+def _discard(load: Load) -> None:
+    _kept.pop(load, None)
+    load.discard()

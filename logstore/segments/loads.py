@@ -1,0 +1,157 @@
+"""Lets a read of a log say that it would wait, and for what.
+
+1. `Loads.attempt` runs a read. The read ends at the first name, index or bytes that are not at hand.
+2. The attempt returns a `Load` in place of the result.
+3. The shell runs the load in a thread, and calls `Load.finish`.
+4. The reader attempts again from the start, since the log and its replica's role may have changed.
+
+A load changes nothing in the log. Its result waits among the finished loads until the shell discards the
+result. A read whose loads keep being in vain waits for the disk at last, so every read makes progress.
+Outside an attempt every read waits, as recovery does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable
+from typing import Any, Final, TypeVar
+
+from logstore.steps import BlockingCall, LogSteps
+
+T = TypeVar("T")
+
+MAX_REPEATS: Final = 4
+MAX_LOADS: Final = 64
+"""Limits of the equal loads, and of all loads, for one read."""
+MAX_READS: Final = 256
+"""Limit of a log's unfinished reads whose loads are counted."""
+
+
+class Load(BlockingCall[Any]):
+    """The value "not at hand": the work for a thread after which a read gets further.
+
+    Loads with an equal `subject` do the same work. `path` is the file's path.
+    """
+
+    def __init__(self, loads: Loads, path: str, subject: Hashable, work: Callable[[], object]) -> None:
+        super().__init__(work)
+        self._loads = loads
+        self.path = path
+        self.subject = subject
+        self.reads = {loads.read: None}
+        """The names of the reads that need this load."""
+        self.waiters: dict[Callable[[], None], None] = {}
+        self.kept_bytes = 0
+        """The memory that the result takes."""
+
+    def join(self, waiter: Callable[[], None]) -> bool:
+        """Have `waiter` called after this load or an equal one. Returns whether this load must be run."""
+        running = self._loads.running.setdefault(self.subject, self)
+        is_new = not running.waiters
+        running.waiters[waiter] = None
+        running.reads |= self.reads
+        return is_new
+
+    def finish(self) -> None:
+        """Offer the result to the next attempts, and call the waiters."""
+        self._loads.add_finished(self)
+        waiters, self.waiters = self.waiters, {}
+        for waiter in waiters:
+            waiter()
+
+    def discard(self) -> None:
+        """Withdraw and free the result."""
+        if self._loads.finished.get(self.subject) is self:
+            del self._loads.finished[self.subject]
+        self._result.clear()
+        self._error.clear()
+
+    @property
+    def outcome(self) -> Any:
+        """The result, or None after an error."""
+        return self._result[0] if self._result else None
+
+
+class WouldWait(Exception):  # noqa: N818 - nothing is wrong
+    """Ends an attempt. The exception never leaves `Loads.attempt`."""
+
+    def __init__(self, load: Load) -> None:
+        self.load = load
+
+
+class Loads:
+    """The loads of one log, by subject. `read` names the read of the present attempt, if there is one."""
+
+    __slots__ = ("_spent", "finished", "read", "running")
+
+    def __init__(self) -> None:
+        self.read: Hashable | None = None
+        self.running: dict[Hashable, Load] = {}
+        self.finished: dict[Hashable, Load] = {}
+        self._spent: dict[Hashable, list[Hashable]] = {}
+        """The subjects that were loaded for each unfinished read."""
+
+    def attempt(self, name: Hashable, read: Callable[[], T]) -> T | Load:
+        """Call `read`, which must change nothing before its last access to a file. Raises as `read` does.
+
+        `name` is the same in all attempts of one read.
+        """
+        spent = self._spent.get(name)
+        is_hopeless = spent and (len(spent) >= MAX_LOADS or spent.count(spent[-1]) >= MAX_REPEATS)
+        outer, self.read = self.read, None if is_hopeless else name
+        try:
+            return read()
+        except WouldWait as wait:
+            spent = None
+            return wait.load
+        finally:
+            self.read = outer
+            if spent:
+                self._spent.pop(name, None)
+
+    def in_steps(self, read: Callable[[], T]) -> LogSteps[T]:
+        """Attempt `read` until it has a result, with a step for each load."""
+        name, own = object(), []
+        try:
+            while isinstance(result := self.attempt(name, read), Load):
+                own.append(result)
+                yield result
+                result.finish()
+            return result
+        finally:
+            self._spent.pop(name, None)
+            for load in own:
+                load.discard()
+
+    def waiting(self, read: Callable[[], T]) -> T:
+        """Call `read`, and let it wait for the disk even within an attempt."""
+        outer, self.read = self.read, None
+        try:
+            return read()
+        finally:
+            self.read = outer
+
+    def was_loaded(self, subject: Hashable) -> bool:
+        """Whether the present read has had this load before."""
+        return subject in self._spent.get(self.read, ())
+
+    def add_finished(self, load: Load) -> None:
+        """See `Load.finish`."""
+        if self.running.get(load.subject) is load:
+            del self.running[load.subject]
+        self.finished[load.subject] = load
+        for name in load.reads:
+            self._spent.setdefault(name, []).append(load.subject)
+        while len(self._spent) > MAX_READS:
+            del self._spent[next(iter(self._spent))]
+
+
+StartLoad = Callable[[Load, Callable[[], None]], None]
+"""The shell's part: runs and finishes a load, and calls back."""
+
+
+def load_at_once(load: Load, waiter: Callable[[], None]) -> None:
+    """Run a load in this thread, for an owner without an event loop."""
+    load()
+    load.finish()
+    load.discard()
+    waiter()
