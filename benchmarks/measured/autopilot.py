@@ -8,16 +8,18 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
+import statistics
 import sys
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 
-from benchmarks import clients
+from benchmarks import clients, loads
 from benchmarks.bench import Bench
 from benchmarks.clients import Load
 from benchmarks.figures import Figure, percentile
-from benchmarks.measured.replicated import paced
 from kafkawire.private.autopilot import AutopilotStatus
 from kraft.admin.operations.cluster.autopilot import describe_autopilot, pause_autopilot
 from kraft.admin.operations.groups.offsets import commit_offsets
@@ -32,6 +34,15 @@ POLL_INTERVAL = 0.2
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
+    """The medians of several clusters."""
+    runs = [await _grow(bench) for _ in range(bench.rounds(5, 1))]
+    return [
+        replace(same[0], value=statistics.median(each.value for each in same))
+        for same in zip(*runs, strict=True)
+    ]
+
+
+async def _grow(bench: Bench) -> Sequence[Figure]:
     """Grow from one node to three, and then to four."""
     async with contextlib.AsyncExitStack() as stack:
         directory = stack.enter_context(bench.directory())
@@ -56,14 +67,16 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         note = "63 partitions, 10 MB; three voters, min.insync.replicas=2, leaders spread"
         growth = Figure("third node's start until fully replicated", took, "s", 30, note)
 
-        load = Load(bench.rounds(100_000, 50_000), 1024)
+        load = Load(32_000, 1024)
         bench.say(f"{LARGE_TOPICS} topics of {load.gigabytes * 1000:.0f} MB")
         for number in range(LARGE_TOPICS):
             await asyncio.to_thread(clients.create_topic, bootstrap, f"large-{number}", 1, -1)
             await asyncio.to_thread(clients.produce, bootstrap, f"large-{number}", load)
         await pause_autopilot(target, paused=True)
         await start(4)
-        return [growth, *await _latencies(bench, target, bootstrap)]
+        await asyncio.to_thread(os.sync)  # the writeback of the load would raise the p99 before the moves
+        with loads.single_records(clients.quiet(bootstrap), "paced") as send:
+            return [growth, *await _latencies(bench, target, send)]
 
 
 def _node(directory: Path, number: int) -> tuple[ManagedProcess, str]:
@@ -87,19 +100,18 @@ async def _until(target: Target, holds: Callable[[AutopilotStatus], bool]) -> Au
     return status
 
 
-async def _latencies(bench: Bench, target: Target, bootstrap: str) -> list[Figure]:
+async def _latencies(bench: Bench, target: Target, send: Callable[[float, int], list[float]]) -> list[Figure]:
     """Measure while the autopilot is paused, and then for as long as its moves are expected to take."""
-    await asyncio.to_thread(
-        paced, bootstrap, "paced", 5
-    )  # the fourth node settles, and the load is written back
-    before = await asyncio.to_thread(paced, bootstrap, "paced", bench.rounds(15, 6))
+    await asyncio.to_thread(send, 1, loads.SINGLE_RATE)
+    await _until(target, lambda now: any(each.to_copy for each in now.planned))
+    before = await asyncio.to_thread(send, 4, loads.SINGLE_RATE)
     status = await describe_autopilot(target)
     to_copy = sum(each.to_copy for each in status.planned)
     seconds = max(1, int(to_copy / status.bytes_per_second))
     bench.say(f"moving {to_copy / 1e6:.0f} MB, for about {seconds} s")
     await pause_autopilot(target, paused=False)
     began = time.perf_counter()
-    during = await asyncio.to_thread(paced, bootstrap, "paced", seconds)
+    during = await asyncio.to_thread(send, seconds, loads.SINGLE_RATE)
     await _until(target, lambda now: not now.running and not now.planned)
     note = f"{to_copy / 1e6:.0f} MB to a fourth node; at rest after {time.perf_counter() - began:.0f} s"
     calm, moving = percentile(before, 0.99) * 1000, percentile(during, 0.99) * 1000

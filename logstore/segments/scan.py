@@ -12,7 +12,8 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, LOG_OVERHEAD, MAGIC, BatchHeader, check_crc, read_header
 from logstore.disk.storage import File
 
-_NEAR = 8 * 1024
+NEAR = 8 * 1024
+"""Bytes that a scan of headers reads at a time."""
 _CHUNK = 1024 * 1024
 _AFTER_CRC_AT = 21
 _CHECKED = Struct(">qiibI2xi")
@@ -24,7 +25,7 @@ MAX_VERIFIED_BATCHES = 480
 
 
 def scan_headers(
-    file: File, position: int, end: int, *, chunk: int = _NEAR
+    file: File, position: int, end: int, *, chunk: int = NEAR
 ) -> Iterator[tuple[int, BatchHeader]]:
     """Yield position and header of each whole batch from a batch's start to `end`, ignoring checksums.
 

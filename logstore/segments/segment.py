@@ -11,18 +11,17 @@ import contextlib
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from functools import partial
-from itertools import islice
 from typing import NamedTuple, TypeVar
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.records import BatchHeader, check_crc, read_header
+from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, read_header
 from logstore.disk.files import LOG, OFFSET_INDEX, path_of
 from logstore.disk.storage import StorageError
 from logstore.segments.aborted import AbortedTransactions
 from logstore.segments.index import CorruptIndexError, IndexEntry
 from logstore.segments.indexes import NO_TIMESTAMP, Indexes, are_at_hand, peek_largest_timestamp
 from logstore.segments.loads import Load, WouldWait
-from logstore.segments.scan import in_order, scan_headers
+from logstore.segments.scan import NEAR, in_order, scan_headers
 from logstore.segments.segment_files import SegmentFile, SegmentFiles
 from logstore.segments.slices import EMPTY_SLICE, LogSlice
 from logstore.steps import LogSteps
@@ -33,7 +32,6 @@ RECENT_BATCHES = 4096
 _RESUME_POINTS = 32
 _LOOKED_PAST = 16 * 1024
 """Bytes after a read's limit in which the read may look at headers."""
-_HEADERS_AT_ONCE = 100
 _NO_LIMIT = 2**63 - 1
 
 _Found = TypeVar("_Found")
@@ -382,13 +380,18 @@ class Segment:
         return self.file.loads.in_steps(read)
 
     def next_headers(self, position: int) -> LogSteps[list[tuple[int, BatchHeader]]]:
-        """The first results of `scan`, at least one unless the scan ends. Raises as `scan` does."""
+        """The results of `scan` from one access to the file; none at the end. Raises as `scan` does."""
 
         def read() -> list[tuple[int, BatchHeader]]:
-            batches = self.scan(position)
-            found = list(islice(batches, 1))
-            with contextlib.suppress(KafkaError, WouldWait):  # the next call begins there
-                found.extend(islice(batches, _HEADERS_AT_ONCE - 1))
+            found = []
+            try:
+                for at, header in self.scan(position):
+                    found.append((at, header))
+                    if at + header.size + BATCH_OVERHEAD > position + NEAR:
+                        break
+            except KafkaError:
+                if not found:  # otherwise the next call begins at the damage
+                    raise
             return found
 
         return self.at_hand(read)

@@ -2,67 +2,104 @@
 
 from __future__ import annotations
 
+import multiprocessing
 import sys
-from collections import Counter
+from collections.abc import Callable
 from traceback import walk_stack
 from typing import Any
 
 import pytest
 
-from chaos.cluster.machines.loops import current_process
+from chaos.cluster import simulation
+from chaos.cluster.plan import Plan
+from chaos.cluster.scenarios import small_cluster
+from chaos.simulation.layers import _set_up_worker, run_plan
 from logstore.disk.memory import MemoryFile
+from logstore.log import Log
 from logstore.segments.loads import Load
 
-FRESH_FOR = 4.0
+pytestmark = pytest.mark.cluster
+
+READERS = {
+    "ClientReads.read",
+    "ReplicaSession.collect",
+    "StoredBatches.at",
+    "replay_log",
+    "_Cleaning.steps",
+    "Integrity.scrub",
+}
 MAY_WAIT = {
     "Log.open",
     "Log.from_summary",
     "Log.close_with_summary",
     "Log.truncate_to",
-    "LogContent.swap",
     "CutRecords.keep",
-    "Segment.rebuild_indexes",
+    "LogMoves._end",
 }
-"""Changes of a log's files, which are atomic. docs/storage.md names them."""
+"""Atomic changes of a log, which docs/storage.md names."""
+SCENARIO = small_cluster(
+    {"kill": 4.0, "leave": 4.0, "reassign": 4.0, "move-logs": 4.0},
+    readers=1,
+    roll=1.0,
+    rare_clients=("queues", "key-writers"),
+)
 
 
 def callers() -> list[tuple[str, str]]:
-    frames = walk_stack(sys._getframe(2))
+    frames = walk_stack(sys._getframe(3))
     return [(frame.f_globals["__name__"], frame.f_code.co_qualname) for frame, _ in frames]
 
 
+def observe(owner: type, name: str, note: Callable[..., None]) -> None:
+    method = getattr(owner, name)
+
+    def observed(*arguments: Any, **options: Any) -> Any:
+        result = method(*arguments, **options)
+        note(result, *arguments)
+        return result
+
+    setattr(owner, name, observed)
+
+
 class Witness:
-    """Counts the functions that have caused loads, and the calls that have read cold bytes on a loop."""
+    """Collects the functions that have caused loads, and the stacks that have read cold bytes on a loop."""
 
-    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+    def __init__(self) -> None:
         self.loading: set[str] = set()
-        self.waiting: Counter[str] = Counter()
-        self._writes: dict[object, list[tuple[float, int]]] = {}
-        for owner, name, note in (
-            (MemoryFile, "read_at", self._read),
-            (MemoryFile, "write_at", self._write),
-            (Load, "__init__", lambda *_: self.loading.update(name for _, name in callers())),
-        ):
-            monkeypatch.setattr(owner, name, self._noting(getattr(owner, name), note))
+        self.waiting: set[str] = set()
+        self._fresh: set[tuple[str, int]] = set()
+        observe(MemoryFile, "read_at", self._read)
+        observe(Log, "read", self._found)
+        observe(Load, "__init__", lambda *_: self.loading.update([name for _, name in callers()]))
 
-    @staticmethod
-    def _noting(method: Any, note: Any) -> Any:
-        return lambda *arguments: note(*arguments) or method(*arguments)
+    def _found(self, found: Any, log: Log, offset: int, _size: int) -> None:
+        if log.integrity.is_fresh(offset):
+            self._fresh.add((found.file.path, found.position))
 
-    def _write(self, file: MemoryFile, position: int, _data: bytes) -> None:
-        if file.path.endswith(".log"):
-            self._writes.setdefault(file._inode, []).append((current_process().time(), position))
-
-    def _read(self, file: MemoryFile, position: int, size: int) -> None:
-        size = min(size, file.size() - position)
-        if not file.path.endswith((".log", ".index")) or file._storage.cache.has(file, position, size):
+    def _read(self, data: bytes, file: MemoryFile, position: int, _size: int) -> None:
+        is_cached = file._storage.cache.has(file, position, len(data))
+        if is_cached or not file.path.endswith((".log", ".index")):
             return
         stack = callers()
         names = [name for _, name in stack]
-        outer = next(module for module, _ in stack if module.startswith(("kraft.", "chaos.")))
-        if outer.startswith(("chaos.", "kraft.server.quorum")) and "LocalReplica.read" not in names:
-            return  # a thread, or a check
-        since = current_process().time() - FRESH_FOR
-        is_fresh = any(at >= since and start <= position for at, start in self._writes.get(file._inode, ()))
-        if not is_fresh and MAY_WAIT.isdisjoint(names):
-            self.waiting[" < ".join(names[1:14])] += 1
+        if (file.path, position) in self._fresh and "Log.read" not in names:
+            return
+        owner = next(module for module, _ in stack if module.startswith(("kraft.", "chaos.", "replication.")))
+        if not owner.startswith(("chaos.", "kraft.server.quorum")) and MAY_WAIT.isdisjoint(names):
+            self.waiting.add(" < ".join(names[:14]))  # neither a thread nor a check
+
+
+def witnessed_histories() -> tuple[set[str], set[str]]:
+    """The readers that have never met a cold range, and the waits. Changes its process for good."""
+    simulation.COLD_SHARE = 1.0
+    witness = Witness()
+    for seed in range(10):
+        assert run_plan(Plan(seed, length=12.0, scenario=SCENARIO)).problem is None
+        if witness.loading >= READERS:
+            break
+    return READERS - witness.loading, witness.waiting
+
+
+def test_no_reader_touches_a_cold_range_on_the_loop() -> None:
+    with multiprocessing.get_context("fork").Pool(1, _set_up_worker) as pool:
+        assert pool.apply(witnessed_histories) == (set(), set())
