@@ -85,6 +85,7 @@ from metadata.delta import MetadataDelta
 from metadata.image import BrokerState, MetadataImage
 from replication.fetches.fetcher import ReplicaFetcher
 from replication.outbox import PendingWork
+from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
 TICK_INTERVAL = 0.1
@@ -102,6 +103,13 @@ class _Replication(msgspec.Struct, frozen=True):
     fetch_server: FetchServer
     copy_server: CopyServer
     changes: ReplicaChanges
+
+
+def _outbox(
+    wake: Callable[[], None], directories: LogDirectories, stalls: StallDetector
+) -> PendingWork[LocalReplica]:
+    on_truncated, keep_cut = directories.checkpoints.log_truncated, directories.cut_records.keep
+    return PendingWork(wake, on_truncated, keep_cut, WatchedLoads(stalls).start)
 
 
 def _replication(
@@ -382,12 +390,7 @@ class BrokerServer:
         links = ControllerLinks(identity.node_id, network.controllers, make_peer, self._heartbeat_now)
         session_timeout = configuration.seconds("broker.session.timeout.ms")
         stalls = StallDetector(STALL_THRESHOLD, STALL_COOLDOWN, self._stalled, time.thread_time)
-        outbox = PendingWork(
-            self._outbox_filled,
-            directories.checkpoints.log_truncated,
-            directories.cut_records.keep,
-            WatchedLoads(stalls).start,
-        )
+        outbox = _outbox(self._outbox_filled, directories, stalls)
         base = self._base = BrokerBase(
             identity=identity,
             configuration=configuration,
