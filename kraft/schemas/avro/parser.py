@@ -18,6 +18,7 @@ from kraft.schemas.avro.types import (
     AvroTypes,
     Definition,
     branch_name,
+    is_portable_name,
     namespace_of,
     short_name,
 )
@@ -213,7 +214,7 @@ def _default(kind: Any, value: object) -> object:
 
 def _is_name(name: str) -> bool:
     if name.isascii():
-        return name.isidentifier()
+        return is_portable_name(name)
     is_word = all(each == "_" or each.isalpha() or each.isdecimal() for each in name)
     return is_word and not name[0].isdecimal() and max(name) <= "\uffff"
 
@@ -244,7 +245,9 @@ def _essence(definition: Definition) -> Definition:
     """The parts in which two definitions of one name must agree."""
     ignored = frozenset(("doc", "aliases"))
     fields = [_without(each, ignored) for each in definition.get("fields", ())]
-    return _without(definition, ignored | {"default"}) | {"fields": fields}
+    if definition["type"] == "enum":
+        ignored |= {"default"}
+    return _without(definition, ignored) | {"fields": fields}
 
 
 def _check_unique(names: list[str], subject: str) -> None:

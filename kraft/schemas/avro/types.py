@@ -35,6 +35,11 @@ class AvroTypes(NamedTuple):
         return {**full, "type": "record"} if full["type"] == "error" else full
 
 
+def is_portable_name(name: str) -> bool:
+    """Whether Avro's specification allows a name. Java also allows letters beyond ASCII."""
+    return name.isascii() and name.isidentifier()
+
+
 def short_name(name: str) -> str:
     """A name without its namespace."""
     return name.rpartition(".")[2]

@@ -14,17 +14,18 @@ from uuid import UUID
 
 import fastavro
 import msgspec
-from fastavro.schema import SchemaParseException
 from fastavro.validation import ValidationError, validate
 
 from kafkawire.codec.varints import zigzag
+from kraft.schemas.avro.codec import ParsedAvro
+from kraft.schemas.avro.types import AvroTypes, branch_name, short_name
 from kraft.sdk.aliases import StoredNames
 from kraft.sdk.frame_values import native_value
 from kraft.sdk.json_types import pydantic_mistake, uses_pydantic
 from kraft.sdk.record_types import event_class_of, event_classes
 from kraft.sdk.round_trip import RoundTrip
 from kraft.sdk.schemas.api import RegistryApi, SchemaReference, StoredSchema
-from kraft.sdk.schemas.avro_resolution import AvroTypes, branch_decoder, resolving_decoder
+from kraft.sdk.schemas.avro_resolution import branch_decoder, resolving_decoder
 from kraft.sdk.schemas.avro_schema import avro_schema
 from kraft.sdk.schemas.framing import SchemaFormat, SchemaText, WriterCache
 from kraft.sdk.schemas.prefix import schema_id_of
@@ -38,38 +39,6 @@ MAX_REFERENCES = 200
 
 _NATIVE = (bytes, bytearray, datetime, date, time, UUID)
 """Types that fastavro encodes itself."""
-
-
-class ParsedAvro:
-    """A schema as the only field of a record, which has the same encoding.
-
-    fastavro remembers referenced types for records only, and a schema may be a union of references.
-    A writer's defaults play no part in reading, and registries have accepted defaults of the wrong type.
-    """
-
-    def __init__(self, text: str, named: dict[str, Any], *, checks_defaults: bool = False) -> None:
-        try:
-            schema = json.loads(text)
-            record = {"type": "record", "name": "$", "fields": [{"name": "$", "type": schema}]}
-            self.record = fastavro.parse_schema(record, named, _ignore_default_error=not checks_defaults)
-        except (
-            SchemaParseException,
-            ValueError,
-            TypeError,
-            LookupError,
-            AttributeError,
-            RecursionError,
-        ) as error:
-            raise ValueError(f"The Avro schema is invalid: {error!r}") from None
-        self.types = AvroTypes(cast(Any, self.record)["fields"][0]["type"], named)
-        self.is_raw = schema in ("bytes", {"type": "bytes"})  # Java writes lone bytes without their length
-
-    def read(self, stream: BytesIO) -> object:
-        """Read a value that was written with this schema."""
-        if self.is_raw:
-            return stream.read()
-        record: Any = fastavro.schemaless_reader(stream, self.record, None)
-        return record["$"]
 
 
 _Read = Callable[[BytesIO], object]
@@ -188,8 +157,7 @@ class AvroUnionFormat(_ResolvingFormat[T]):
         return self._event(writer.types)
 
     def _event(self, written: AvroTypes) -> _Read:
-        schema = written.expand(written.root)
-        name = str(schema.get("name", schema["type"])).rpartition(".")[2]
+        name = short_name(branch_name(written.expand(written.root)))
         if (form := self._formats.get(name)) is None:
 
             def refuse(_: BytesIO) -> None:

@@ -8,41 +8,27 @@ A mismatch raises ValueError only when a value reaches it, since a record may ne
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from io import BytesIO
-from typing import Any, NamedTuple
+from typing import Any
 
 from fastavro.read import LOGICAL_READERS
+
+from kraft.schemas.avro.types import (
+    NAMED,
+    PROMOTIONS,
+    AvroTypes,
+    Definition,
+    has_name,
+    logical_family,
+    logical_type,
+    written_names,
+)
 
 MAX_EMPTY_ITEMS = 1 << 16
 """Items of an array beyond the number of bytes that are left. Nulls and empty records take no bytes."""
 
 _Decode = Callable[[BytesIO], Any]
-_Schema = dict[str, Any]
-"""A schema with a `type`. A union has the type `union`, and `branches`."""
-
-_NAMED = ("record", "enum", "fixed")
-_PROMOTIONS = {
-    "int": ("long", "float", "double"),
-    "long": ("float", "double"),
-    "float": ("double",),
-    "string": ("bytes",),
-    "bytes": ("string",),
-}
-
-
-class AvroTypes(NamedTuple):
-    """A schema that fastavro has parsed, and the named types that the schema may refer to."""
-
-    root: Any
-    named: Mapping[str, Any]
-
-    def expand(self, schema: Any) -> _Schema:
-        """The definition of a schema, which may be a name or a union."""
-        if isinstance(schema, list):
-            return {"type": "union", "branches": schema}
-        full: _Schema = self.named.get(schema, {"type": schema}) if isinstance(schema, str) else schema
-        return {**full, "type": "record"} if full["type"] == "error" else full
 
 
 def resolving_decoder(writer: AvroTypes, reader: AvroTypes, *, is_derived: bool) -> _Decode:
@@ -91,7 +77,7 @@ class _Resolution:
         new = self._reader.expand(wanted)
         if new["type"] == "union":
             return all(map(self._is_numeric, new["branches"]))
-        return new["type"] in ("null", "boolean", "long", "double") and not _logical(new)
+        return new["type"] in ("null", "boolean", "long", "double") and not logical_type(new)
 
     def _as_written(self, written: Any, path: str) -> _Decode:
         old = self._writer.expand(written)
@@ -99,37 +85,37 @@ class _Resolution:
             return branch_decoder([self._as_written(each, path) for each in old["branches"]])
         return self._unchanged.decoder(written, written, path)
 
-    def _matches(self, old: _Schema, new: _Schema) -> bool:
+    def _matches(self, old: Definition, new: Definition) -> bool:
         if old["type"] != new["type"]:
-            return new["type"] in _PROMOTIONS.get(old["type"], ())
-        if old["type"] not in _NAMED:
+            return new["type"] in PROMOTIONS.get(old["type"], ())
+        if old["type"] not in NAMED:
             return True
-        return old.get("size") == new.get("size") and (self._is_derived or _has_name(new, old["name"]))
+        return old.get("size") == new.get("size") and (self._is_derived or has_name(new, old["name"]))
 
-    def _branch(self, old: _Schema, branches: list[_Schema]) -> _Schema | None:
+    def _branch(self, old: Definition, branches: list[Definition]) -> Definition | None:
         """The first of the best branches. As in Java, the writer's own type comes before a promotion."""
 
-        def rank(new: _Schema) -> tuple[bool, ...]:
+        def rank(new: Definition) -> tuple[bool, ...]:
             return (
-                _family(new) == _family(old) != "",
+                logical_family(new) == logical_family(old) != "",
                 new["type"] == old["type"],
-                _family(new) == _family(old),
+                logical_family(new) == logical_family(old),
                 new.get("name") == old.get("name"),
-                "name" in old and "name" in new and _has_name(new, old["name"]),
+                "name" in old and "name" in new and has_name(new, old["name"]),
             )
 
         fitting = [each for each in branches if self._matches(old, each)]
         best = max(fitting, key=rank, default=None)
-        is_guess = best is not None and len(fitting) > 1 and old["type"] in _NAMED and not rank(best)[-1]
+        is_guess = best is not None and len(fitting) > 1 and old["type"] in NAMED and not rank(best)[-1]
         return None if is_guess else best
 
-    def _symbol(self, symbol: str, new: _Schema, path: str) -> _Decode:
+    def _symbol(self, symbol: str, new: Definition, path: str) -> _Decode:
         known = symbol if symbol in new["symbols"] or self._is_derived else new.get("default")
         if known is None:
             return _raising(f"The enum {new['name']} has no symbol {symbol} and no default - at `{path}`")
         return lambda _: known
 
-    def _record(self, old: _Schema, new: _Schema, path: str) -> _Decode:
+    def _record(self, old: Definition, new: Definition, path: str) -> _Decode:
         if (known := self._records.get((old["name"], new["name"]))) is not None:
             return known
         steps: list[tuple[str | None, _Decode]] = []
@@ -154,7 +140,7 @@ class _Resolution:
         steps += [(each["name"], self._filler(each, f"{path}.{each['name']}")) for each in missing]
         return decode
 
-    def _filler(self, field: _Schema, path: str) -> _Decode:
+    def _filler(self, field: Definition, path: str) -> _Decode:
         if "default" not in field:
             return _raising(f"The writer's schema lacks this field, which has no default - at `{path}`")
         return lambda _: self._default(field["type"], field["default"])  # a new object for each record
@@ -186,10 +172,15 @@ class _Resolution:
                 return value
         raise ValueError(f"The default {value!r} does not fit Avro's `{_described(new)}`")
 
-    def _scalar(self, old: _Schema, new: _Schema, path: str) -> _Decode:
+    def _scalar(self, old: Definition, new: Definition, path: str) -> _Decode:
         """A number keeps its meaning: the writer's unit or scale applies, never the reader's."""
-        read, was, now = _stored(old), _logical(old), _logical(new)
-        if was and now and was != now and not (_family(old) == _family(new) and _knows(old) and _knows(new)):
+        read, was, now = _stored(old), logical_type(old), logical_type(new)
+        if (
+            was
+            and now
+            and was != now
+            and not (logical_family(old) == logical_family(new) and _knows(old) and _knows(new))
+        ):
             return (
                 self._as_written(old, path) if self._is_derived and _knows(old) else _failing(old, new, path)
             )
@@ -206,50 +197,35 @@ class _Resolution:
 class _Skipping(_Resolution):
     """Passes over the fields that the reader lacks. Their values need not be valid text or valid dates."""
 
-    def _scalar(self, old: _Schema, new: _Schema, path: str) -> _Decode:  # noqa: ARG002
+    def _scalar(self, old: Definition, new: Definition, path: str) -> _Decode:  # noqa: ARG002
         return _bytes if old["type"] == "string" else _stored(old)
 
 
-def _sources(written: list[str], fields: list[_Schema]) -> dict[str, _Schema]:
+def _sources(written: list[str], fields: list[Definition]) -> dict[str, Definition]:
     """The reader's field for each name of a writer's field. A name counts before an alias."""
     sources = {each["name"]: each for each in fields if each["name"] in written}
     for field in fields:
-        free = [each for each in field.get("aliases", ()) if each in written and each not in sources]
+        free = [each for each in written_names(field, written) if each not in sources]
         if free and field["name"] not in written:
             sources[free[0]] = field
     return sources
 
 
-def _has_name(schema: _Schema, name: str) -> bool:
-    """Whether a name is the schema's name or alias. Namespaces do not count."""
-    names = (schema["name"], *schema.get("aliases", ()))
-    return name.rpartition(".")[2] in (each.rpartition(".")[2] for each in names)
+def _knows(schema: Definition) -> bool:
+    return f"{schema['type']}-{logical_type(schema)}" in LOGICAL_READERS
 
 
-def _logical(schema: _Schema) -> str:
-    return str(schema.get("logicalType", ""))
-
-
-def _family(schema: _Schema) -> str:
-    """The logical type without its unit."""
-    return _logical(schema).removesuffix("-millis").removesuffix("-micros")
-
-
-def _knows(schema: _Schema) -> bool:
-    return f"{schema['type']}-{_logical(schema)}" in LOGICAL_READERS
-
-
-def _converter(schema: _Schema) -> Callable[[Any], Any]:
+def _converter(schema: Definition) -> Callable[[Any], Any]:
     """The function from a stored value to the value of its logical type. Avro ignores unknown types."""
-    convert: Any = LOGICAL_READERS.get(f"{schema['type']}-{_logical(schema)}")
+    convert: Any = LOGICAL_READERS.get(f"{schema['type']}-{logical_type(schema)}")
     return (lambda value: value) if convert is None else (lambda value: convert(value, schema, None))
 
 
-def _described(schema: _Schema) -> str:
-    return str(schema.get("name") or _logical(schema) or schema["type"])
+def _described(schema: Definition) -> str:
+    return str(schema.get("name") or logical_type(schema) or schema["type"])
 
 
-def _failing(old: _Schema, new: _Schema, path: str) -> _Decode:
+def _failing(old: Definition, new: Definition, path: str) -> _Decode:
     return _raising(f"Avro cannot read `{_described(old)}` as `{_described(new)}` - at `{path}`")
 
 
@@ -267,7 +243,7 @@ def _then(read: _Decode, convert: Callable[[Any], Any]) -> _Decode:
 # -- the binary encoding ------------------------------------------------------------------------------
 
 
-def _stored(scalar: _Schema) -> _Decode:
+def _stored(scalar: Definition) -> _Decode:
     return _SCALARS.get(scalar["type"]) or (lambda stream: _exactly(stream, scalar["size"]))
 
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from typing import Any
 
 import msgspec
 from msgspec import inspect
 
+from kraft.schemas.avro.types import branch_name, is_portable_name
 from kraft.sdk.record_types import event_classes, model_fields
 from kraft.sdk.schemas.defaults import is_json
 
@@ -37,8 +37,6 @@ _DEFAULT_TYPES: dict[type, tuple[str, ...]] = {
     dict: ("map",),
 }
 """The Avro types that can have a value of a Python type as default."""
-
-_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
 def avro_schema(kind: object) -> Any:
@@ -86,7 +84,7 @@ class _Derivation:
         for member in members:
             schema = self.schema(member, path)
             for branch in schema if isinstance(schema, list) else [schema]:
-                name = str(branch.get("name", branch["type"]) if isinstance(branch, dict) else branch)
+                name = branch_name(branch)
                 if branches.setdefault(name, branch) != branch and name not in self._defined:
                     raise TypeError(f"Avro stores two types of the union at `{path}` as `{name}`")
         return list(branches.values())
@@ -99,7 +97,7 @@ class _Derivation:
         return is_new
 
     def _enum(self, cls: type, values: list[object], path: str) -> Any:
-        if not all(isinstance(each, str) and _NAME.fullmatch(each) for each in values):
+        if not all(isinstance(each, str) and is_portable_name(each) for each in values):
             return self.schema(inspect.type_info(type(values[0])), path)
         name = cls.__name__
         return {"type": "enum", "name": name, "symbols": values} if self._define(cls, "enum") else name
@@ -148,6 +146,6 @@ def _constant_default(field: inspect.Field) -> object:
 
 
 def _valid(name: str) -> str:
-    if not _NAME.fullmatch(name):
+    if not is_portable_name(name):
         raise TypeError(f"{name!r} is not a name that Avro allows")
     return name

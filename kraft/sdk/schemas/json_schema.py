@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable
 from typing import Any, TypeVar, cast
 
 import msgspec
 
+from kraft.schemas.json_schema.validation import schema_checker
 from kraft.sdk.json_types import json_functions, tagged_classes, uses_pydantic
 from kraft.sdk.schemas.defaults import is_json
 from kraft.sdk.schemas.framing import SchemaFormat, SchemaText
@@ -88,28 +88,3 @@ def _adapt(schema: object) -> None:
             schema.setdefault("additionalProperties", False)
         _adapt([*schema.get("properties", {}).values(), *schema.get("definitions", {}).values()])
         _adapt([schema.get(key) for key in ("items", "additionalProperties", "anyOf", "oneOf", "allOf")])
-
-
-def schema_checker(schema: Any, others: Iterable[tuple[str, Any]] = ()) -> Callable[[Any], None]:
-    """Make a function that raises ValueError for a document that breaks the schema.
-
-    `others` are the schemas that a `$ref` may name, each with its name.
-    """
-    import jsonschema
-    import referencing
-    from referencing.jsonschema import DRAFT7
-
-    draft = jsonschema.validators.validator_for(schema, default=jsonschema.Draft7Validator)
-    try:
-        draft.check_schema(schema)
-    except jsonschema.SchemaError as error:
-        raise ValueError(f"The JSON Schema is invalid: {error.message}") from None
-    resources = ((name, referencing.Resource.from_contents(each, DRAFT7)) for name, each in others)
-    # The default registry would download references.
-    validator = draft(schema, registry=referencing.Registry[Any]().with_resources(resources))
-
-    def check(document: Any) -> None:
-        if mistake := jsonschema.exceptions.best_match(validator.iter_errors(document)):
-            raise ValueError(f"{mistake.message} - at `{mistake.json_path}`")
-
-    return check

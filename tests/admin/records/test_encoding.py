@@ -11,7 +11,7 @@ from kraft.admin.operations.records.decoding.avro_json import read_avro, write_a
 from kraft.admin.operations.records.encoders import SchemaChoice, ValueEncoder
 from kraft.admin.operations.records.query import Decoding, ValueFormat
 from kraft.admin.operations.target import REGISTRY_URL, Target
-from kraft.sdk.schemas.avro import ParsedAvro
+from kraft.schemas.avro.codec import ParsedAvro
 from kraft.sdk.schemas.prefix import prefix_of
 from tests.admin.records.registry import avro_record
 from tests.admin.records.stored import fill, has_records, stored

@@ -22,11 +22,17 @@ from fastavro.write import LOGICAL_WRITERS
 from kraft.admin.operations.errors import suggestion
 from kraft.admin.operations.records.decoding.values import to_json
 from kraft.admin.operations.safe_text import shortened
-from kraft.sdk.schemas.avro import ParsedAvro
-from kraft.sdk.schemas.avro_resolution import AvroTypes
+from kraft.schemas.avro.codec import ParsedAvro
+from kraft.schemas.avro.types import (
+    INTEGERS,
+    AvroTypes,
+    Definition,
+    branch_name,
+    logical_family,
+    logical_type,
+    short_name,
+)
 
-_Schema = dict[str, Any]
-_BITS: Final = {"int": 31, "long": 63}
 _LARGEST: Final = {"float": 3.4028235e38, "double": sys.float_info.max}
 _LONGEST_QUOTE: Final = 40
 _parse: Final = msgspec.json.Decoder(float_hook=Decimal).decode
@@ -92,7 +98,7 @@ class _Conversion:
         except (ValueError, TypeError, ArithmeticError):
             raise _MisfitError(f"expected {_described(schema)}, got {_quoted(datum)}", path) from None
 
-    def _record(self, schema: _Schema, given: dict[str, object], path: str) -> dict[str, object]:
+    def _record(self, schema: Definition, given: dict[str, object], path: str) -> dict[str, object]:
         fields = {each["name"]: each for each in schema["fields"]}
         for name in given:
             if name not in fields:
@@ -108,11 +114,11 @@ class _Conversion:
                 raise _MisfitError(f"the field {name!r} of {schema['name']} is missing", path)
         return record
 
-    def _union(self, branches: list[_Schema], datum: object, path: str) -> tuple[str, object]:
+    def _union(self, branches: list[Definition], datum: object, path: str) -> tuple[str, object]:
         fitting, misfits = [], []
         for branch in branches:
             try:
-                fitting.append((_branch_name(branch), self.of(branch, datum, path)))
+                fitting.append((branch_name(branch), self.of(branch, datum, path)))
             except _MisfitError as error:
                 misfits += [error] if branch["type"] != "null" else []
         if len(fitting) > 1 and isinstance(datum, dict) and not self._is_default:
@@ -123,21 +129,21 @@ class _Conversion:
         if isinstance(datum, dict) and len(datum) == 1:
             ((label, inner),) = datum.items()
             for branch in branches:
-                if label in (name := _branch_name(branch), name.rpartition(".")[2]):
+                if label in (name := branch_name(branch), short_name(name)):
                     return name, self.of(branch, inner, path)
         if len(misfits) == 1:
             raise misfits[0]
         unfit = _MisfitError(f"expected {' or '.join(map(_described, branches))}, got {_quoted(datum)}", path)
         raise max([unfit, *misfits], key=lambda each: len(each.path))
 
-    def _scalar(self, schema: _Schema, datum: Any) -> object:
+    def _scalar(self, schema: Definition, datum: Any) -> object:
         kind = schema["type"]
         if kind in ("bytes", "fixed") and isinstance(datum, str | bytes):
             if isinstance(datum, str):
                 datum = datum.encode("latin-1") if self._is_default else b64decode(datum, validate=True)
             fits = len(datum) == schema.get("size", len(datum))
-        elif kind in _BITS:
-            fits = type(datum) is int and -(1 << _BITS[kind]) <= datum < 1 << _BITS[kind]
+        elif kind in INTEGERS:
+            fits = type(datum) is int and datum in INTEGERS[kind]
         elif kind in ("float", "double") and (type(datum) in (int, Decimal) or self._is_default):
             datum = float(datum)
             fits = self._is_default or abs(datum) <= _LARGEST[kind]
@@ -168,13 +174,12 @@ _LOGICAL_FORMS: Final[dict[str, tuple[Callable[[str], object], str]]] = {
 """For each logical type without its unit: the parser of its text, and the words for that text."""
 
 
-def _logical_form(schema: _Schema) -> tuple[Callable[[str], object], str] | None:
-    logical = str(schema.get("logicalType"))
-    is_known = f"{schema['type']}-{logical}" in LOGICAL_WRITERS
-    return _LOGICAL_FORMS.get(logical.removesuffix("-millis").removesuffix("-micros")) if is_known else None
+def _logical_form(schema: Definition) -> tuple[Callable[[str], object], str] | None:
+    is_known = f"{schema['type']}-{logical_type(schema)}" in LOGICAL_WRITERS
+    return _LOGICAL_FORMS.get(logical_family(schema)) if is_known else None
 
 
-def _stored_form(schema: _Schema, datum: object) -> object:
+def _stored_form(schema: Definition, datum: object) -> object:
     """The number, text or bytes that stand for the text of a logical type."""
     form = _logical_form(schema)
     is_decimal = schema.get("logicalType") == "decimal"
@@ -185,7 +190,7 @@ def _stored_form(schema: _Schema, datum: object) -> object:
     return prepare(value, schema)
 
 
-def _fitted(text: str, schema: _Schema) -> Decimal:
+def _fitted(text: str, schema: Definition) -> Decimal:
     """A decimal with the schema's scale. Raises ArithmeticError for rounding, or for too many digits."""
     exact = Context(prec=schema["precision"], traps=[Inexact, InvalidOperation])
     number = Decimal(text).quantize(Decimal(1).scaleb(-schema.get("scale", 0)), context=exact)
@@ -194,11 +199,7 @@ def _fitted(text: str, schema: _Schema) -> Decimal:
     return number
 
 
-def _branch_name(schema: _Schema) -> str:
-    return str(schema["name"] if schema["type"] in ("record", "enum", "fixed") else schema["type"])
-
-
-def _described(schema: _Schema) -> str:
+def _described(schema: Definition) -> str:
     if form := _logical_form(schema):
         return form[1].format_map({"scale": 0, **schema})
     match schema["type"]:
@@ -206,7 +207,7 @@ def _described(schema: _Schema) -> str:
             return shortened(f"one of {', '.join(schema['symbols'])}", 200)
         case "bytes" | "fixed":
             return f"{schema.get('size', '')} bytes in base64".lstrip()
-    return _branch_name(schema)
+    return branch_name(schema)
 
 
 def _quoted(datum: object) -> str:

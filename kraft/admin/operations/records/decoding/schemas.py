@@ -14,14 +14,14 @@ import msgspec
 from kraft.admin.operations.errors import invalid
 from kraft.admin.operations.records.decoding.values import MALFORMED, json_text
 from kraft.admin.operations.records.query import ValueFormat
+from kraft.schemas.json_schema.validation import schema_checker
 from kraft.sdk.schemas.api import RegistryApi, StoredSchema
 from kraft.sdk.schemas.framing import SchemaText
-from kraft.sdk.schemas.json_schema import schema_checker
 from kraft.sdk.schemas.prefix import PREFIX_BYTES, schema_id_of
 
 if TYPE_CHECKING:
     from kraft.admin.operations.records.decoding.protobuf import ProtobufMessages
-    from kraft.sdk.schemas.avro import ParsedAvro
+    from kraft.schemas.avro.codec import ParsedAvro
 
 MAX_IMPORTS: Final = 200
 FORMATS: Final = {"AVRO": ValueFormat.AVRO, "PROTOBUF": ValueFormat.PROTOBUF, "JSON": ValueFormat.JSON_SCHEMA}
@@ -92,7 +92,7 @@ async def local_schema(path: Path, form: ValueFormat, message: str | None) -> Sc
         match _SUFFIXES.get(path.suffix.lower()) if form == ValueFormat.AUTO else form:
             case ValueFormat.AVRO:
                 with _needs_extra("avro"):
-                    from kraft.sdk.schemas.avro import ParsedAvro
+                    from kraft.schemas.avro.codec import ParsedAvro
                 return _avro_codec(ParsedAvro(text := _text_of(path), {}), text)
             case ValueFormat.JSON_SCHEMA:
                 return _checking_codec(_text_of(path), {})
