@@ -11,9 +11,9 @@ from typing import Any, Final
 
 from kraft.schemas.comparison import PASSED, Pair, Steps, descend, warning
 from kraft.schemas.json_schema.containers import ObjectRules, judge_items
-from kraft.schemas.json_schema.context import Context, rule_name
+from kraft.schemas.json_schema.context import KEEP, Context, rule_name
 from kraft.schemas.json_schema.nodes import ANYTHING, KINDS, Node
-from kraft.schemas.json_schema.scalars import judge_scalars, judge_type, type_text
+from kraft.schemas.json_schema.scalars import judge_scalars, judge_type, listing, type_text
 from kraft.schemas.json_schema.values import Values
 from kraft.schemas.json_text import quoted
 from kraft.schemas.schema import Direction
@@ -49,10 +49,21 @@ class JsonComparison(Context):
         rest = tuple(each for each in writer if each is not union)
         plain = tuple(each for each in rest if not each.branches)
         for part in map(self._alone, parts):
-            if plain and (yield Pair(part, plain)) == PASSED:
+            # Without the unions, the lenient policy would take their properties for new properties.
+            if plain and not self.is_lenient and (yield Pair(part, plain)) == PASSED:
                 continue  # the unions play no part, and their combinations may be many
+            if "type" in part.keywords:  # one finding and one remedy for all branches
+                kinds = frozenset().union(*(self._kinds((*plain, each)) for each in union.branches))
+                if len(rest) == len(plain) and kinds - part.keywords["type"]:
+                    yield from judge_type(self, part.keywords["type"], kinds)
+                    continue
             for branch in union.branches:
                 yield from descend("", part, tuple(dict.fromkeys(rest + self.constraints([branch]))))
+
+    def _kinds(self, nodes: tuple[Node, ...]) -> frozenset[str]:
+        """The kinds that nodes allow. None are certain if a further union limits them."""
+        values = self.values(nodes)
+        return frozenset() if any(each.branches for each in values.nodes) else values.kinds
 
     def _alone(self, part: Node) -> Node:
         """A node without its `allOf`, whose members are judged on their own."""
@@ -63,7 +74,7 @@ class JsonComparison(Context):
 
     def _plain(self, wanted: dict[str, Any], written: Values) -> Steps:
         self.budget.spend(20)
-        yield from judge_type(self, wanted.get("type", KINDS), written)
+        yield from judge_type(self, wanted.get("type", KINDS), written.kinds)
         if not (kinds := written.kinds & wanted.get("type", KINDS)):
             return
         yield from judge_scalars(self, wanted, written)
@@ -79,9 +90,8 @@ class JsonComparison(Context):
             yield from self._condition(wanted, written)
         for key, limited in _OPAQUE.items():
             if key in wanted and kinds & limited:
-                remedy = "Keep this subschema as in the old version."
                 problem = f'a change beside "{key}" cannot be checked'
-                yield self.refusal(rule_name(key, "CHANGED"), problem, remedy, remedy)
+                yield self.refusal(rule_name(key, "CHANGED"), problem, KEEP, KEEP)
 
     def _negation(self, forbidden: Node, written: Values) -> Steps:
         for each in written.stated("not"):
@@ -115,19 +125,26 @@ class JsonComparison(Context):
                 if "oneOf" in union.keywords:
                     yield from self._overlaps(written, [each for _, each in candidates if each is not values])
                 return
-            if closest is None and (_titles(values) & _titles(written) or not written.excludes(values)):
+            is_same = _titles(values) & _titles(written) if _titles(values) else not written.excludes(values)
+            if closest is None and (is_same or (len(candidates) == 1 and not written.excludes(values))):
                 closest = verdict
         if len(written.constants or ()) > 1:
             for each in sorted(written.constants or ()):
                 yield from descend("", union, (Node({"enum": frozenset([each])}),))
             return
-        branch_text = min(_titles(written), default=f"the type {type_text(written.kinds)}")
+        branch_text = self._described(written)
         yield closest or self.refusal(
             "SUM_TYPE_NARROWED",
             f"no branch of the {self.reading} union accepts {self.writing} data of {branch_text}",
             f"Keep a branch for {branch_text}.",
-            f"Remove the branch for {branch_text}.",
+            f"Stop allowing {branch_text}.",
         )
+
+    def _described(self, written: Values) -> str:
+        if written.constants and written.stated("enum"):
+            return f"the values {listing(self, written.constants)}"
+        titles = _titles(written) if "object" in written.kinds else ()
+        return min(titles, default=f"the type {type_text(written.kinds)}")
 
     def _candidates(self, union: Node, written: Values) -> list[tuple[Node, Values]]:
         """The branches that allow the writer's kind, the most similar first."""

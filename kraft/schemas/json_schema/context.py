@@ -12,6 +12,8 @@ from kraft.schemas.json_schema.values import Values
 from kraft.schemas.json_text import quoted
 from kraft.schemas.schema import Direction, Verdict
 
+KEEP = "Keep this subschema as in the old version."
+
 
 class Context(Comparison):
     """A pair holds a node of the reader, and the flattened nodes that all hold for the writer's value."""
@@ -28,7 +30,8 @@ class Context(Comparison):
 
     def pair(self, reader: Node, writers: Iterable[Node]) -> Pair:
         """The question whether `reader` accepts each value that fits all `writers`."""
-        return Pair(reader, self.constraints(writers))
+        parts = self.constraints([reader])  # a plain reference stands for its target
+        return Pair(parts[0] if len(parts) == 1 else reader, self.constraints(writers))
 
     def values(self, nodes: Iterable[Node]) -> Values:
         """The values that fit all nodes."""

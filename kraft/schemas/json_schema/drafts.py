@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import re
 from decimal import Decimal
+from functools import lru_cache
 from typing import Any, Final
 
 import jsonschema
@@ -24,6 +26,8 @@ _VALIDATORS: Final[dict[int, Any]] = {
 _DRAFT_URI: Final = re.compile(r"https?://json-schema\.org/draft(?:-0([467])|/(2019)-09|/(2020)-12)/schema#?")
 SCHEMA_MAPS: Final = ("properties", "patternProperties", "dependentSchemas", "definitions", "$defs")
 _MAPS: Final = (*SCHEMA_MAPS, "dependencies", "dependentRequired")
+_LONGEST_OUTLINE: Final = 200
+"""No valid keyword has a longer outline."""
 _ADDED: Final = {
     4: "title description default definitions dependencies required exclusiveMinimum exclusiveMaximum",
     6: "$id",
@@ -51,11 +55,10 @@ class Draft:
         validator = _VALIDATORS[number]
         self.number = number
         self.specification = specification_with(validator.META_SCHEMA["$schema"])
-        self._metaschema = validator(validator.META_SCHEMA)
         added = " ".join(words for since, words in _ADDED.items() if since <= number).split()
         self._keywords = {*validator.VALIDATORS, *added, "id" if number == 4 else "$id"}
         self._budget = budget
-        self._verdicts: dict[tuple[str, str], bool] = {}
+        self._seen: set[str] = set()
 
     def valid_keywords(self, given: dict[str, Any], place: str, *, is_stored: bool) -> dict[str, Any]:
         """The keywords that this draft knows. A stored schema loses an invalid keyword; others raise."""
@@ -74,18 +77,18 @@ class Draft:
     def _is_valid(self, key: str, value: Any) -> bool:
         if key in ("$ref", "format"):  # draft 4's metaschema may lack these
             return isinstance(value, str)
-        if key in ("enum", "required") and value == []:  # generators write this for draft 4 too
-            return True
+        if (key == "enum" and isinstance(value, list)) or (key, value) == ("required", []):
+            return True  # generators write empty lists for draft 4 too
         if key in _MAPS and isinstance(value, dict):
             return all(self._allows(key, {"x": each}) for each in _outline(list(value.values())))
         return key in ("default", "const") or self._allows(key, _outline(value))
 
     def _allows(self, key: str, outline: object) -> bool:
-        if (known := (key, repr(outline))) not in self._verdicts:
-            self._budget.spend(500 + 20 * len(known[1]))
-            # In draft 4, `exclusiveMinimum` needs a `minimum`.
-            self._verdicts[known] = self._metaschema.is_valid({"minimum": 0, "maximum": 0, key: outline})
-        return self._verdicts[known]
+        text = json.dumps({key: outline})
+        if text not in self._seen:
+            self._seen.add(text)
+            self._budget.spend(500 + 20 * len(text))
+        return len(text) <= _LONGEST_OUTLINE and _fits_metaschema(self.number, text)
 
     def modernize(self, keywords: dict[str, Any]) -> None:
         """Rewrite valid keywords for draft 2020-12."""
@@ -100,6 +103,13 @@ class Draft:
             for bound, flag in (("minimum", "exclusiveMinimum"), ("maximum", "exclusiveMaximum")):
                 if keywords.pop(flag, False) and bound in keywords:
                     keywords[flag] = keywords.pop(bound)
+
+
+@lru_cache(maxsize=1000)
+def _fits_metaschema(number: int, text: str) -> bool:
+    validator = _VALIDATORS[number]
+    # In draft 4, `exclusiveMinimum` needs a `minimum`.
+    return bool(validator(validator.META_SCHEMA).is_valid({"minimum": 0, "maximum": 0, **json.loads(text)}))
 
 
 def _outline(value: Any, depth: int = 0) -> Any:

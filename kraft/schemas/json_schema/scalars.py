@@ -6,8 +6,8 @@ from fractions import Fraction
 from typing import Any, Final
 
 from kraft.schemas.comparison import Steps, warning
-from kraft.schemas.json_schema.context import Context
-from kraft.schemas.json_schema.nodes import KINDS, NUMBERS, Constant
+from kraft.schemas.json_schema.context import KEEP, Context
+from kraft.schemas.json_schema.nodes import NUMBERS, Constant
 from kraft.schemas.json_schema.values import Values
 from kraft.schemas.json_text import one_line, print_json, quoted
 
@@ -19,14 +19,14 @@ _BOUNDED: Final = {
 }
 
 
-def judge_type(check: Context, wanted: frozenset[str], written: Values) -> Steps:
+def judge_type(check: Context, wanted: frozenset[str], written: frozenset[str]) -> Steps:
     """Refuse the writer's kinds that the reader lacks."""
-    if lost := written.kinds - wanted:
+    if lost := written - wanted:
         yield check.refusal(
-            "TYPE_NARROWED" if written.kinds & wanted else "TYPE_CHANGED",
+            "TYPE_NARROWED" if written & wanted else "TYPE_CHANGED",
             f"the {check.reading} version refuses {check.writing} data of the type {type_text(lost)}",
-            f'Set "type" to {type_text(written.kinds | wanted)}.',
-            f'Set "type" to {type_text(wanted)}.' if wanted else "Keep the schema false.",
+            f'Set "type" to {type_text(written | wanted)}.' if wanted else KEEP,
+            f'Set "type" to {type_text(written & wanted)}.' if written & wanted else KEEP,
         )
 
 
@@ -34,7 +34,7 @@ def judge_scalars(check: Context, wanted: dict[str, Any], written: Values) -> St
     """Judge enums, bounds, multiples, patterns and formats."""
     if "enum" in wanted:
         yield from _enum(check, wanted["enum"], written.constants)
-    kinds = written.kinds & wanted.get("type", KINDS)
+    kinds = written.kinds
     for key, limit in wanted.items():
         if kinds.intersection(_BOUNDED.get(key, ())) and not written.keeps(key, limit):
             yield check.tightened(key, limit, written, "DECREASED" if "max" in key.lower() else "INCREASED")
@@ -56,16 +56,16 @@ def judge_scalars(check: Context, wanted: dict[str, Any], written: Values) -> St
 def _enum(check: Context, wanted: frozenset[Constant], written: frozenset[Constant] | None) -> Steps:
     check.budget.spend(len(written or ()))
     if written is None:
-        allowed = _listing(check, wanted)
+        allowed = listing(check, wanted)
         problem = f"the {check.reading} version allows only {allowed}"
         yield check.refusal("ENUM_ADDED", problem, 'Remove "enum" or "const".', f'Set "enum" to {allowed}.')
     elif lost := written - wanted:
-        values = _listing(check, lost)
+        values = listing(check, lost)
         yield check.refusal(
             "ENUM_ARRAY_NARROWED" if wanted < written else "ENUM_ARRAY_CHANGED",
             f"the {check.reading} version lacks the values {values}",
-            f'Add {values} to "enum".',
-            f'Set "enum" to {_listing(check, wanted)}.',
+            f"Allow the values {values} too.",
+            f"Allow only the values {listing(check, wanted)}.",
         )
 
 
@@ -78,7 +78,8 @@ def _are_multiples(written: Values, factor: Any) -> bool:
     return any(map(is_multiple, units)) or (bool(numbers) and all(map(is_multiple, numbers)))
 
 
-def _listing(check: Context, constants: frozenset[Constant]) -> str:
+def listing(check: Context, constants: frozenset[Constant]) -> str:
+    """Constants as the value of `enum`."""
     text = ",".join(
         sorted(each if kind in ("array", "object") else print_json(each) for kind, each in constants)
     )

@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from decimal import Decimal
 from typing import Self
 
-from kraft.schemas.comparison import Pair
 from kraft.schemas.json_schema.compatibility import JsonComparison
 from kraft.schemas.json_schema.nodes import Node, flattened
 from kraft.schemas.json_schema.parser import Parser
@@ -49,7 +48,8 @@ class JsonSchema(Schema):
         """Check this schema as the successor of `old`. With `lenient`, properties may come and go."""
         reader, writer = (self, old) if direction == Direction.BACKWARD else (old, self)
         name = one_line(_title(self._parts)) or "$"
-        return JsonComparison(direction, lenient=lenient).verdict(name, Pair(reader._root, writer._parts))
+        comparison = JsonComparison(direction, lenient=lenient)
+        return comparison.verdict(name, comparison.pair(reader._root, [writer._root]))
 
 
 def _title(parts: tuple[Node, ...]) -> str:

@@ -12,6 +12,7 @@ async def fetch_all() -> None:
     await jars_of(4)
     await registry_jars()
     await fetched("java-serializers")
+    await fetched("java-avro")
     await jars_of(3)
 
 
