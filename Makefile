@@ -149,7 +149,7 @@ test-apache-oldest:
 LIBRARY_TESTS := $(addprefix tests/, \
 	$(addprefix kafkawire/,test_compression.py test_records.py) coordinator/test_patterns.py \
 	metadata/test_metadata_serde.py quorum/test_quorum_on_a_real_loop.py formats transport cli metrics \
-	$(addprefix security/,tls sasl/test_oauth.py) joining/test_certificate_keeper.py schemas/protobuf \
+	$(addprefix security/,tls sasl/test_oauth.py) joining/test_certificate_keeper.py schemas \
 	$(addprefix admin/,frame as_code records/test_decoding.py top console) \
 	$(addprefix sdk/,schemas celery telemetry reading/test_arrow.py sending/test_value_types.py) \
 	chaos/test_report.py cluster/test_cluster_failover.py::test_sigterm_moves_leaderships_first)

@@ -52,6 +52,10 @@ class Comparison(ABC):
     def judge(self, reader: Any, writer: Any) -> Steps:
         """Apply the format's rules to a pair."""
 
+    def pair(self, reader: Any, writer: Any, /) -> Pair:
+        """Two parts in the form that `judge` takes."""
+        return Pair(reader, writer)
+
     def key(self, pair: Pair) -> Hashable:
         """A pair's identity."""
         return pair
@@ -60,10 +64,10 @@ class Comparison(ABC):
         """A refusal with one of two remedies, as the new version is the reader or the writer."""
         return Verdict((Finding("", rule, problem, for_reader if self.is_backward else for_writer),))
 
-    def verdict(self, name: str, roots: Pair) -> Verdict:
+    def verdict(self, name: str, reader: Any, writer: Any) -> Verdict:
         """Judge two whole schemas. `name` begins the place of each finding."""
         try:
-            return placed(name, self._walk(roots))
+            return placed(name, self._walk(self.pair(reader, writer)))
         except TooComplexError:
             return placed(name, Verdict((_TOO_COMPLEX,)))
 

@@ -104,6 +104,13 @@ def test_shared_parts_are_judged_once(form: SchemaType) -> None:
     assert all(each.rule.startswith("TYPE_") and len(each.field) < 400 for each in refusals)
 
 
+def test_a_change_in_hundreds_of_events_is_within_the_budget() -> None:
+    old, new = (
+        {"oneOf": [closed("t", t={"const": tag}, x=each) for tag in range(200)]} for each in (NUMBER, INTEGER)
+    )
+    assert rules(verdict(JSON, old, new).refusals) == ["TYPE_NARROWED"]
+
+
 def test_a_flat_text_must_not_print_too_deep() -> None:
     with pytest.raises(InvalidSchemaError, match="nested"):
         parsed(AVRO, doubling(AVRO, 1000, "int")[::-1])
@@ -114,6 +121,8 @@ def test_exponential_work_ends(monkeypatch: pytest.MonkeyPatch) -> None:
     unions = {"allOf": [{"anyOf": [{"minimum": each}, {"maximum": each}]} for each in range(60)]}
     assert rules(verdict(JSON, unions, INTEGER).refusals) == ["TOO_COMPLEX"]
     assert verdict(JSON, unions | INTEGER, unions | NUMBER) == Verdict()
+    wide = {"allOf": [True] * 20_000}
+    assert rules(verdict(JSON, wide, wide).refusals) == ["TOO_COMPLEX"]
     records = doubling(AVRO, 60, "int")
     for each in records:
         for field in each["fields"]:

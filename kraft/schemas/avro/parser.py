@@ -174,10 +174,10 @@ class Parser:
 
     def _fits(self, types: AvroTypes, declared: Any, value: object, depth: int) -> bool:
         """Whether a value can be a default. Java checks neither symbols nor lengths."""
-        self._budget.spend(3)
         if depth > MAX_NESTING:
             raise InvalidSchemaError(f"{TOO_DEEP}, or a default contains itself")
         schema = types.expand(declared)
+        self._budget.spend(2 + len(schema))
         match schema["type"], value:
             case "union", _:
                 return any(self._fits(types, each, value, depth + 1) for each in schema["branches"])

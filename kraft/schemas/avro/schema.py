@@ -9,7 +9,6 @@ from kraft.schemas.avro.compatibility import AvroComparison
 from kraft.schemas.avro.parser import Parser
 from kraft.schemas.avro.printing import print_avro
 from kraft.schemas.avro.types import branch_name, short_name
-from kraft.schemas.comparison import Pair
 from kraft.schemas.json_text import quoted
 from kraft.schemas.limits import Budget, checked_size
 from kraft.schemas.schema import Direction, InvalidSchemaError, Schema, Verdict
@@ -48,5 +47,5 @@ class AvroSchema(Schema):
         """Check this schema as the successor of `old`."""
         reader, writer = (self, old) if direction == Direction.BACKWARD else (old, self)
         name = short_name(self._types.expand(self._types.root).get("name", "$"))
-        roots = Pair(reader._types.root, writer._types.root)
-        return AvroComparison(reader._types, writer._types, direction).verdict(name, roots)
+        roots = reader._types.root, writer._types.root
+        return AvroComparison(reader._types, writer._types, direction).verdict(name, *roots)

@@ -118,7 +118,9 @@ class JsonComparison(Context):
             return
         candidates = self._candidates(union, written)
         closest = None
-        for branch, values in candidates:
+        for index, (branch, values) in enumerate(candidates):
+            if index and "object" in written.kinds and written.has_other_tag(values):
+                continue
             verdict = yield Pair(branch, written.nodes)
             if not verdict.refusals:
                 yield verdict
@@ -126,6 +128,7 @@ class JsonComparison(Context):
                     yield from self._overlaps(written, [each for _, each in candidates if each is not values])
                 return
             is_same = _titles(values) & _titles(written) if _titles(values) else not written.excludes(values)
+            is_same = is_same or bool(written.tags and written.tags == values.tags)
             if closest is None and (is_same or (len(candidates) == 1 and not written.excludes(values))):
                 closest = verdict
         if len(written.constants or ()) > 1:

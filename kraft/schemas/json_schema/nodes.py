@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable
-from decimal import Decimal
+from decimal import MAX_PREC, Context, Decimal
 from typing import Any, Final
 
 from kraft.schemas.json_text import print_json
@@ -13,6 +13,7 @@ from kraft.schemas.limits import Budget
 KINDS: Final = frozenset(("null", "boolean", "integer", "number", "string", "array", "object"))
 """The kinds of values. Here `number` stands for fractions only, so each value has one kind."""
 NUMBERS: Final = frozenset(("integer", "number"))
+_EXACT: Final = Context(prec=MAX_PREC)
 _KINDS_BY_TYPE: Final = {type(None): "null", bool: "boolean", str: "string", list: "array", dict: "object"}
 
 
@@ -52,8 +53,9 @@ def constant(value: Any) -> Constant:
 def _plain(value: Any) -> Any:
     if isinstance(value, dict):
         return {key: _plain(value[key]) for key in sorted(value)}
-    if isinstance(value, Decimal):
-        return int(value) if value == int(value) else float(value)
+    if type(value) in (int, Decimal):
+        number = Decimal(value).normalize(_EXACT)
+        return int(number) if number.adjusted() < 10 and number == int(number) else number
     return list(map(_plain, value)) if isinstance(value, list) else value
 
 

@@ -35,7 +35,7 @@ class Patterns:
         weight = (len(pattern) + 500 * pattern.lower().count(r"\p")) * math.prod(int(n) or 1 for n in counts)
         if weight > _MAX_WEIGHT:
             return None, 0
-        self._budget.spend(1000 + 2 * weight)
+        self._budget.spend(1000 + 8 * weight)
         plain = re.sub(r"\\.", lambda each: _ASCII_CLASSES.get(each[0], each[0]), pattern)
         try:
             return SchemaValidator(core_schema.str_schema(pattern=plain, regex_engine="rust-regex")), weight

@@ -48,8 +48,7 @@ class JsonSchema(Schema):
         """Check this schema as the successor of `old`. With `lenient`, properties may come and go."""
         reader, writer = (self, old) if direction == Direction.BACKWARD else (old, self)
         name = one_line(_title(self._parts)) or "$"
-        comparison = JsonComparison(direction, lenient=lenient)
-        return comparison.verdict(name, comparison.pair(reader._root, [writer._root]))
+        return JsonComparison(direction, lenient=lenient).verdict(name, reader._root, [writer._root])
 
 
 def _title(parts: tuple[Node, ...]) -> str:

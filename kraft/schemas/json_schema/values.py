@@ -76,16 +76,18 @@ class Values:
                 return [len(each.keywords.get("prefixItems", ())) for each in closed]
         return self.listed(*NUMBERS) if key.endswith("imum") else []
 
+    def has_other_tag(self, other: Values) -> bool:
+        """Whether a required property tells the objects of both apart."""
+        self._budget.spend(sum(map(len, self.tags.values())))
+        return any(each.isdisjoint(other.tags.get(name, each)) for name, each in self.tags.items())
+
     def excludes(self, other: Values, *, by_tags: bool = True) -> bool:
         """Whether no value fits both, as far as kinds, constants and required properties show."""
         self._budget.spend(1 + len(self.constants or ()))
         if self.constants is not None and other.constants is not None:
             return self.constants.isdisjoint(other.constants)
         if (common := self.kinds & other.kinds) == {"object"} and by_tags:
-            self._budget.spend(len(self.tags))
-            if any(
-                name in other.tags and each.isdisjoint(other.tags[name]) for name, each in self.tags.items()
-            ):
+            if self.has_other_tag(other):
                 return True
             names = sorted(self.required() | other.required())
             return any(self._property(each).excludes(other._property(each), by_tags=False) for each in names)
