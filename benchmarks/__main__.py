@@ -27,6 +27,7 @@ MEASURED = (
     "small_requests",
     "processes",
     "acls",
+    "validation",
     "replicated",
     "replication_cost",
     "tailing",

@@ -21,6 +21,7 @@ SUBJECTS = {
     "queues": "Queues",
     "celery_tasks": "Celery beside Redis",
     "transactions": "Transactions",
+    "validation": "Validation of schema ids",
     "arrow": "Reading into Arrow",
     "clients": "The SDK beside other Python clients",
 }

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from metadata.configs.validation_keys import SchemaRule
 from metadata.records import MirroredTopicRecord
 from replication.fetches.throttles import ThrottleRule
 
@@ -24,3 +25,5 @@ class ReplicationSettings(msgspec.Struct, frozen=True):
     """Followers that do not fetch stay in the ISR at least this long, if they are half of it or more."""
     mirrored: MirroredTopicRecord | None = None
     """The topic's state in its mirror, while the topic is read-only."""
+    schema_rules: tuple[SchemaRule, ...] = ()
+    """What the broker validates before it appends a client's batch."""

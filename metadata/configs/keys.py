@@ -33,6 +33,7 @@ from metadata.configs.types import (
     invalid_value,
     parse_value,
 )
+from metadata.configs.validation_keys import VALIDATION
 
 __all__ = [
     "BROKER_KEYS",
@@ -76,6 +77,7 @@ TOPIC_KEY_GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
     ("Replication", REPLICATION),
     ("Tiered storage", UNUSED),
     ("Dead letters", DEAD_LETTERS),
+    ("Schema validation", VALIDATION),
 )
 
 TOPIC_KEYS: Final[Mapping[str, ConfigKey]] = MappingProxyType(

@@ -20,6 +20,7 @@ from metadata.configs.keys import (
     value_of,
 )
 from metadata.configs.types import LONG_MAX
+from metadata.configs.validation_keys import schema_rules
 from metadata.image import ConfigsImage, MetadataImage
 from metadata.levels import Level, allows
 from replication.fetches.throttles import THROTTLED_JOIN_WAIT, ThrottleRule, throttle_rule
@@ -198,6 +199,7 @@ class BrokerConfiguration:
             follower_throttle=self._throttle(image, "follower.replication.throttled.rate", followers),
             join_wait=min(lag, THROTTLED_JOIN_WAIT) if leaders or followers else None,
             hand_over_wait=HAND_OVER_WAIT,
+            schema_rules=schema_rules(values),
         )
         resolved = _Resolved(tuple(layers), log, replace(log, keeps_manifest=True), replication)
         if len(self._topics) > 2 * len(image.topics) + _MAX_STALE_TOPICS:

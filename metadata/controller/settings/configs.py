@@ -31,6 +31,7 @@ from metadata.configs.network_keys import parse_address_limits
 from metadata.configs.sponsors import SPONSOR_KEY, note_sponsor
 from metadata.configs.topic_keys import KEEPS_UNFINISHED_TASKS
 from metadata.configs.types import INT_MAX
+from metadata.configs.validation_keys import VALIDATION
 from metadata.controller.commands.all_commands import (
     AlterConfigOp,
     AlterConfigsResource,
@@ -211,6 +212,9 @@ def check_topic_configs(view: View, overrides: Mapping[str, str]) -> None:
     validate_topic_configs(overrides)
     if KEEPS_UNFINISHED_TASKS in overrides:
         _require_level(view, Level.KEPT_TASKS, KEEPS_UNFINISHED_TASKS)
+    for key in VALIDATION:
+        if key.name in overrides:
+            _require_level(view, Level.SCHEMAS, key.name)
 
 
 def _require_level(view: View, level: Level, name: str) -> None:

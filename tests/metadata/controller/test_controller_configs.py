@@ -361,3 +361,12 @@ def test_a_topic_keeps_unfinished_tasks_only_once_each_broker_would(scene, level
     (altered,) = alter(scene, on_topic(ConfigAlteration(KEEPS_UNFINISHED_TASKS, SET, "true")))
     topic = NewTopic("new", 1, 1, configs=(ConfigEntry(KEEPS_UNFINISHED_TASKS, "true"),))
     assert altered.error_code == scene.ask(CreateTopics((topic,))).topics[0].error_code == code
+
+
+@pytest.mark.parametrize(
+    ("level", "code"), [(Level.MIRRORS, ErrorCode.INVALID_CONFIG), (Level.SCHEMAS, ErrorCode.NONE)]
+)
+def test_a_topic_validates_schemas_only_once_each_broker_would(scene, level, code):
+    scene.inherit(FeatureLevelRecord(CLUSTER_VERSION, level))
+    (altered,) = alter(scene, on_topic(ConfigAlteration("confluent.value.schema.validation", SET, "true")))
+    assert altered.error_code == code

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from kafkawire.batches.header import COMPRESSION_MASK, FLAGS_AT, TRANSACTIONAL
 from kafkawire.codec.primitives import TopicRef
@@ -23,8 +23,12 @@ from logstore.disk.storage import StorageError, StorageFullError
 from logstore.log import LogAppendInfo, Origin
 from logstore.preparation import LongPreparation
 from logstore.record_checks import MAX_RECORD_ERRORS, InvalidRecordsError
+from metadata.configs.validation_keys import SchemaRule
 from replication.leader import ReplicaRole
 from replication.partition import LocalReplica
+
+if TYPE_CHECKING:
+    from kraft.server.broker.registry.validation import SchemaValidation
 
 _ACKS_ALL: Final = -1
 _NO_ERROR: Final = 0
@@ -57,6 +61,7 @@ class BatchAppender:
         self._traffic = context.traffic
         self._rights = context.rights if context.rights.enabled else None
         self._records = RecordWork(context.turns)
+        self._validation: SchemaValidation | None = None
         self._refused = RefusedBatches()
 
     def append(
@@ -67,12 +72,13 @@ class BatchAppender:
         now: float,
         uncommitted: Uncommitted,
         origin: Origin = Origin.CLIENT,
+        validated: tuple[SchemaRule, ...] = (),
     ) -> ProduceResult | LongPreparation:
         """Admit a batch, append it, and return the partition's result.
 
         With acks=all, a batch that other replicas still lack is added to `uncommitted`: the caller holds the
         response back until all of these are committed. A LongPreparation means that nothing is appended yet:
-        call `append_prepared`. `now` is monotonic seconds.
+        call `append_prepared`. `now` is monotonic seconds. The batch is known to keep the rules `validated`.
         """
         records, session = part.records or b"", request.connection.session
         flags = records[FLAGS_AT] if len(records) >= BATCH_OVERHEAD else 0
@@ -84,6 +90,13 @@ class BatchAppender:
             flags &= ~COMPRESSION_MASK
         try:
             replica = self._admit(request, produce, part, flags, now)
+            rules = replica.settings.schema_rules
+            if (
+                rules
+                and rules != validated
+                and (rest := self._schemas().begin(replica, records, produce.acks, now))
+            ):
+                return rest
             appended = replica.append(records, produce.acks, now, self._context.clock.wall_ms(), origin)
         except KafkaError as error:
             return self._refuse(request, produce, part, error)
@@ -116,6 +129,14 @@ class BatchAppender:
             self._refused.check(part, replica.log.producers, now)
         return replica
 
+    def _schemas(self) -> SchemaValidation:
+        if self._validation is None:
+            from kraft.server.broker.registry.validation import SchemaValidation
+
+            context = self._context
+            self._validation = SchemaValidation(context.registry.service, self._records, context.clock)
+        return self._validation
+
     def _accept(
         self, session: ClientSession, part: ProducePartition, codec: int, appended: LogAppendInfo
     ) -> ProduceResult:
@@ -140,21 +161,28 @@ class BatchAppender:
         batch: LongPreparation,
         uncommitted: Uncommitted,
     ) -> ProduceResult:
-        """Prepare a batch in steps, then append it. Starts again if the topic's configuration changes."""
+        """Validate and prepare a batch in steps, then append it. A new configuration starts that again."""
         clock = self._context.clock
         is_trusted = sampling.is_trusted(request.connection.session)
+        validated: tuple[SchemaRule, ...] = ()
         while is_wanted(request, produce):
+            records = None
             try:
-                records = await self._records.prepare(batch, is_trusted=is_trusted)
+                replica = self._replicas.find(part.topic, part.partition)
+                if (rules := replica.settings.schema_rules) != validated:
+                    await self._schemas().finish(replica.topic, rules, batch)
+                    validated = rules
+                else:
+                    records = await self._records.prepare(batch, is_trusted=is_trusted)
             except KafkaError as error:
                 return self._refuse(request, produce, part, error)
             partition = self._replicas.get(part.topic, part.partition)
             now = clock.monotonic()
-            if partition is not None and partition.log.config == batch.config:
+            if records is not None and partition is not None and partition.log.config == batch.config:
                 prepared = part._replace(records=memoryview(records))
-                result = self.append(request, produce, prepared, now, uncommitted, Origin.PREPARED)
+                result = self.append(request, produce, prepared, now, uncommitted, Origin.PREPARED, validated)
             else:
-                result = self.append(request, produce, part, now, uncommitted)
+                result = self.append(request, produce, part, now, uncommitted, Origin.CLIENT, validated)
             if isinstance(result, ProduceResult):
                 self._context.stalls.measured(now, clock.monotonic())
                 return result

@@ -1,0 +1,141 @@
+"""Validates the schema ids of produced records, for the topics that ask for it.
+
+Only accepted tags are remembered, so a schema counts from the moment of its registration.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Container, Sequence
+from mmap import mmap
+from typing import Final
+
+from coordinator.schemas.errors import RegistryError
+from coordinator.schemas.names import bare
+from kafkawire.aliases import Buffer
+from kafkawire.batches.reader import records_section
+from kafkawire.batches.schema_tags import WORK_PER_STEP, FoundTags, other_tags, schema_of
+from kafkawire.batches.unpacking import give_back, unpack
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, read_header
+from kraft.process.clock import Clock
+from kraft.server.broker.record_work import RecordWork
+from kraft.server.broker.registry.service import RegistryService
+from logstore.preparation import AT_ONCE, LongPreparation
+from logstore.record_checks import InvalidRecordsError
+from logstore.steps import LogSteps, in_thread
+from logstore.validation import check_client_batch, no_batch
+from metadata.configs.validation_keys import SchemaRule
+from replication.partition import LocalReplica
+
+MEMORY_SECONDS: Final = 60.0
+"""Time for which a permanently deleted version may still be accepted."""
+MAX_REMEMBERED: Final = 100_000
+LOOKUP_SECONDS: Final = 5.0
+_SCANNED_AT_ONCE: Final = 1024 * 1024
+"""Byte limit of the decompressed records that are validated without a task."""
+
+
+class SchemaValidation:
+    """Validates the batches of one broker."""
+
+    def __init__(self, registry: RegistryService, work: RecordWork, clock: Clock) -> None:
+        self._registry = registry
+        self._work = work
+        self._clock = clock
+        self._accepted: defaultdict[tuple[str, SchemaRule], set[bytes]] = defaultdict(set)
+        self._count = 0
+        self._forget_at = 0.0
+
+    def begin(self, replica: LocalReplica, records: Buffer, acks: int, now: float) -> LongPreparation | None:
+        """None if one step shows that the batch is valid. Otherwise the argument of `finish`.
+
+        Raises KafkaError for a batch that the replica would refuse anyway.
+        """
+        if now >= self._forget_at or self._count >= MAX_REMEMBERED:
+            self._accepted.clear()
+            self._count, self._forget_at = 0, now + MEMORY_SECONDS
+        try:
+            header = read_header(records)
+        except KafkaError as error:
+            raise no_batch(records, error) from None
+        if self._is_known(replica, records, header):
+            return None
+        config, now_ms = replica.log.config, self._clock.wall_ms()
+        replica.check_append(acks)
+        check_client_batch(records, header, config, now_ms)
+        if not check_crc(records, 0, header):
+            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "the checksum of the batch is wrong")
+        return LongPreparation(records, header, config, now_ms)
+
+    def _is_known(self, replica: LocalReplica, records: Buffer, header: BatchHeader) -> bool:
+        count = header.record_count
+        try:
+            if count > WORK_PER_STEP or (header.size > 4 * AT_ONCE and header.compression):
+                return False
+            section = records_section(header, records, limit=_SCANNED_AT_ONCE)
+            for rule in replica.settings.schema_rules:
+                accepted = self._accepted[replica.topic, rule]
+                if not _finds_nothing_at_once(other_tags(section, len(section), count, rule.field, accepted)):
+                    return False
+        except KafkaError:
+            return False
+        return True
+
+    async def finish(self, topic: str, rules: Sequence[SchemaRule], batch: LongPreparation) -> None:
+        """Raise KafkaError unless the batch keeps the rules."""
+        for rule in rules:
+            accepted = self._accepted[topic, rule]
+            while found := await self._work.search(_scan(batch, rule.field, accepted)):
+                for tag in dict.fromkeys(tag for _, tag in found):
+                    if tag not in accepted and not await self._belongs(tag, topic, rule):
+                        raise _refusal(found, tag, topic, rule)
+                    accepted.add(tag)
+                    self._count += 1
+
+    async def _belongs(self, tag: bytes, topic: str, rule: SchemaRule) -> bool:
+        if (schema := schema_of(tag)) is None:
+            return False
+        scope = min(rule.subjects(topic, ()), default="")  # none if the subject depends on the schema
+        try:
+            async with asyncio.timeout(LOOKUP_SECONDS):
+                found = await self._registry.find(schema, scope)
+        except (RegistryError, TimeoutError):
+            # Every producer retries after this code.
+            raise KafkaError(ErrorCode.NOT_ENOUGH_REPLICAS, "the schema registry does not answer") from None
+        if found is None:
+            return False
+        return not rule.subjects(topic, found.schema.forms.record_names).isdisjoint(map(bare, found.subjects))
+
+
+def _finds_nothing_at_once(steps: LogSteps[FoundTags]) -> bool:
+    try:
+        next(steps)
+    except StopIteration as end:
+        return not end.value
+    return False
+
+
+def _scan(batch: LongPreparation, field: str, known: Container[bytes]) -> LogSteps[FoundTags]:
+    header, stored = batch.header, memoryview(batch.records)[BATCH_OVERHEAD:]
+    if not header.compression:
+        return (yield from other_tags(bytes(stored), len(stored), header.record_count, field, known))
+    unpacked = yield from in_thread(lambda: unpack(header.compression, stored))
+    assert isinstance(unpacked.obj, mmap)
+    found = yield from other_tags(unpacked.obj, len(unpacked), header.record_count, field, known)
+    yield from in_thread(lambda: give_back(unpacked))
+    return found
+
+
+def _refusal(found: FoundTags, refused: bytes, topic: str, rule: SchemaRule) -> InvalidRecordsError:
+    """Name the records with the refused tag, and those without a tag. Other tags cost no further lookup."""
+    (subject,) = rule.subjects(topic, ["<record name>"])
+    foreign = f"the {rule.field}'s schema {schema_of(refused)} is not registered under the subject {subject}"
+    missing = f"the {rule.field} has no schema id, and the topic needs one of the subject {subject}"
+    errors = [
+        (index, missing if schema_of(tag) is None else foreign)
+        for index, tag in found
+        if tag == refused or schema_of(tag) is None
+    ]
+    return InvalidRecordsError(ErrorCode.INVALID_RECORD, errors)
