@@ -1,4 +1,4 @@
-"""`kraft schemas`: the subjects of a schema registry. The commands need no broker."""
+"""`kraft schemas`: the subjects of the cluster's schema registry, or of the registry with a given URL."""
 
 from __future__ import annotations
 
@@ -7,25 +7,43 @@ from pathlib import Path
 from typing import Annotated, Final
 
 import typer
+from msgspec.structs import asdict
 
 from cli.commands.records.options import decoding_of
 from cli.frame.changes import Impact
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.frame.patterns import NameKind
+from cli.terminal.differences import difference_view
 from cli.terminal.tables import Block, Fields, Remark, Table, ids
-from kraft.admin.operations.errors import invalid, translated
-from kraft.admin.operations.records.decoding.schemas import local_schema
+from kraft.admin.operations.errors import invalid
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.schemas import changes, subjects
+from kraft.admin.operations.schemas.settings import CHOICES, describe_settings
 from kraft.admin.operations.schemas.subjects import SubjectDetail
+from kraft.sdk.schemas.api import DEFAULT_CONTEXT
 
 noun = Noun()
 
-_REGISTRY: Final = "-X schema.registry.url=http://localhost:8081  # needs a registry"
-_SUBJECTS: Final = NameKind(
-    "subject", lambda session: subjects.subject_names(session.target), needs_cluster=False
-)
+_NEEDS: Final = " # needs a subject"
+
+
+async def connect_registry(session: Invocation) -> None:
+    """Connect to the cluster, unless a URL names the registry."""
+    if not session.target.has_registry_url:
+        await session.connect()
+
+
+async def _known_subjects(session: Invocation) -> list[str]:
+    await connect_registry(session)
+    return await subjects.subject_names(session.target)
+
+
+def _choices(key: str) -> str:
+    return ", ".join(CHOICES[key]).lower()
+
+
+_SUBJECTS: Final = NameKind("subject", _known_subjects, needs_cluster=False)
 
 _Subject = Annotated[str, typer.Argument(metavar="SUBJECT", help="The subject, such as orders-value")]
 _Pattern = Annotated[
@@ -34,13 +52,31 @@ _Pattern = Annotated[
 _Version = Annotated[int | None, typer.Option("--version", metavar="N", help="The version (default: latest)")]
 
 
-@noun.command("list", task="list the subjects", connect=False, examples=[f"kraft schemas list {_REGISTRY}"])
+@noun.command(
+    "list",
+    task="list the subjects",
+    connect=False,
+    examples=[
+        "kraft schemas list",
+        "kraft schemas list -X schema.registry.url=http://localhost:8081  # needs a registry",
+    ],
+)
 async def list_subjects(
     session: Invocation,
     pattern: Annotated[str | None, typer.Argument(metavar="PATTERN", help="Such as 'orders-*'")] = None,
+    deleted: Annotated[bool, typer.Option("--deleted", help="List the soft-deleted subjects")] = False,
+    schema_id: Annotated[
+        int | None, typer.Option("--id", metavar="N", help="List the versions with this id")
+    ] = None,
 ) -> None:
     """List the subjects with their latest versions."""
-    found = await subjects.list_subjects(session.target, pattern)
+    if deleted and schema_id is not None:
+        raise invalid("--deleted and --id exclude each other", "Pass one of them.")
+    await connect_registry(session)
+    if schema_id is None:
+        found = await subjects.list_subjects(session.target, pattern, deleted=deleted)
+    else:
+        found = await subjects.list_holders(session.target, schema_id, pattern)
     rows = [(each.name, each.format, each.version, each.id) for each in found.subjects]
     table = Table(("subject", "format", "version", "id"), rows, Remark("no subjects"))
     session.show(found, lambda: [table], (each.name for each in found.subjects))
@@ -50,10 +86,11 @@ async def list_subjects(
     "describe",
     task="describe subject {subject!r}",
     connect=False,
-    examples=[f"kraft schemas describe orders-value {_REGISTRY}"],
+    examples=[f"kraft schemas describe orders-value {_NEEDS}"],
 )
 async def describe(session: Invocation, subject: _Subject, version: _Version = None) -> None:
-    """Show a subject's versions, compatibility level and schema."""
+    """Show a subject's versions, compatibility level, mode, references and schema."""
+    await connect_registry(session)
     found = await subjects.describe_subject(session.target, subject, version)
     session.show(found, lambda: _description(found), [found.name])
 
@@ -62,12 +99,49 @@ async def describe(session: Invocation, subject: _Subject, version: _Version = N
     "get",
     task="get the schema of {subject!r}",
     connect=False,
-    examples=[f"kraft schemas get orders-value --version 1 {_REGISTRY}"],
+    examples=[f"kraft schemas get orders-value --version 1 {_NEEDS}"],
 )
 async def get(session: Invocation, subject: _Subject, version: _Version = None) -> None:
     """Print only the text of a schema, to be saved in a file."""
+    await connect_registry(session)
     found = await subjects.describe_subject(session.target, subject, version)
     session.show(found, lambda: _lines(found), [found.name])
+
+
+@noun.command(
+    "diff",
+    task="compare versions of {subject!r}",
+    connect=False,
+    examples=[f"kraft schemas diff orders-value {_NEEDS}"],
+)
+async def diff(
+    session: Invocation,
+    subject: _Subject,
+    version: _Version = None,
+    since: Annotated[
+        int | None, typer.Option("--against", metavar="N", help="The other version (default: the one before)")
+    ] = None,
+) -> None:
+    """Show the changes between two versions."""
+    await connect_registry(session)
+    found = await subjects.compare_versions(session.target, subject, version, since)
+    head = f"version {found.version} of {subject}{f', against version {found.since}' if found.since else ''}"
+    session.show(found, lambda: [head, *(list(difference_view(found.lines)) or ["no difference"])], [subject])
+
+
+@noun.command(
+    "settings", task="read the registry's settings", connect=False, examples=["kraft schemas settings"]
+)
+async def settings(
+    session: Invocation,
+    scope: Annotated[
+        str, typer.Argument(metavar="SUBJECT", help="A subject, or a context like :.eu:")
+    ] = DEFAULT_CONTEXT,
+) -> None:
+    """Show the compatibility level and the mode of the registry, or those that apply to a subject."""
+    await connect_registry(session)
+    found = await describe_settings(session.target, scope)
+    session.show(found, lambda: [Fields(asdict(found))], [scope])
 
 
 @noun.command(
@@ -77,7 +151,7 @@ async def get(session: Invocation, subject: _Subject, version: _Version = None) 
     connect=False,
     examples=[
         """echo '{"type": "record", "name": "Refund", "fields": []}' > refund.avsc""",
-        f"kraft schemas register refunds-value refund.avsc {_REGISTRY}",
+        "kraft schemas register refunds-value refund.avsc",
     ],
 )
 async def register(
@@ -86,20 +160,32 @@ async def register(
     file: Annotated[
         str, typer.Argument(metavar="FILE", help="A schema: .avsc, .json, .proto, .desc, or FORMAT:FILE")
     ],
+    references: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--reference",
+            metavar="NAME=SUBJECT[@N]",
+            help="A type, import or $ref that another subject has; can be repeated",
+        ),
+    ] = None,
 ) -> None:
     """Add a schema to a subject. With --dry-run, only check that the schema is compatible."""
-    subjects.require_registry(session.target)
     source = decoding_of(file)
     if source.schema_file is None:
         raise invalid(f"{file!r} is not a file", "Name a schema file, such as order.avsc.")
-    with translated():
-        schema = (await local_schema(Path(source.schema_file), source.format, None)).schema()
-    result = await changes.plan_registration(session.target, subject, schema)
+    await connect_registry(session)
+    found = [
+        await changes.find_reference(session.target, subject, each)
+        for each in map(changes.parse_reference, references or ())
+    ]
+    schema = await changes.schema_in_file(session.target, Path(source.schema_file), source.format, found)
+    result = plan = await changes.plan_registration(session.target, subject, schema)
     session.warn(*result.notes)
     if not result.is_new:
         line = f"{subject} has this schema already, as version {result.version} with id {result.id}"
     elif session.proceeds(f"register {source.schema_file} in {subject}"):
-        result = await changes.apply_registration(session.target, result, schema)
+        result = await changes.apply_registration(session.target, plan, schema)
+        session.warn(*(each for each in result.notes if each not in plan.notes))
         session.done(line := f"registered version {result.version} of {subject} with id {result.id}")
     else:
         line = f"would register {source.schema_file} as the next version of {subject}"
@@ -111,22 +197,43 @@ async def register(
     task="alter subject {subject!r}",
     changes=True,
     connect=False,
-    examples=[f"kraft schemas alter orders-value --compatibility full {_REGISTRY}"],
+    examples=[
+        f"kraft schemas alter orders-value --compatibility full {_NEEDS}",
+        "kraft schemas alter :.: --mode readwrite",
+    ],
 )
 async def alter(
     session: Invocation,
     subject: _Pattern,
+    *,
     level: Annotated[
-        str, typer.Option("--compatibility", metavar="LEVEL", help=", ".join(changes.LEVELS).lower())
-    ],
+        str | None, typer.Option("--compatibility", metavar="LEVEL", help=_choices("compatibility"))
+    ] = None,
+    mode: Annotated[str | None, typer.Option("--mode", metavar="MODE", help=_choices("mode"))] = None,
+    policy: Annotated[
+        str | None, typer.Option("--policy", metavar="POLICY", help="For JSON Schema: strict, lenient")
+    ] = None,
+    normalize: Annotated[
+        str | None,
+        typer.Option("--normalize", metavar="true|false", help="Store schemas in their normal form"),
+    ] = None,
+    inherit: Annotated[bool, typer.Option("--inherit", help="Remove the own config and mode")] = False,
 ) -> None:
-    """Set the compatibility level, which new versions of a subject must keep."""
-    plan = await changes.plan_level_change(session.target, subject, level)
-    action = f"set the compatibility of {subject} to {plan.compatibility}"
+    """Set the compatibility level, which new versions must keep, or the mode.
+
+    The subject :.: stands for the registry's defaults, and :.eu: for those of a context.
+    """
+    await connect_registry(session)
+    given = {"compatibility": level, "mode": mode, "policy": policy, "normalize": normalize}
+    plan = await changes.plan_settings_change(session.target, subject, given, inherits=inherit)
+    name = "the registry" if subject == DEFAULT_CONTEXT else subject
+    parts = [f"let {name} inherit its settings"] * inherit
+    action = "; ".join(parts + [f"set the {key} of {name} to {value}" for key, value in plan.values.items()])
     if session.proceeds(action):
-        await changes.apply_level_change(session.target, plan)
+        await changes.apply_settings_change(session.target, plan)
         session.done(action)
-    line = f"{'would ' * session.is_preview}{action}{f', from {plan.before}' if plan.before else ''}"
+    before = f", from {plan.before}" if plan.before and list(plan.values) == ["compatibility"] else ""
+    line = f"{'would ' * session.is_preview}{action}{before}"
     session.show(plan, lambda: [line], [subject])
 
 
@@ -135,18 +242,25 @@ async def alter(
     task="delete subject {subject!r}",
     changes=True,
     connect=False,
-    examples=[f"kraft schemas delete orders-value {_REGISTRY}"],
+    examples=[f"kraft schemas delete orders-value {_NEEDS}"],
 )
 async def delete(
     session: Invocation,
     subject: _Pattern,
     version: Annotated[int | None, typer.Option("--version", metavar="N", help="Only this version")] = None,
+    permanent: Annotated[
+        bool, typer.Option("--permanent", help="Forget the ids too: records with them become unreadable")
+    ] = False,
 ) -> None:
-    """Delete a subject, or one of its versions. The deletion is soft: the registry keeps the schemas' ids."""
-    plan = session.previewed(await changes.plan_subject_deletion(session.target, subject, version))
+    """Delete a subject, or one of its versions. By default, the registry keeps the schemas' ids."""
+    await connect_registry(session)
+    plan = session.previewed(
+        await changes.plan_subject_deletion(session.target, subject, version, permanent=permanent)
+    )
     what = f"version {version} of {subject}"
     if plan.is_whole:
         what = f"subject {subject} with {counted(len(plan.versions), 'version')}"
+    what += " permanently" * permanent
     if session.proceeds(f"delete {what}", Impact.DESTROYS):
         await changes.apply_subject_deletion(session.target, plan)
         session.done(f"deleted {what}")
@@ -162,11 +276,16 @@ def _description(found: SubjectDetail) -> Iterator[Block]:
             "id": found.id,
             "versions": ids(found.versions),
             "compatibility": found.compatibility,
+            "mode": found.mode,
+            "guid": found.guid,
         }
     )
     if found.references:
         rows = [(each.name, each.subject, each.version) for each in found.references]
         yield from ("", Table(("reference", "subject", "version"), rows))
+    if found.referenced_by:
+        users = [(each.subject, each.version) for each in found.referenced_by]
+        yield from ("", Table(("referenced by", "version"), users))
     yield from ("", *_lines(found))
 
 

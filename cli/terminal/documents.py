@@ -54,4 +54,11 @@ def _dumper() -> Any:
 
     dumper: Any = type("Dumper", (yaml.CSafeDumper if yaml.__with_libyaml__ else yaml.SafeDumper,), {})
     dumper.add_implicit_resolver("tag:yaml.org,2002:float", re.compile(_NUMBER), list("+-.0123456789"))
+    dumper.add_representer(str, _text_node)
     return dumper
+
+
+def _text_node(dumper: Any, text: str) -> Any:
+    """Several lines, such as those of a schema, stay lines."""
+    is_block = "\n" in text and text == text.strip()
+    return dumper.represent_scalar("tag:yaml.org,2002:str", text, "|" if is_block else None)

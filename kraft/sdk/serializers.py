@@ -31,6 +31,8 @@ from kraft.sdk.round_trip import wrong_type
 if TYPE_CHECKING:
     from typing_extensions import TypeForm
 
+    from kraft.sdk.runtime import ClientRuntime
+
 T = TypeVar("T")
 
 JsonValue: TypeAlias = Mapping[str, "JsonValue"] | Sequence["JsonValue"] | str | int | float | bool | None
@@ -52,10 +54,16 @@ class Serializer(Generic[T]):
     """The type of the values, if known. The columns of an Arrow table follow from the type."""
     stored_form: Literal["json", "plain"] | None = None
     """Whether the stored bytes are the JSON of that type, or the plain form of a scalar such as `str`."""
+    _reads_id_header = False
+    """Whether a payload gets the schema's prefix from its record's header."""
 
     def __init__(self, encode: Callable[[T], bytes], decode: Callable[[bytes], T]) -> None:
         self.encode = encode
         self.decode = decode
+
+    def _for_client(self, runtime: ClientRuntime) -> Serializer[T]:  # noqa: ARG002
+        """Return the serializer for the topics of one client."""
+        return self
 
     def bind(self, topic: str, *, is_key: bool) -> Serializer[T]:  # noqa: ARG002
         """Return the serializer for one topic's keys or values. A subclass may keep state for each topic."""
@@ -87,6 +95,10 @@ class _Nullable(Serializer[Any]):
         super().__init__(lambda value: inner.encode(value), lambda data: inner.decode(data))  # noqa: PLW0108
         self._inner = inner
         self.value_type, self.stored_form = inner.value_type, inner.stored_form
+        self._reads_id_header = inner._reads_id_header
+
+    def _for_client(self, runtime: ClientRuntime) -> Serializer[Any]:
+        return _Nullable(self._inner._for_client(runtime))
 
     def bind(self, topic: str, *, is_key: bool) -> Serializer[Any]:
         return _Nullable(self._inner.bind(topic, is_key=is_key))

@@ -8,6 +8,7 @@ from datetime import datetime
 from itertools import islice
 from typing import Any, Generic, TypeVar, cast
 
+from kafkawire.batches.columns import RecordHeaders
 from kraft.sdk.errors import DeserializationError, SerializationError, UsageError
 from kraft.sdk.outgoing import (
     EncodedChunk,
@@ -18,11 +19,15 @@ from kraft.sdk.outgoing import (
     epoch_ms,
 )
 from kraft.sdk.runtime import ClientRuntime
+from kraft.sdk.schemas.prefix import KEY_ID_HEADER, VALUE_ID_HEADER, with_header_prefix
 from kraft.sdk.serializers import BYTES, Serializer
 
 K = TypeVar("K")
 V = TypeVar("V")
 T = TypeVar("T")
+
+StoredParts = tuple[bytes | None, bytes | None, RecordHeaders]
+"""The key, the value and the headers of a record."""
 
 _CHUNK_RECORDS = 2000
 _CHUNK_BYTES = 256 * 1024
@@ -42,8 +47,8 @@ class TypedTopic(Generic[K, V]):
     def __init__(self, runtime: ClientRuntime, name: str, key: Serializer[K], value: Serializer[V]) -> None:
         self.runtime = runtime
         self.name = checked_name(name)
-        self.key_serializer = key.bind(name, is_key=True)
-        self.value_serializer = value.bind(name, is_key=False)
+        self.key_serializer = key._for_client(runtime).bind(name, is_key=True)
+        self.value_serializer = value._for_client(runtime).bind(name, is_key=False)
         self.is_prepared = False
         self._is_raw = self.value_serializer is BYTES
 
@@ -148,19 +153,29 @@ class TypedTopic(Generic[K, V]):
                 f"Correct the {part}, or the type in topic({part}=...)."
             ) from error
 
-    async def prepare_decoding(self, keys: Iterable[bytes | None], values: Iterable[bytes | None]) -> None:
-        """Let the serializers fetch schemas. Only a serializer that needs schemas iterates its payloads."""
-        await self.key_serializer.prepare_decoding(each for each in keys if each is not None)
-        await self.value_serializer.prepare_decoding(each for each in values if each is not None)
+    async def prepare_decoding(self, records: Callable[[], Iterable[StoredParts]]) -> None:
+        """Let the serializers fetch schemas. Only a serializer that needs schemas iterates the records."""
 
-    def decode_key(self, data: bytes | None, partition: int, offset: int) -> K | None:
+        def payloads(serializer: Serializer[Any], header: str) -> Iterator[bytes]:
+            for key, value, headers in records():
+                if (data := key if header == KEY_ID_HEADER else value) is not None:
+                    yield _payload(serializer, data, headers, header)
+
+        await self.key_serializer.prepare_decoding(payloads(self.key_serializer, KEY_ID_HEADER))
+        await self.value_serializer.prepare_decoding(payloads(self.value_serializer, VALUE_ID_HEADER))
+
+    def decode_key(
+        self, data: bytes | None, partition: int, offset: int, headers: RecordHeaders = ()
+    ) -> K | None:
         """Deserialize the key of the record at `partition` and `offset`; raises DeserializationError."""
+        if headers and data is not None:
+            data = _payload(self.key_serializer, data, headers, KEY_ID_HEADER)
         try:
             return None if data is None else self.key_serializer.decode(data)
         except Exception as error:  # a user's function may raise anything
             raise self._unreadable("key", partition, offset, error) from error
 
-    def decode_value(self, data: bytes | None, partition: int, offset: int) -> V:
+    def decode_value(self, data: bytes | None, partition: int, offset: int, headers: RecordHeaders = ()) -> V:
         """Deserialize the value of the record at `partition` and `offset`; raises DeserializationError."""
         if data is None:
             if self.value_serializer.nullable:
@@ -172,6 +187,8 @@ class TypedTopic(Generic[K, V]):
                 partition,
                 offset,
             )
+        if headers:
+            data = _payload(self.value_serializer, data, headers, VALUE_ID_HEADER)
         try:
             return self.value_serializer.decode(data)
         except Exception as error:  # a user's function may raise anything
@@ -185,6 +202,10 @@ class TypedTopic(Generic[K, V]):
             partition,
             offset,
         )
+
+
+def _payload(serializer: Serializer[Any], data: bytes, headers: RecordHeaders, name: str) -> bytes:
+    return (serializer._reads_id_header and with_header_prefix(data, headers, name)) or data
 
 
 def _reason(error: Exception) -> str:

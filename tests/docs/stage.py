@@ -24,6 +24,7 @@ from kraft.admin.operations.topics.changes import create_topic
 from kraft.credentials.certificates import Validity, make_authority
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import HOST, ClusterPlan, NodePlan, plan_cluster
+from kraft.sdk.schemas.api import StoredSchema
 from tests.admin.commands.clients.scenes import fill_topic, join_classic, open_transaction
 from tests.admin.queues.scenes import fail_one_task, schedule
 from tests.admin.records.registry import SubjectRegistry, avro_record, serving_registry
@@ -107,6 +108,10 @@ class Stage:
             self._registry = await self._stack.enter_async_context(serving_registry(self._registry_port))
             self._registry.add("orders-value", {"schema": avro_record(id="long", status=("string", "new"))})
 
+    async def add_subject(self) -> None:
+        schema = StoredSchema(avro_record(id="long", status=("string", "new")))
+        await self._target.registry.register("orders-value", schema)
+
     async def add_own_authority(self) -> None:
         (self.plan.directory / "own.pem").write_text(make_authority("company", Validity.days(30)).pem)
 
@@ -187,6 +192,7 @@ PREPARATIONS: dict[str, Callable[[Stage], Awaitable[None]]] = {
     "a member with this instance id": Stage.add_member,
     "a producer with this transactional.id": Stage.add_transaction,
     "an ongoing transaction": Stage.add_transaction,
+    "a subject": Stage.add_subject,
     "a registry": Stage.add_registry,
     "your authority": Stage.add_own_authority,
     "a second cluster": Stage.add_second_cluster,

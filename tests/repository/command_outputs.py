@@ -46,6 +46,8 @@ schemas register: refunds-value refund.avsc {registry}  # needs a registry
 schemas list: {registry}
 schemas describe: orders-value {registry}
 schemas get: orders-value {registry}
+schemas diff: orders-value {registry}
+schemas settings: {registry}
 schemas alter: orders-value --compatibility full {registry}
 schemas delete: orders-value {registry}
 mirrors create: old payments --source {source} --execute  # needs a source cluster

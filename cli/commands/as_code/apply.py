@@ -42,7 +42,7 @@ async def apply(
     prune: Prune = False,
     throttle: Throttle = None,
 ) -> None:
-    """Make the cluster match YAML files of topics, configs, users, ACLs, quotas and mirrors.
+    """Make the cluster match YAML files of topics, configs, users, ACLs, quotas, mirrors and schemas.
 
     Shows the plan, and carries it out with --execute. Deletes only with --prune.
     A new replication factor moves replicas, at the rate of --throttle.

@@ -22,7 +22,7 @@ async def diff(
 ) -> int:
     """Show what `kraft apply` would change. Needs only the permission to read.
 
-    Exit status: 0 no difference, 3 differences, 2 a mistake in a file.
+    Exit status: 0 no difference, 3 differences, 2 a mistake in a file, such as an incompatible schema.
     """
     wanted = wanted_resources(session.terminal, files, more)
     await session.connect()

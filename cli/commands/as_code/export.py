@@ -30,7 +30,7 @@ async def export(
         list[str] | None, typer.Option(metavar="SECTION,…", help=f"Some of {', '.join(SECTIONS)}")
     ] = None,
 ) -> None:
-    """Print topics, configs, users, ACLs, quotas and mirrors as YAML, for `kraft diff` and `kraft apply`.
+    """Print topics, configs, users, ACLs, quotas, mirrors and schemas as YAML, for `kraft apply`.
 
     Left out are passwords, the throttles of moves, and topics that begin with _ unless a pattern names them.
     """

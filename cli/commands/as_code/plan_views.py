@@ -9,11 +9,14 @@ from typing import Final
 import msgspec
 
 from cli.frame.invocation import Invocation
+from cli.terminal.differences import difference_view
 from cli.terminal.tables import Block, Styled
 from kraft.admin.operations.as_code.comparison import Action, Step, ValueChange
 from kraft.admin.operations.as_code.planning import ClusterPlan
 from kraft.admin.operations.as_code.resources import CONFIG_SCOPES, NOWHERE, Kind
 from kraft.admin.operations.safe_text import counted
+from kraft.admin.operations.schemas.settings import CONFIG_DEFAULTS
+from kraft.admin.operations.schemas.texts import difference
 from kraft.admin.operations.topics.listing import records_text
 from kraft.admin.operations.topics.removal import TopicDeletionPlan
 from kraft.admin.operations.units import format_config_value
@@ -99,7 +102,13 @@ def _view(changes: Sequence[ShownChange]) -> Iterator[Block]:
         sign, colour = _SIGNS[change.action]
         loss = "" if change.records is None else f" ({records_text(change.records)})"
         yield Styled(f"{sign} {change.kind} {change.name}".rstrip() + loss, colour)
-        yield from (f"    {_value_line(change, each)}" for each in change.values)
+        for each in change.values:
+            if change.kind is not Kind.SUBJECT or each.key in CONFIG_DEFAULTS:
+                yield f"    {_value_line(change, each)}"
+                continue
+            yield f"    {each.key}"
+            if change.action is Action.ALTER:
+                yield from difference_view(difference(each.before or "", each.after or ""), " " * 6)
     if changes:
         yield from ("", f"Plan: {tally(Counter((each.action, each.kind) for each in changes))}.")
     else:

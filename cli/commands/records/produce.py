@@ -206,6 +206,7 @@ class _Encoding(NamedTuple):
         choice = SchemaChoice(self.subject or usual_subject, self.version, is_named)
         chosen = replace(decoding, message=decoding.message or self.message)
         encoder = await ValueEncoder.load(session.target, chosen, choice)
+        session.warn(*encoder.notes)
         if not encoder.is_registered:
             session.proceeds(f"register {decoding.schema_file} in {choice.subject}")
         return encoder

@@ -13,6 +13,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.connections import failure_reason
 from kraft.client.errors import SecurityError, SettingsError
 from kraft.sdk.errors import DENIED, ClientError, UsageError
+from kraft.sdk.schemas.errors import NoRegistryError, RegistryError
 from kraft.sdk.settings import ClientSettings
 
 
@@ -154,6 +155,8 @@ def explain_failure(error: Exception) -> OperationError:
             return invalid(_dotted(error.message))
         case SecurityError():
             return OperationError(FailureKind.DENIED, _dotted(error.message), code=error.code)
+        case RegistryError():
+            return _of_registry(error)
         case ClientError():
             return OperationError(refusal(error.code).kind, error.message, code=error.code)
         case KafkaError():
@@ -167,6 +170,17 @@ def explain_failure(error: Exception) -> OperationError:
         case OSError(filename=path) if path is not None:
             return invalid(f"{path}: {failure_reason(error)}", "Check the path and its permissions.")
     return OperationError(FailureKind.UNAVAILABLE, failure_reason(error), _SEE_CLUSTER)
+
+
+def _of_registry(error: RegistryError) -> OperationError:
+    match error:
+        case NoRegistryError():
+            advice = "Pass -X schema.registry.url=URL, or store that setting in a context."
+            return invalid("no schema registry is set, and only kraft-node since 0.9.0 has its own", advice)
+        case RegistryError(error_code=42201 | 42208 | 42209):  # an invalid schema, subject or size
+            return invalid(error.message.partition("HTTP 422 ")[2] or error.message)
+    kind = {403: FailureKind.DENIED, 409: FailureKind.CONFLICT}.get(error.status, FailureKind.REFUSED)
+    return OperationError(kind, error.message, code=error.code)
 
 
 def _dotted(message: str) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from functools import cached_property
 from typing import TYPE_CHECKING, Final, Self
 
@@ -13,6 +14,7 @@ from kraft.admin.operations.errors import FailureKind, OperationError, invalid, 
 from kraft.client.cluster import parse_bootstrap
 from kraft.sdk.errors import UnreachableError
 from kraft.sdk.runtime import ClientRuntime
+from kraft.sdk.schemas.errors import NoRegistryError
 from kraft.sdk.settings import ClientSettings, parse_settings
 
 if TYPE_CHECKING:
@@ -49,6 +51,8 @@ class Target:
             {"bootstrap.servers": settings} if isinstance(settings, str) else settings
         )
         self.timeout = timeout
+        self.has_registry_url = bool(self.settings.get(REGISTRY_URL))
+        self._has_registry = self.has_registry_url
         self.is_locked = False
         """Whether requests that change the cluster are refused, as in a preview."""
         self.broker_timeout = min(timeout, max(3.0, timeout / 4))
@@ -123,17 +127,31 @@ class Target:
 
         return AsyncClient(self._runtime)
 
-    @cached_property
-    def registry(self) -> RegistryApi | None:
-        """The schema registry, if the settings name a registry."""
-        url, login, authority = (str(self.settings.get(key, "")) for key in REGISTRY_KEYS)
-        if not url:
-            return None
-        from kraft.client.security.tls import client_context, read_trust_store
-        from kraft.sdk.schemas.api import RegistryApi
+    async def has_registry(self) -> bool:
+        """Whether the settings name a registry, or the open cluster has its own. Raises OperationError."""
+        if not self._has_registry and self.cluster.brokers:
+            from kafkawire.private.registry import RegistryRequest
+            from kraft.sdk.schemas.cluster_transport import ask_registry
 
+            with translated(), suppress(NoRegistryError):
+                await ask_registry(self.cluster, RegistryRequest("GET", "/"))
+                self._has_registry = True
+        return self._has_registry
+
+    @cached_property
+    def registry(self) -> RegistryApi:
+        """The schema registry of the settings, or else the cluster's own, which needs an open target."""
+        from kraft.sdk.schemas.api import RegistryApi
+        from kraft.sdk.schemas.cluster_transport import ClusterTransport
+
+        if not self.has_registry_url:
+            return RegistryApi(ClusterTransport(self._runtime))
+        from kraft.client.security.tls import client_context, read_trust_store
+        from kraft.sdk.schemas.http_transport import HttpTransport
+
+        url, login, authority = (str(self.settings.get(key, "")) for key in REGISTRY_KEYS)
         with translated():
             tls = (
                 client_context(read_trust_store(authority, None), check_hostname=True) if authority else None
             )
-            return RegistryApi(url, login or None, {}, tls, self.timeout)
+            return RegistryApi(HttpTransport(url, login or None, {}, tls, self.timeout))

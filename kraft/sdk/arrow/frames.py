@@ -8,6 +8,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 import pyarrow as pa
 
+from kafkawire.batches.columns import RecordHeaders
 from kafkawire.errors import KafkaError
 from kraft.client.consuming.lazy_records import LazyRecords
 from kraft.client.consuming.offset_lookup import TopicPartition
@@ -108,7 +109,7 @@ class FrameBuilder:
     def _chunk(self, partition: TopicPartition, spans: list[Span]) -> _Chunk:
         raw = raw_columns(spans)
         others = {
-            "_key": self._keys(raw, partition),
+            "_key": self._keys(raw, partition, spans),
             "_partition": pa.repeat(pa.scalar(partition.partition, pa.int32()), len(raw.offsets)),
             "_offset": raw.offsets,
             "_timestamp": raw.timestamps.view(_TIMESTAMP),
@@ -116,24 +117,30 @@ class FrameBuilder:
         if self._has_headers:
             pairs = [list(headers) for each in decoded_columns(spans) for headers in each.headers]
             others["_headers"] = pa.array(pairs, _HEADERS)
-        return _Chunk(len(raw.offsets), self._values(raw, partition), others)
+        return _Chunk(len(raw.offsets), self._values(raw, partition, spans), others)
 
-    def _keys(self, raw: RawColumns, partition: TopicPartition) -> pa.Array:
+    def _id_headers(self, spans: list[Span]) -> Iterable[RecordHeaders]:
+        """Each record's headers, if a serializer may find its schema there."""
+        if self._source.key_serializer._reads_id_header or self._source.value_serializer._reads_id_header:
+            return (headers for each in decoded_columns(spans) for headers in each.headers)
+        return repeat(())
+
+    def _keys(self, raw: RawColumns, partition: TopicPartition, spans: list[Span]) -> pa.Array:
         if raw.keys.null_count == len(raw.keys):
             return pa.nulls(len(raw.keys), None if self._key is None else self._key.arrow)
         if (keys := parsed_array(self._source.key_serializer, self._key, raw.keys)) is not None:
             return keys
-        decoded = _decoded(self._source.decode_key, raw.keys, partition, raw)
+        decoded = _decoded(self._source.decode_key, raw.keys, partition, raw, self._id_headers(spans))
         if self._key is None:
             return inferred_columns([{"key": each} for each in decoded])["key"]
         return _typed("key", self._key, decoded, partition, raw)
 
-    def _values(self, raw: RawColumns, partition: TopicPartition) -> NamedArrays:
+    def _values(self, raw: RawColumns, partition: TopicPartition, spans: list[Span]) -> NamedArrays:
         serializer, values = self._source.value_serializer, None
         if serializer.nullable or not raw.values.null_count:
             values = parsed_array(serializer, self._value, raw.values)
         if values is None:
-            decoded = _decoded(self._source.decode_value, raw.values, partition, raw)
+            decoded = _decoded(self._source.decode_value, raw.values, partition, raw, self._id_headers(spans))
             if self._value is None:
                 return inferred_columns(list(decoded))
             values = _typed("value", self._value, decoded, partition, raw)
@@ -143,12 +150,13 @@ class FrameBuilder:
 
 
 def _decoded(
-    decode: Callable[[bytes | None, int, int], object],
+    decode: Callable[[bytes | None, int, int, RecordHeaders], object],
     stored: pa.Array,
     partition: TopicPartition,
     raw: RawColumns,
+    headers: Iterable[RecordHeaders],
 ) -> Iterable[object]:
-    return map(decode, stored.to_pylist(), repeat(partition.partition), raw.offsets.to_pylist())
+    return map(decode, stored.to_pylist(), repeat(partition.partition), raw.offsets.to_pylist(), headers)
 
 
 def _typed(

@@ -74,8 +74,8 @@ class PendingRequests:
                 f"No reply has arrived in {replies.name!r} within {limit:g} s. "
                 f"Check the service that reads {record.topic!r}, or raise timeout=."
             ) from None
-        await replies.prepare_decoding((), [reply.raw_value])
-        return replies.decode_value(reply.raw_value, reply.partition, reply.offset)
+        await replies.prepare_decoding(lambda: [(None, reply.raw_value, reply.headers)])
+        return replies.decode_value(reply.raw_value, reply.partition, reply.offset, reply.headers)
 
     async def _exchange(self, record: EncodedRecord, topic: str) -> ConsumerRecord[bytes, bytes]:
         if self._runtime.is_closing:

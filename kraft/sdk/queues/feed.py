@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, suppress
 from functools import partial
 from itertools import islice
@@ -36,7 +36,7 @@ from kraft.sdk.queues.queue_topics import QueueTopics
 from kraft.sdk.queues.tasks import QueueTask
 from kraft.sdk.reading.holders import WAITING_THREAD
 from kraft.sdk.settings.options import given_options
-from kraft.sdk.typed_topic import K, TypedTopic, V
+from kraft.sdk.typed_topic import K, StoredParts, TypedTopic, V
 
 if TYPE_CHECKING:
     from kraft.sdk.telemetry.reading import ReadObserver
@@ -279,9 +279,9 @@ class TaskFeed(Generic[K, V]):
         while not self.stopped.is_set():
             try:
                 for topic in dict.fromkeys(each.partition.topic for each in deliveries):
-                    own = [each for each in deliveries if each.partition.topic == topic]
-                    keys, values = (each.key for each in own), (each.value for each in own)
-                    await self._topics.types[topic].prepare_decoding(keys, values)
+                    await self._topics.types[topic].prepare_decoding(
+                        partial(_stored_parts, deliveries, topic)
+                    )
             except KafkaError as error:
                 _log.warning("queue %s waits for the schemas of its tasks: %s", self.name, error)
                 await backoff.pause()
@@ -392,3 +392,7 @@ async def cancel(task: asyncio.Task[Any]) -> None:
     """Cancel a task of the SDK, and wait for its end."""
     task.cancel()
     await asyncio.wait([task])
+
+
+def _stored_parts(deliveries: list[Delivery], topic: str) -> Iterator[StoredParts]:
+    return ((each.key, each.value, each.headers) for each in deliveries if each.partition.topic == topic)

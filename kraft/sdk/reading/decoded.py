@@ -38,13 +38,13 @@ class DecodedTopic(Generic[K, V]):
         key, value = declared_types(source)
         self.types = _portable(key), _portable(value)
 
-    def decode_key(self, data: bytes | None, partition: int, offset: int) -> K | None:  # noqa: ARG002
+    def decode_key(self, data: bytes | None, partition: int, offset: int, headers: object = ()) -> K | None:  # noqa: ARG002
         """The key at `offset`; raises DeserializationError."""
         if isinstance(key := self.keys[offset], DeserializationError):
             raise copy.copy(key)
         return key
 
-    def decode_value(self, data: bytes | None, partition: int, offset: int) -> V:  # noqa: ARG002
+    def decode_value(self, data: bytes | None, partition: int, offset: int, headers: object = ()) -> V:  # noqa: ARG002
         """The value at `offset`; raises DeserializationError."""
         if isinstance(value := self.values[offset], DeserializationError):
             raise copy.copy(value)

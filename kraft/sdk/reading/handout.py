@@ -5,7 +5,8 @@ from __future__ import annotations
 import logging
 from bisect import bisect_left
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from itertools import chain
 from typing import Generic, cast
 
@@ -17,7 +18,7 @@ from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.sdk.errors import DeserializationError
 from kraft.sdk.reading.holders import FailedLoop, RecordHolder, failure_of, is_running
 from kraft.sdk.reading.records import ConsumerRecord, ConsumerRecords
-from kraft.sdk.typed_topic import K, TypedTopic, V
+from kraft.sdk.typed_topic import K, StoredParts, TypedTopic, V
 
 _log = logging.getLogger(__name__)
 
@@ -149,11 +150,8 @@ class Handout(Generic[K, V]):
     async def prepare(self) -> None:
         """Let the serializers fetch the schemas of the waiting records."""
         for fetched in list(self.waiting):
-            records = _records(fetched)
-            await self._topic_named(fetched.partition.topic).prepare_decoding(
-                chain.from_iterable(each.keys for each in records.columns()),
-                chain.from_iterable(each.values for each in records.columns()),
-            )
+            topic = self._topic_named(fetched.partition.topic)
+            await topic.prepare_decoding(partial(_stored_parts, _records(fetched)))
 
     def take_batch(self, holder: RecordHolder, most: int) -> ConsumerRecords[K, V]:
         """Hand out up to `most` records of the first waiting run."""
@@ -211,3 +209,8 @@ def _lowered(
         if offset < positions.get(partition, -1):
             positions[partition] = offset
     return positions
+
+
+def _stored_parts(records: LazyRecords) -> Iterator[StoredParts]:
+    for each in records.columns():
+        yield from zip(each.keys, each.values, each.headers, strict=True)

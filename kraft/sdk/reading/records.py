@@ -78,13 +78,15 @@ class ConsumerRecord(msgspec.Struct, Generic[K, V], eq=False):
     @property
     def key(self) -> K | None:
         """The key, or None without a key; raises DeserializationError."""
-        return self._source.decode_key(self.raw_key, self.partition, self.offset)
+        return self._source.decode_key(self.raw_key, self.partition, self.offset, self.headers)
 
     @property
     def value(self) -> V:
         """The value, deserialized on first use; raises DeserializationError."""
         if self._value is UNSET:
-            self._value = self._source.decode_value(self.raw_value, self.topic_partition[1], self.offset)
+            self._value = self._source.decode_value(
+                self.raw_value, self.topic_partition[1], self.offset, self.headers
+            )
         return self._value
 
     def header(self, name: str) -> bytes | None:
@@ -150,7 +152,9 @@ class ConsumerRecords(Sequence[ConsumerRecord[K, V]]):
                 values += cast("list[V]", columns.values)
             else:
                 partitions = repeat(self.topic_partition.partition)
-                values += map(source.decode_value, columns.values, partitions, columns.offsets)
+                values += map(
+                    source.decode_value, columns.values, partitions, columns.offsets, columns.headers
+                )
         return values
 
     def to_arrow(self, *, headers: bool = False) -> pyarrow.Table:

@@ -1,36 +1,33 @@
-"""Calls Confluent's HTTP API of schema registries. Calls are rare, so no connection stays open."""
+"""Calls Confluent's API of schema registries."""
 
 from __future__ import annotations
 
 import asyncio
 import re
-import time
-from base64 import b64encode
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable, Mapping
+from copy import copy
 from http import HTTPStatus
-from ssl import SSLContext
-from typing import NamedTuple, TypeVar
-from urllib.parse import quote, unquote, urlsplit
+from typing import TypeVar
+from urllib.parse import quote
+from uuid import UUID
 from weakref import WeakValueDictionary
 
-import aiohttp
 import msgspec
 from msgspec.structs import replace
 
-from kraft.client.connections import failure_reason
-from kraft.client.errors import SettingsError
-from kraft.client.events import RETRIES
-from kraft.client.retries import HTTP_ATTEMPTS, HTTP_RETRIES, Backoff, is_passing_status, retry_after
 from kraft.sdk.schemas.errors import IncompatibleSchemaError, RegistryError
+from kraft.sdk.schemas.prefix import SchemaKey
+from kraft.sdk.schemas.transport import RegistryTransport, refusal_in
 
 T = TypeVar("T")
 
-MAX_RESPONSE_BYTES = 16 << 20
-_MEDIA_TYPE = "application/vnd.schemaregistry.v1+json"
+DEFAULT_CONTEXT = ":.:"
+"""The scope whose settings hold for each subject without a context."""
+INVALID_SCHEMA = 42201
 _CONTEXT = re.compile(r":\.[^:]*:")
-_NOT_FOUND = (40401, 40402, 40403)
-"""The error codes for a missing subject, version and schema. A plain 404 means a wrong address."""
+_NOT_FOUND = (40401, 40402, 40403, 40408, 40409)
+"""The error codes for a missing subject, version, schema, config and mode. A plain 404 is a wrong address."""
 
 MAX_IDS = 1000
 
@@ -54,7 +51,7 @@ class SchemaIds:
             if (schema_id := self._ids.get(key)) is not None:
                 return schema_id
             if lock.failure is not None and lock.failure is not earlier:
-                raise type(lock.failure)(lock.failure.message)
+                raise copy(lock.failure)
             try:
                 schema_id = self._ids[key] = await register()
             except RegistryError as error:
@@ -82,6 +79,14 @@ class StoredSchema(msgspec.Struct, frozen=True, omit_defaults=True, rename="came
     id: int = -1
     version: int = -1
     subject: str | None = None
+    guid: str | None = None
+    metadata: object = None
+    rule_set: object = None
+
+
+def context_of(scope: str) -> str:
+    """The context of a subject, such as `:.eu:`. A scope is a subject or a context."""
+    return found[0] if (found := _CONTEXT.match(scope)) else DEFAULT_CONTEXT
 
 
 def in_context_of(parent: str | None, subject: str) -> str:
@@ -99,74 +104,66 @@ def _qualified(stored: StoredSchema | None, asked: str | None) -> StoredSchema |
     return replace(stored, references=tuple(references))
 
 
-class _Registration(msgspec.Struct):
+class Registered(msgspec.Struct):
+    """The id of a schema. Only kraft-node's registry has `warnings`: allowed changes that alter values."""
+
     id: int
+    warnings: tuple[str, ...] = ()
 
 
-class _Config(msgspec.Struct, rename="camel"):
+class ScopeConfig(msgspec.Struct, rename="camel"):
+    """The config of a subject or a context."""
+
     compatibility_level: str | None = None
+    compatibility_policy: str | None = None
+    normalize: bool | None = None
 
 
-class _Verdict(msgspec.Struct):
+class CheckResult(msgspec.Struct):
+    """The registry's verdict on a new schema."""
+
     is_compatible: bool
     messages: list[str] | None = None
+    warnings: tuple[str, ...] = ()
+
+    @property
+    def refusals(self) -> list[str]:
+        return [] if self.is_compatible else self.messages or ["no reason is given"]
 
 
-class _Refusal(msgspec.Struct):
-    error_code: int = 0
-    message: str | None = None
+class SubjectVersion(msgspec.Struct, frozen=True, order=True):
+    """The place of a schema."""
+
+    subject: str
+    version: int
 
 
-class _Address(NamedTuple):
-    """A URL without credentials, which messages may show, and the headers for its requests."""
-
-    url: str
-    headers: dict[str, str]
+class _Mode(msgspec.Struct):
+    mode: str
 
 
-def _address(url: str, credentials: str | None, headers: Mapping[str, str]) -> _Address:
-    try:
-        parts = urlsplit(url.strip().rstrip("/"))
-        valid = parts.scheme in ("http", "https") and parts.hostname and parts.port != 0
-    except ValueError:
-        valid = False
-    if not valid:
-        raise SettingsError('the registry\'s URL is invalid. Write a URL like "http://localhost:8081".')
-    if "@" in parts.path + parts.query + parts.fragment:
-        raise SettingsError(
-            "the registry's URL has '/', '?' or '#' before '@'. Pass username= and password=."
-        )
-    user, _, host = parts.netloc.rpartition("@")
-    own = {"Content-Type": _MEDIA_TYPE, "Accept": f"{_MEDIA_TYPE}, application/json"}
-    if credentials := credentials or unquote(user):
-        own["Authorization"] = f"Basic {b64encode(credentials.encode()).decode()}"
-    return _Address(parts._replace(netloc=host).geturl(), {**own, **headers})
+def _scoped(route: str, scope: str) -> tuple[str, ...]:
+    return (route,) if scope == DEFAULT_CONTEXT else (route, scope)
+
+
+def _flags(**flags: bool) -> str:
+    query = "&".join(f"{name}=true" for name, is_set in flags.items() if is_set)
+    return query and f"?{query}"
 
 
 class RegistryApi:
-    """The requests to a registry. Each method raises RegistryError. `credentials` is `user:password`."""
+    """The requests to a registry. Each method raises RegistryError."""
 
-    def __init__(
-        self,
-        urls: str,
-        credentials: str | None,
-        headers: Mapping[str, str],
-        tls: SSLContext | None,
-        timeout: float,
-    ) -> None:
-        self._addresses = [_address(url, credentials, headers) for url in urls.split(",")]
+    def __init__(self, transport: RegistryTransport) -> None:
+        self._transport = transport
         self.ids = SchemaIds()
-        self._busy_until: dict[str, float] = {}
-        """The `time.monotonic` at which the `Retry-After` of each URL ends. All calls wait for that time."""
-        self._tls = tls
-        self._timeout = aiohttp.ClientTimeout(total=timeout)
-        self._longest_wait = 3 * timeout
-        """Seconds of `Retry-After` that a call waits out. With a longer time, calls fail until it is over."""
 
-    async def by_id(self, schema_id: int, subject: str | None) -> StoredSchema | None:
+    async def by_id(self, schema_id: SchemaKey, subject: str | None) -> StoredSchema | None:
         """The schema with an id, or None. Ids are unique only within a context, which `subject` selects."""
+        if isinstance(schema_id, UUID):
+            return _qualified(await self._if_served(StoredSchema, ("schemas", "guids", str(schema_id))), None)
         query = "" if subject is None else f"?subject={quote(subject, safe='')}"
-        stored = await self._call(StoredSchema, "GET", ("schemas", "ids", schema_id), query=query)
+        stored = await self.call(StoredSchema, "GET", ("schemas", "ids", schema_id), query=query)
         return _qualified(stored, subject)
 
     async def referenced(self, reference: SchemaReference) -> StoredSchema | None:
@@ -174,7 +171,7 @@ class RegistryApi:
         steps = ("subjects", reference.subject, "versions", reference.version)
         # Schemas that refer to a soft-deleted version stay readable.
         return _qualified(
-            await self._call(StoredSchema, "GET", steps, query="?deleted=true"), reference.subject
+            await self.call(StoredSchema, "GET", steps, query="?deleted=true"), reference.subject
         )
 
     async def look_up(self, subject: str, schema: StoredSchema) -> StoredSchema:
@@ -187,60 +184,105 @@ class RegistryApi:
             )
         return found
 
-    async def register(self, subject: str, schema: StoredSchema) -> int:
+    async def register(self, subject: str, schema: StoredSchema) -> Registered:
         """Add a schema to a subject unless the subject has the schema, and return the schema's id."""
-        added = await self._call(_Registration, "POST", ("subjects", subject, "versions"), schema)
+        added = await self.call(
+            Registered, "POST", ("subjects", subject, "versions"), schema, _flags(warnings=True)
+        )
         if added is None:
             raise RegistryError(
                 f"A schema that {subject!r} refers to is missing. Register that schema first."
             )
-        return added.id
+        return added
 
-    async def set_compatibility(self, subject: str, level: str) -> bool:
-        """Set a subject's compatibility level. Returns False if the registry needs the subject to exist."""
-        return await self._call(object, "PUT", ("config", subject), {"compatibility": level}) is not None
+    async def config(self, scope: str, *, inherited: bool = False) -> ScopeConfig | None:
+        """A scope's own config, or the config that applies."""
+        return await self.call(
+            ScopeConfig, "GET", _scoped("config", scope), query=_flags(defaultToGlobal=inherited)
+        )
 
-    async def subjects(self) -> list[str]:
-        """The names of all subjects."""
-        return await self._call(list[str], "GET", ("subjects",)) or []
+    async def configure(self, scope: str, fields: Mapping[str, object]) -> bool:
+        """Set fields of a config. Returns False if the registry needs the subject to exist."""
+        return await self.call(object, "PUT", _scoped("config", scope), fields) is not None
 
-    async def versions(self, subject: str) -> list[int]:
+    async def mode(self, scope: str) -> str | None:
+        """The mode that applies; None if the registry has no modes."""
+        found = await self._if_served(_Mode, _scoped("mode", scope), _flags(defaultToGlobal=True))
+        return None if found is None else found.mode
+
+    async def set_mode(self, scope: str, mode: str) -> None:
+        """Set a mode. Without `force`, IMPORT would remove the soft-deleted versions."""
+        await self.call(object, "PUT", _scoped("mode", scope), _Mode(mode), _flags(force=True))
+
+    async def inherit(self, scope: str) -> None:
+        """Remove a scope's own mode and config."""
+        for route in ("mode", "config"):
+            await self.call(object, "DELETE", _scoped(route, scope))
+
+    async def subjects(self, *, deleted: bool = False) -> list[str]:
+        """The names of all subjects, on demand with the soft-deleted subjects."""
+        return await self.call(list[str], "GET", ("subjects",), query=_flags(deleted=deleted)) or []
+
+    async def scopes_with_settings(self) -> list[str]:
+        """The scopes with their own config or mode. Other registries than kraft-node's list all subjects."""
+        return await self.call(list[str], "GET", ("subjects",), query=_flags(withSettings=True)) or []
+
+    async def versions(self, subject: str, *, deleted: bool = False) -> list[int]:
         """The versions of a subject; none for a missing subject."""
-        return await self._call(list[int], "GET", ("subjects", subject, "versions")) or []
+        steps = ("subjects", subject, "versions")
+        return await self.call(list[int], "GET", steps, query=_flags(deleted=deleted)) or []
+
+    async def holders(self, schema_id: int, scope: str) -> list[SubjectVersion]:
+        """The versions that have an id of the scope's context."""
+        context = context_of(scope)
+        query = "" if context == DEFAULT_CONTEXT else f"?subject={quote(context, safe='')}"
+        return (
+            await self._if_served(list[SubjectVersion], ("schemas", "ids", schema_id, "versions"), query)
+            or []
+        )
+
+    async def referrers(self, subject: str, version: int) -> list[int]:
+        """The ids of the schemas that refer to a version."""
+        return (
+            await self._if_served(list[int], ("subjects", subject, "versions", version, "referencedby")) or []
+        )
 
     async def version(self, subject: str, version: int | None = None) -> StoredSchema | None:
         """A version of a subject, by default the latest, or None."""
         steps = ("subjects", subject, "versions", version or "latest")
-        return _qualified(await self._call(StoredSchema, "GET", steps), subject)
+        return _qualified(await self.call(StoredSchema, "GET", steps), subject)
 
     async def find(self, subject: str, schema: StoredSchema) -> StoredSchema | None:
         """As `look_up`, with None if the subject does not have the schema."""
-        found = await self._call(StoredSchema, "POST", ("subjects", subject), schema)
+        found = await self.call(StoredSchema, "POST", ("subjects", subject), schema)
         return None if found is None or found.id < 0 else found
 
-    async def compatibility(self, subject: str) -> str | None:
-        """The compatibility level of a subject, or else of the registry."""
-        config = await self._call(_Config, "GET", ("config", subject), query="?defaultToGlobal=true")
-        if config is None or config.compatibility_level is None:
-            config = await self._call(_Config, "GET", ("config",))
-        return None if config is None else config.compatibility_level
+    async def check(self, subject: str, schema: StoredSchema, *, only_latest: bool) -> CheckResult:
+        """Check a schema as a registration would. Older registries can check against `only_latest`."""
+        steps = ("compatibility", "subjects", subject, "versions", *["latest"] * only_latest)
+        result = await self.call(CheckResult, "POST", steps, schema, _flags(verbose=True, warnings=True))
+        return result or CheckResult(True)
 
-    async def conflicts(self, subject: str, schema: StoredSchema) -> list[str]:
-        """The reasons why a schema cannot follow the latest version of a subject."""
-        steps = ("compatibility", "subjects", subject, "versions", "latest")
-        verdict = await self._call(_Verdict, "POST", steps, schema, "?verbose=true")
-        return [] if verdict is None or verdict.is_compatible else verdict.messages or ["no reason is given"]
-
-    async def delete(self, subject: str, version: int | None = None) -> None:
-        """Delete a subject or a version softly: the schemas' ids stay readable."""
+    async def delete(self, subject: str, version: int | None = None, *, permanent: bool = False) -> None:
+        """Delete a subject or a version. The ids stay readable until a `permanent` deletion follows."""
         steps = ("subjects", subject, *(() if version is None else ("versions", version)))
-        await self._call(object, "DELETE", steps)
+        await self.call(object, "DELETE", steps, query=_flags(permanent=permanent))
 
-    async def _call(
+    async def _if_served(self, kind: type[T], steps: tuple[str | int, ...], query: str = "") -> T | None:
+        """Read a route that older registries lack."""
+        try:
+            return await self.call(kind, "GET", steps, query=query)
+        except RegistryError as error:
+            if error.status != HTTPStatus.NOT_FOUND:
+                raise
+            return None
+
+    async def call(
         self, kind: type[T], method: str, steps: tuple[str | int, ...], body: object = None, query: str = ""
     ) -> T | None:
+        """Call the route with the path `steps`. Returns None if the registry lacks the named thing."""
         path = "".join(f"/{quote(str(step), safe='')}" for step in steps)
-        status, content = await self._retried(
+        status, content = await self._transport.exchange(
             method, path + query, None if body is None else msgspec.json.encode(body)
         )
         if status == HTTPStatus.OK:
@@ -248,73 +290,25 @@ class RegistryApi:
                 return msgspec.json.decode(content, type=kind)
             except (msgspec.DecodeError, UnicodeError):
                 raise RegistryError(f"The response to {path} is not a registry's. Check the URL.") from None
-        code, reason = _refusal(status, content)
+        code, reason = refusal_in(status, content)
         if code in _NOT_FOUND:
             return None
-        if status == HTTPStatus.CONFLICT:
-            raise IncompatibleSchemaError(
+        if status == HTTPStatus.CONFLICT and method == "POST":
+            error: RegistryError = IncompatibleSchemaError(
                 f"The schema is incompatible with subject {steps[1]!r}. Give new fields a default and keep "
                 f"the types of old fields, or use another subject. The registry says: {reason}"
             )
-        suspect = {401: "credentials", 403: "permissions", 422: "schema"}.get(status, "registry's URL")
-        raise RegistryError(f"The schema registry refused {method} {path}: {reason}. Check the {suspect}.")
-
-    async def _retried(self, method: str, path: str, body: bytes | None) -> tuple[int, bytes]:
-        backoff, reason = Backoff(HTTP_RETRIES), "the registry is busy"
-        for attempt in range(1, HTTP_ATTEMPTS + 1):
-            wait, earliest = min((self._wait_of(each), each.url) for each in self._addresses)
-            if wait > self._longest_wait:
-                raise RegistryError(
-                    f"The schema registry at {earliest} asks for a pause of {wait:.0f} s. Try again then."
-                )
-            if attempt > 1:
-                RETRIES.info("retrying %s %s at the registry: %s (attempt %d)", method, path, reason, attempt)
-                await backoff.pause(wait)
-            elif wait:
-                await asyncio.sleep(wait)
-            for address in self._addresses:
-                if address.url != earliest and self._wait_of(address):
-                    continue
-                try:
-                    status, content = await self._request(address, method, path, body)
-                except (aiohttp.ClientError, OSError) as error:
-                    reason = failure_reason(error)
-                    continue
-                # Apicurio also reports a conflict when two clients register the same schema at once.
-                may_be_race = status == HTTPStatus.CONFLICT and attempt < HTTP_ATTEMPTS
-                if not is_passing_status(status) and not may_be_race:
-                    return status, content
-                _, reason = _refusal(status, content)
-        urls = ", ".join(address.url for address in self._addresses)
-        raise RegistryError(f"No schema registry serves at {urls}: {reason}. Check the URL and the registry.")
-
-    def _wait_of(self, address: _Address) -> float:
-        return max(0.0, self._busy_until.get(address.url, 0.0) - time.monotonic())
-
-    async def _request(
-        self, address: _Address, method: str, path: str, body: bytes | None
-    ) -> tuple[int, bytes]:
-        async with (
-            aiohttp.ClientSession(timeout=self._timeout, headers=address.headers) as session,
-            session.request(
-                method, address.url + path, data=body, ssl=self._tls or True, allow_redirects=False
-            ) as response,
-        ):
-            if is_passing_status(response.status):
-                wait = retry_after(response.headers.get("Retry-After"), time.time())
-                self._busy_until[address.url] = time.monotonic() + max(wait, self._wait_of(address))
-            content = bytearray()
-            async for chunk in response.content.iter_any():
-                content += chunk
-                if len(content) > MAX_RESPONSE_BYTES:
-                    raise RegistryError(f"The response to {path} is larger than 16 MiB. Check the URL.")
-            return response.status, bytes(content)
+        else:
+            error = RegistryError(
+                f"The schema registry refused {method} {path}: {reason}.{_advice(status, code)}"
+            )
+        error.status, error.error_code = status, code
+        raise error
 
 
-def _refusal(status: int, content: bytes) -> tuple[int, str]:
-    """The error code of a response, and its reason in one line."""
-    try:
-        refusal = msgspec.json.decode(content, type=_Refusal)
-    except (msgspec.DecodeError, UnicodeError):
-        refusal = _Refusal()
-    return refusal.error_code, " ".join(f"HTTP {status} {refusal.message or ''}".split()).rstrip(".")
+def _advice(status: int, code: int) -> str:
+    """The next step, unless the error code belongs to a reason that speaks for itself, such as a mode."""
+    if code // 100 in (404, 422, 500) and code != INVALID_SCHEMA:
+        return ""
+    suspect = {401: "credentials", 403: "permissions", 422: "schema"}.get(status, "registry's URL")
+    return f" Check the {suspect}."

@@ -28,7 +28,7 @@ from kraft.sdk.schemas.api import RegistryApi, SchemaReference, StoredSchema
 from kraft.sdk.schemas.avro_resolution import branch_decoder, resolving_decoder
 from kraft.sdk.schemas.avro_schema import avro_schema
 from kraft.sdk.schemas.framing import SchemaFormat, SchemaText, WriterCache
-from kraft.sdk.schemas.prefix import schema_id_of
+from kraft.sdk.schemas.prefix import SchemaKey, schema_key_of
 
 T = TypeVar("T")
 
@@ -65,7 +65,7 @@ class _ResolvingFormat(SchemaFormat[T]):
         """The given or derived schema."""
         return SchemaText("AVRO", self._text)
 
-    def decode(self, subject: str | None, schema_id: int, body: bytes) -> T:
+    def decode(self, subject: str | None, schema_id: SchemaKey, body: bytes) -> T:
         """Read with the writer's schema, and convert to the type."""
         read = self._writers.entries.get((subject, schema_id))
         if not callable(read):
@@ -78,14 +78,14 @@ class _ResolvingFormat(SchemaFormat[T]):
     async def fetch_writers(self, api: RegistryApi, subject: str | None, payloads: Iterable[bytes]) -> None:
         """Fetch unknown schemas. A missing or invalid schema fails only the records that name it."""
 
-        async def load(schema_id: int) -> _Read | str | None:
+        async def load(schema_id: SchemaKey) -> _Read | str | None:
             stored = await api.by_id(schema_id, subject)
             try:
                 return None if stored is None else self._reading(await parsed_writer(api, stored))
             except (ValueError, RecursionError) as error:
                 return f"{error} (id {schema_id})"
 
-        await self._writers.fetch(subject, map(schema_id_of, payloads), load)
+        await self._writers.fetch(subject, map(schema_key_of, payloads), load)
 
     @abstractmethod
     def _reading(self, writer: ParsedAvro) -> _Read:

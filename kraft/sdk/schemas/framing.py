@@ -2,16 +2,25 @@
 
 from __future__ import annotations
 
+import logging
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Generic, Literal, NamedTuple, TypedDict, TypeVar, get_args
+from copy import copy
+from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, Self, TypedDict, TypeVar, get_args
+from weakref import WeakKeyDictionary
 
 from kraft.sdk.errors import UsageError
 from kraft.sdk.schemas.api import RegistryApi, SchemaReference, StoredSchema, in_context_of
-from kraft.sdk.schemas.prefix import PREFIX_BYTES, prefix_of, schema_id_of
+from kraft.sdk.schemas.cluster_transport import ClusterTransport
+from kraft.sdk.schemas.prefix import SchemaKey, prefix_length, prefix_of, schema_key_of
 from kraft.sdk.serializers import Serializer
 
+if TYPE_CHECKING:
+    from kraft.sdk.runtime import ClientRuntime
+
 T = TypeVar("T")
+
+_log = logging.getLogger("kraft.sdk.schemas")
 
 
 Compatibility = Literal[
@@ -31,11 +40,12 @@ class SubjectOptions(TypedDict, total=False):
 
 
 class SchemaText(NamedTuple):
-    """A schema to register, with the schemas that it imports by name."""
+    """A schema to register, with the schemas that it imports by name. `references` are registered already."""
 
     schema_type: str
     text: str
     imports: tuple[tuple[str, SchemaText], ...] = ()
+    references: tuple[SchemaReference, ...] = ()
 
 
 async def with_references(
@@ -49,20 +59,22 @@ async def with_references(
             if registers:
                 await api.register(own, stored)
             known[name] = SchemaReference(name, name, (await api.look_up(own, stored)).version)
-    return StoredSchema(
-        schema.text, schema.schema_type, tuple(known[name] for name, _ in schema.imports) or None
-    )
+    references = (*schema.references, *(known[name] for name, _ in schema.imports))
+    return StoredSchema(schema.text, schema.schema_type, references or None)
 
 
 class WriterCache(Generic[T]):
     """A format's entries for the writers' schemas, by subject and id, least recently used first."""
 
     def __init__(self, most: int) -> None:
-        self.entries: dict[tuple[str | None, int], T] = {}
-        self._most = most
+        self.entries: dict[tuple[str | None, SchemaKey], T] = {}
+        self.most = most
 
     async def fetch(
-        self, subject: str | None, ids: Iterable[int | None], load: Callable[[int], Awaitable[T | None]]
+        self,
+        subject: str | None,
+        ids: Iterable[SchemaKey | None],
+        load: Callable[[SchemaKey], Awaitable[T | None]],
     ) -> None:
         """Load the unknown schemas. A missing schema is not remembered."""
         for schema_id in dict.fromkeys(ids):
@@ -70,7 +82,7 @@ class WriterCache(Generic[T]):
                 entry = self.entries.pop((subject, schema_id), None)
                 if entry is not None or (entry := await load(schema_id)) is not None:
                     self.entries[subject, schema_id] = entry
-                if len(self.entries) > self._most:
+                if len(self.entries) > self.most:
                     del self.entries[next(iter(self.entries))]
 
 
@@ -89,32 +101,68 @@ class SchemaFormat(ABC, Generic[T]):
         """Check and encode a value."""
 
     @abstractmethod
-    def decode(self, subject: str | None, schema_id: int, body: bytes) -> T:
+    def decode(self, subject: str | None, schema_id: SchemaKey, body: bytes) -> T:
         """Decode a value that was written with the schema that has `schema_id` in the subject's context."""
 
     async def fetch_writers(self, api: RegistryApi, subject: str | None, payloads: Iterable[bytes]) -> None:
         """Fetch the writers' schemas, if the format needs them for decoding."""
 
+    def without_writers(self) -> Self:
+        """A copy for another registry, where the same ids mean other schemas."""
+        fresh = copy(self)
+        for name, part in vars(self).items():
+            if isinstance(part, WriterCache):
+                setattr(fresh, name, WriterCache(part.most))
+        return fresh
+
+
+class _ClusterRegistry(RegistryApi):
+    """The registry of one client's cluster, with that client's copy of each format."""
+
+    def __init__(self, runtime: ClientRuntime) -> None:
+        super().__init__(ClusterTransport(runtime))
+        self.formats: WeakKeyDictionary[SchemaFormat[Any], SchemaFormat[Any]] = WeakKeyDictionary()
+
 
 class RegistrySerializer(Serializer[T]):
-    """Registers a format's schema before the first record, and puts the schema's id before each value."""
+    """Registers a format's schema before the first record, and puts the schema's id before each value.
 
-    def __init__(self, api: RegistryApi, form: SchemaFormat[T], options: SubjectOptions) -> None:
+    Without `api`, the serializer takes the registry of its topic's cluster.
+    """
+
+    _reads_id_header = True
+
+    def __init__(self, api: RegistryApi | None, form: SchemaFormat[T], options: SubjectOptions) -> None:
         for name in options.keys() - SubjectOptions.__annotations__.keys():
             raise UsageError(f"{name} is not an option. Use {', '.join(SubjectOptions.__annotations__)}.")
         if options.get("compatibility", "NONE") not in get_args(Compatibility):
             raise UsageError(f"compatibility is invalid. Use one of {', '.join(get_args(Compatibility))}.")
         super().__init__(self._encode, self._decode)
-        self._api = api
+        self._registry = api
         self._format = form
         self.value_type = form.kind
         self._options = options
         self._prefix = b""
 
+    @property
+    def _api(self) -> RegistryApi:
+        if self._registry is None:
+            raise UsageError(
+                "The registry has no URL. Pass a URL, or pass this serializer itself to topic()."
+            )
+        return self._registry
+
+    def _for_client(self, runtime: ClientRuntime) -> Serializer[T]:
+        if not isinstance(self._registry, _ClusterRegistry | None):
+            return self
+        own = runtime.part(_ClusterRegistry)
+        form = own.formats.setdefault(self._format, self._format.without_writers())
+        return RegistrySerializer(own, form, self._options)
+
     def bind(self, topic: str, *, is_key: bool) -> Serializer[T]:
         """Return the serializer for the topic's subject."""
         subject = f"{topic}-{'key' if is_key else 'value'}"
-        return RegistrySerializer(self._api, self._format, {"subject": subject, **self._options})
+        return RegistrySerializer(self._registry, self._format, {"subject": subject, **self._options})
 
     async def prepare_encoding(self) -> None:
         """Obtain the schema's id. The registry checks the evolution of a new schema."""
@@ -128,11 +176,13 @@ class RegistrySerializer(Serializer[T]):
         if not registers:
             return (await self._api.look_up(subject, schema)).id
         level = self._options.get("compatibility")
-        if level is None or await self._api.set_compatibility(subject, level):
-            return await self._api.register(subject, schema)
-        schema_id = await self._api.register(subject, schema)
-        await self._api.set_compatibility(subject, level)
-        return schema_id
+        is_set = level is None or await self._api.configure(subject, {"compatibility": level})
+        registered = await self._api.register(subject, schema)
+        if not is_set:
+            await self._api.configure(subject, {"compatibility": level})
+        for warning in registered.warnings:
+            _log.warning("the new schema of subject %r alters values: %s", subject, warning)
+        return registered.id
 
     async def prepare_decoding(self, payloads: Iterable[bytes]) -> None:
         """Fetch the schemas that the payloads name. A malformed payload fails later, in `decode`."""
@@ -144,7 +194,7 @@ class RegistrySerializer(Serializer[T]):
         return self._prefix + self._format.encode(value)
 
     def _decode(self, data: bytes) -> T:
-        schema_id = schema_id_of(data)
+        schema_id = schema_key_of(data)
         if schema_id is None:
             raise ValueError("Expected a zero byte and a schema id, as serializers with a registry write")
-        return self._format.decode(self._options.get("subject"), schema_id, data[PREFIX_BYTES:])
+        return self._format.decode(self._options.get("subject"), schema_id, data[prefix_length(data) :])

@@ -11,6 +11,7 @@ from kraft.schemas.json_schema.validation import schema_checker
 from kraft.sdk.json_types import json_functions, tagged_classes, uses_pydantic
 from kraft.sdk.schemas.defaults import is_json
 from kraft.sdk.schemas.framing import SchemaFormat, SchemaText
+from kraft.sdk.schemas.prefix import SchemaKey
 from kraft.sdk.tagged_unions import EventTags
 
 T = TypeVar("T")
@@ -39,7 +40,7 @@ class JsonSchemaFormat(SchemaFormat[T]):
             self._check(msgspec.json.decode(data))
         return data
 
-    def decode(self, subject: str | None, schema_id: int, body: bytes) -> T:  # noqa: ARG002
+    def decode(self, subject: str | None, schema_id: SchemaKey, body: bytes) -> T:  # noqa: ARG002
         """Decode a value. Unknown fields are ignored, and missing fields get their defaults."""
         return cast(T, self._decode(body))
 

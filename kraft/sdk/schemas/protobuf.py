@@ -17,7 +17,7 @@ from kraft.sdk.errors import UsageError
 from kraft.sdk.round_trip import wrong_type
 from kraft.sdk.schemas.api import RegistryApi
 from kraft.sdk.schemas.framing import SchemaFormat, SchemaText, WriterCache
-from kraft.sdk.schemas.prefix import PREFIX_BYTES, schema_id_of
+from kraft.sdk.schemas.prefix import SchemaKey, prefix_length, schema_key_of
 
 T = TypeVar("T")
 
@@ -56,7 +56,7 @@ class ProtobufFormat(SchemaFormat[T]):
             raise wrong_type(self._kind, value)
         return self._indexes + value.SerializeToString(deterministic=True)
 
-    def decode(self, subject: str | None, schema_id: int, body: bytes) -> T:
+    def decode(self, subject: str | None, schema_id: SchemaKey, body: bytes) -> T:
         """Decode a message as the reader's class, unless the writer's file tells the two types apart."""
         indexes, encoded = split_indexes(body)
         if names := self._writers.entries.get((subject, schema_id)):
@@ -69,12 +69,12 @@ class ProtobufFormat(SchemaFormat[T]):
     async def fetch_writers(self, api: RegistryApi, subject: str | None, payloads: Iterable[bytes]) -> None:
         """Fetch the files of messages with other indexes than the reader's class: the type may differ."""
 
-        async def load(schema_id: int) -> dict[tuple[int, ...], str]:
+        async def load(schema_id: SchemaKey) -> dict[tuple[int, ...], str]:
             stored = await api.by_id(schema_id, subject)
             return message_names(stored.schema if stored else "")
 
-        others = (each for each in payloads if not each.startswith(self._indexes, PREFIX_BYTES))
-        await self._writers.fetch(subject, map(schema_id_of, others), load)
+        others = (each for each in payloads if not each.startswith(self._indexes, prefix_length(each)))
+        await self._writers.fetch(subject, map(schema_key_of, others), load)
 
 
 def message_names(text: str) -> dict[tuple[int, ...], str]:

@@ -24,13 +24,14 @@ T = TypeVar("T")
 class SchemaRegistry:
     """A Confluent-compatible registry, which makes serializers: `k.topic(name, value=registry.avro(Order))`.
 
+    Without `url`, each topic uses the registry in its kraft-node cluster, with its client's settings.
     `url` may list several addresses, separated by commas. `username` and `password` are for basic
     authentication. `timeout` is the seconds that one request may take. A registry needs no closing.
     """
 
     def __init__(
         self,
-        url: str,
+        url: str | None = None,
         *,
         username: str | None = None,
         password: str = "",
@@ -40,8 +41,16 @@ class SchemaRegistry:
     ) -> None:
         if not isinstance(timeout, int | float) or not timeout > 0:
             raise SettingsError("the registry's timeout is invalid. Pass seconds above 0.")
-        credentials = None if username is None else f"{username}:{password}"
-        self._api = RegistryApi(str(url), credentials, headers or {}, ssl_context, timeout)
+        self._api: RegistryApi | None = None
+        if url is not None:
+            from kraft.sdk.schemas.http_transport import HttpTransport
+
+            credentials = None if username is None else f"{username}:{password}"
+            self._api = RegistryApi(HttpTransport(str(url), credentials, headers or {}, ssl_context, timeout))
+        elif username or password or headers or ssl_context:
+            raise SettingsError(
+                "the registry has a login but no URL. Pass the URL, or only log the client in."
+            )
 
     @overload
     def avro(

@@ -1,13 +1,17 @@
-"""Removes the quotas, users, ACLs, transactions, groups and topics that a test left in a healthy cluster."""
+"""Removes the quotas, users, ACLs, transactions, groups, topics and schemas that a test has left."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
+from urllib.parse import quote
+
+import msgspec
 
 from kafkawire.apis import ApiKey
-from kafkawire.errors import ErrorCode
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.private.registry import RegistryRequest
 from kafkawire.protocol.configs.alter_client_quotas import AlterClientQuotasRequest
 from kafkawire.protocol.configs.describe_client_quotas import DescribeClientQuotasRequest
 from kafkawire.protocol.configs.describe_configs import DescribeConfigsRequest
@@ -25,12 +29,14 @@ from kafkawire.protocol.transactions.init_producer_id import InitProducerIdReque
 from kafkawire.protocol.transactions.list_transactions import ListTransactionsRequest
 from kraft.client.cluster import ClusterClient
 from kraft.launch.children import concurrently
+from kraft.sdk.schemas.cluster_transport import ask_registry
 from kraft.testing.observer import Observer
 from kraft.testing.real.errors import ClusterError
 
 if TYPE_CHECKING:
     from kraft.launch.secure.local_security import LocalSecurity
 
+_SCHEMAS = "__kraft_schemas"
 _UNFINISHED = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"]
 _GROUP, _SET_FOR_GROUP, _DELETE, _LEAVE = 32, 8, 1, -1
 """A resource type, a config source, an operation on a config, and a member epoch."""
@@ -49,6 +55,36 @@ async def clean(observer: Observer, brokers: Sequence[int], security: LocalSecur
     for remove in (_abort_transactions, _delete_groups, _delete_group_settings):
         await concurrently([observer.until(partial(remove, observer.client, broker)) for broker in brokers])
     await observer.until(partial(_delete_topics, observer, brokers))
+    await observer.until(partial(_delete_schemas, observer, brokers))
+
+
+async def _delete_schemas(observer: Observer, brokers: Sequence[int]) -> bool:
+    """Delete the registry's modes, configs and versions; returns whether there was none.
+
+    A read-only mode or a reference may refuse a deletion, which then succeeds in a later round.
+    """
+    if not any(
+        topic.name == _SCHEMAS for each in await observer.metadata_of(brokers) for topic in each.topics
+    ):
+        return True
+
+    async def ask(method: str, target: str) -> Any:
+        response = await ask_registry(observer.client, RegistryRequest(method, target))
+        if method == "GET" and response.status != 200:
+            raise KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE, response.body.decode())
+        return msgspec.json.decode(response.body)
+
+    if scopes := await ask("GET", "/subjects?withSettings=true"):
+        for route in ("mode", "config"):
+            for scope in scopes:
+                await ask("DELETE", f"/{route}/{quote(scope, safe='')}")
+        return False
+    subjects = await ask("GET", "/subjects?deleted=true")
+    for path in (f"/subjects/{quote(each, safe='')}/versions" for each in subjects):
+        for number in reversed(await ask("GET", f"{path}?deleted=true")):
+            await ask("DELETE", f"{path}/{number}")
+            await ask("DELETE", f"{path}/{number}?permanent=true")
+    return not subjects
 
 
 async def _delete_quotas(client: ClusterClient, broker: int) -> bool:

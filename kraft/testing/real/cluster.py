@@ -108,6 +108,21 @@ class ProcessCluster:
         """
         return _client_settings(self.bootstrap_servers, self._running.supervisor.security, user, library)
 
+    @property
+    def registry_url(self) -> str:
+        """The schema registry on broker 1, for other clients. `kraft.SchemaRegistry()` needs no URL."""
+        port = next(each.node_port for each in self._running.supervisor.plan.nodes if each.serves)
+        return f"{'https' if self.layout.secure else 'http'}://{HOST}:{port}"
+
+    def registry_settings(self, user: Literal["admin", "writer", "reader"] = "admin") -> dict[str, str]:
+        """The settings of confluent-kafka's `SchemaRegistryClient`. Without `secure`, only the URL."""
+        settings, security = {"url": self.registry_url}, self._running.supervisor.security
+        if security is not None:
+            login = security.login(user)
+            settings["basic.auth.user.info"] = f"{login.user}:{login.password}"
+            settings["ssl.ca.location"] = str(login.authority)
+        return settings
+
     def client_file(self, user: Literal["admin", "writer", "reader"] = "admin") -> Path:
         """A user's properties file in a secure cluster, for Java's clients and for `--command-config`."""
         security = self._running.supervisor.security
@@ -187,7 +202,7 @@ class ProcessCluster:
         self._running.call("heal the cluster", lambda cluster: cluster.heal(self._nodes))
 
     def reset(self) -> None:
-        """Heal the cluster, abort transactions, delete groups, topics and quotas, restore users and ACLs."""
+        """Heal, abort transactions, delete groups, topics, schemas and quotas, restore users and ACLs."""
         self._running.call("reset the cluster", lambda cluster: cluster.reset())
 
     def logs(self) -> str:

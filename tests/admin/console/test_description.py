@@ -55,6 +55,7 @@ VALID_BODIES = {
     "preview_truncation": {"before": "end"},
     "post_record": {"value": "v"},
     "preview_replay": {"destination": "orders"},
+    "preview_registration": {"schema": avro_record(id="int")},
     "preview_reset": {"to": "end"},
     "post_user": {"user": "another", "password": "p"},
     "post_password": {"password": "p"},

@@ -59,6 +59,8 @@ class SubjectRegistry:
             case "POST", ["compatibility", "subjects", subject, "versions", "latest"]:
                 messages = self._conflicts(subject, body)
                 return {"is_compatible": not messages, "messages": messages}
+            case "GET", ["config"]:
+                return {"compatibilityLevel": "BACKWARD"}
             case "GET", ["config", subject]:
                 return {"compatibilityLevel": self.levels.get(subject, "BACKWARD")}
             case "PUT", ["config", subject]:
@@ -69,7 +71,7 @@ class SubjectRegistry:
             case "DELETE", ["subjects", subject, "versions", version]:
                 del self.subjects[subject][int(version)]
                 return int(version)
-        raise AssertionError(f"{method} {steps}")
+        raise web.HTTPNotFound
 
     def _version(self, subject: str, version: int) -> dict:
         schema_id = self.subjects[subject][version]

@@ -17,6 +17,7 @@ from kraft.client.retries import HTTP_ATTEMPTS, Backoff, Patience, RetryPolicy, 
 from kraft.client.security.token_endpoint import TokenEndpoint
 from kraft.client.security.tokens import TokenLogin
 from kraft.sdk.schemas.api import RegistryApi
+from kraft.sdk.schemas.http_transport import HttpTransport
 from kraft.sdk.settings import cluster_options, parse_settings
 from kraft.testing import Simulation, simulated
 
@@ -124,7 +125,7 @@ async def test_retry_after_is_waited_out_or_fails_the_calls(service: str, wait: 
     busy = BusyServer(wait)
     async with RawTestServer(busy.respond) as server:
         url = f"http://127.0.0.1:{server.port}"
-        registry = RegistryApi(url, None, {}, None, 60)
+        registry = RegistryApi(HttpTransport(url, None, {}, None, 60))
         login = TokenLogin(TokenEndpoint(url, "login", "", None, 60).fetch)
         call = login.prepare if service == "issuer" else lambda: registry.by_id(1, None)
         if wait == "0.4":
@@ -139,7 +140,7 @@ async def test_retry_after_is_waited_out_or_fails_the_calls(service: str, wait: 
 
 async def test_the_wait_for_a_busy_registry_follows_its_timeout() -> None:
     async with RawTestServer(BusyServer("29").respond) as server:
-        registry = RegistryApi(f"http://127.0.0.1:{server.port}", None, {}, None, 8)
+        registry = RegistryApi(HttpTransport(f"http://127.0.0.1:{server.port}", None, {}, None, 8))
         with pytest.raises(kraft.KafkaError, match=r"asks for a pause of \d+ s"):
             await registry.by_id(1, None)
 

@@ -11,7 +11,8 @@ from aiohttp.test_utils import RawTestServer
 
 import kraft
 from kraft.launch.children import reserve_port
-from kraft.sdk.schemas import api, avro
+from kraft.sdk.schemas import avro
+from kraft.sdk.schemas.http_transport import MAX_RESPONSE_BYTES
 from tests.sdk.schemas.samples import Order, read, written
 
 ORDER = Order("a", 1)
@@ -61,7 +62,7 @@ async def test_credentials_travel_over_tls(small) -> None:
         (401, 0, "credentials"),
         (404, 1, "URL"),
         (200, 1, "not a registry"),
-        (200, api.MAX_RESPONSE_BYTES + 1, "16 MiB"),
+        (200, MAX_RESPONSE_BYTES + 1, "16 MiB"),
     ],
 )
 async def test_a_refusal_does_not_count_as_a_bad_record(small, status: int, size: int, message: str) -> None:

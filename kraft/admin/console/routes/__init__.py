@@ -127,6 +127,8 @@ ROUTES: Final[tuple[ApiRoute, ...]] = (
     ApiRoute("POST", "/api/mirrors/{mirror}/pause", mirrors.post_mirror_pause, _ALTER, writes=True),
     ApiRoute("GET", "/api/subjects", subjects.get_subjects, _USERS),
     ApiRoute("GET", "/api/subjects/{subject}", subjects.get_subject, _USERS),
+    ApiRoute("GET", "/api/subjects/{subject}/difference", subjects.get_difference, _USERS),
+    ApiRoute("POST", "/api/subjects/{subject}/register", subjects.preview_registration, _USERS),
     ApiRoute("GET", "/api/users", users.get_users, _cluster(Acl.DESCRIBE)),
     ApiRoute("POST", "/api/users", users.post_user, _ALTER, writes=True),
     ApiRoute("POST", "/api/users/{user}/password", users.post_password, _ALTER, writes=True),

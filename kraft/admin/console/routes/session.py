@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import suppress
+
 import msgspec
 
 from kraft.admin.console.api.call import ApiCall
@@ -9,13 +12,14 @@ from kraft.admin.console.api.route import ProtectedName, ResourceName, RouteArgu
 from kraft.admin.console.routes.acls import AclList
 from kraft.admin.console.routes.users import UserCredentials
 from kraft.admin.operations.access.quotas import ClientQuotas
+from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.groups.removal import GroupDeletionPlan
 from kraft.admin.operations.groups.reset import ResetPlan
 from kraft.admin.operations.queues.dead_letters import LetterReplay
 from kraft.admin.operations.queues.scheduled import TaskCancellation
 from kraft.admin.operations.reassignment.status import MoveList
 from kraft.admin.operations.records.producing import ProduceReport
-from kraft.admin.operations.target import REGISTRY_URL
+from kraft.admin.operations.schemas.changes import Registration
 from kraft.admin.operations.topics.changes import TopicChangePlan
 from kraft.admin.operations.topics.removal import TopicDeletionPlan, TruncationPlan
 from kraft.admin.operations.transactions.listing import TransactionDetails
@@ -35,6 +39,7 @@ PlanOutcome = (
     | AclList
     | ClientQuotas
     | UserCredentials
+    | Registration
 )
 
 
@@ -75,8 +80,19 @@ async def get_session(call: ApiCall) -> ConsoleSession:
         options.how_to_enable_writes,
         options.login is not None,
         call.sessions is not None and call.sessions.of_cookie(call.cookie) is not None,
-        bool(call.target.settings.get(REGISTRY_URL)),
+        await _has_registry(call),
     )
+
+
+async def _has_registry(call: ApiCall) -> bool:
+    """The session must also load while the cluster is down."""
+    if call.target.has_registry_url or call.console.options.is_behind_node:
+        return True
+    with suppress(OperationError, TimeoutError):
+        async with asyncio.timeout(call.target.broker_timeout):
+            await call.console.connect()
+            return await call.target.has_registry()
+    return False
 
 
 async def apply_plan(call: ApiCall, given: _Application) -> PlanOutcome:

@@ -5,18 +5,24 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from kafkawire.private.mirrors import MirrorSource
 from kraft.admin.operations.access import acls, quotas, users
 from kraft.admin.operations.as_code.comparison import Action, Step
 from kraft.admin.operations.as_code.mirror_entries import mirror_settings
 from kraft.admin.operations.as_code.planning import ClusterPlan, TopicWork, located, plan_factor, topic_work
 from kraft.admin.operations.as_code.resources import CONFIG_SCOPES, Kind
+from kraft.admin.operations.as_code.schema_planning import NewVersion
 from kraft.admin.operations.cluster.partitions import decision_batches
 from kraft.admin.operations.configs.changes import alter_configs
 from kraft.admin.operations.configs.reading import ConfigScope
-from kraft.admin.operations.errors import OperationError
+from kraft.admin.operations.errors import FailureKind, OperationError, translated
 from kraft.admin.operations.mirrors.changes import delete_mirror, put_mirror
 from kraft.admin.operations.reassignment.status import PartitionMove
+from kraft.admin.operations.schemas.changes import SubjectDeletion, apply_subject_deletion
+from kraft.admin.operations.schemas.names import referenced_subject
+from kraft.admin.operations.schemas.settings import store_settings
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.batches import add_partitions, create_topics
 from kraft.admin.operations.topics.lookup import wait_for_topic
@@ -42,6 +48,7 @@ async def apply_plan(target: Target, plan: ClusterPlan, caller: Caller) -> None:
         raise obstacle
     await _take_each(target, plan, CONFIG_SCOPES, (Action.ALTER,), caller)
     await _change_topics(target, topic_work(plan), caller)
+    await _change_subjects(target, plan, caller)
     await _take_each(target, plan, (Kind.USER, Kind.QUOTA), (Action.CREATE, Action.ALTER), caller)
     for batch in decision_batches(plan.acls(Action.CREATE)):
         await acls.create_acls(target, batch)
@@ -50,7 +57,9 @@ async def apply_plan(target: Target, plan: ClusterPlan, caller: Caller) -> None:
     for topic in plan.doomed_topics:
         await apply_topic_deletion(target, topic)
         caller.done(Action.DELETE, Kind.TOPIC, 1)
-    await _take_each(target, plan, (*CONFIG_SCOPES, Kind.QUOTA, Kind.USER), (Action.DELETE,), caller)
+    await _take_each(
+        target, plan, (Kind.SUBJECT, *CONFIG_SCOPES, Kind.QUOTA, Kind.USER), (Action.DELETE,), caller
+    )
     for batch in decision_batches(plan.acls(Action.DELETE)):
         await acls.apply_acl_deletion(target, batch)
         caller.done(Action.DELETE, Kind.ACL, len(batch))
@@ -74,6 +83,49 @@ async def _change_topics(target: Target, work: TopicWork, caller: Caller) -> Non
         await caller.move((await plan_factor(target, factor, names)).moves)
     if altered := len(work.resources) - len(work.new):
         caller.done(Action.ALTER, Kind.TOPIC, altered)
+
+
+async def _change_subjects(target: Target, plan: ClusterPlan, caller: Caller) -> None:
+    """Configs come first, since the new versions were checked under them."""
+    steps = {each.resource.name: each for each in plan.of(Kind.SUBJECT, Action.CREATE, Action.ALTER)}
+    last_versions = {each.subject: each for each in plan.new_versions}
+    numbers: dict[tuple[str, int], int] = {}
+    unconfigured = set()
+    try:
+        for name, step in steps.items():
+            if step.new_configs.keys() & step.resource.values:
+                try:
+                    await store_settings(target, name, step.resource.values)
+                except OperationError as error:  # some registries configure only existing subjects
+                    if error.kind is not FailureKind.NOT_FOUND or step.action is not Action.CREATE:
+                        raise
+                    unconfigured.add(name)
+            if name not in last_versions:
+                caller.done(step.action, Kind.SUBJECT, 1)
+        for new in plan.new_versions:
+            step = steps[new.subject]
+            numbers[new.subject, new.number] = await _register(target, new, numbers)
+            if new.subject in unconfigured:
+                await store_settings(target, new.subject, step.resource.values)
+            if new is last_versions[new.subject]:
+                caller.done(step.action, Kind.SUBJECT, 1)
+    except OperationError as error:
+        raise located(error, step.resource) from None
+
+
+async def _register(target: Target, new: NewVersion, numbers: Mapping[tuple[str, int], int]) -> int:
+    """Register a version, and return its number. `numbers` has the real number for each expected number."""
+    target.require_unlocked()
+    references = tuple(
+        replace(
+            each, version=numbers.get((referenced_subject(new.subject, each), each.version), each.version)
+        )
+        for each in new.schema.references or ()
+    )
+    schema = replace(new.schema, references=references or None)
+    with translated():
+        await target.registry.register(new.subject, schema)
+        return (await target.registry.look_up(new.subject, schema)).version
 
 
 def _raise_first(failures: Mapping[str, OperationError], work: TopicWork) -> None:
@@ -107,6 +159,8 @@ async def _take(target: Target, step: Step, caller: Caller) -> None:
     resource = step.resource
     if resource.kind in CONFIG_SCOPES:
         await alter_configs(target, CONFIG_SCOPES[resource.kind], {resource.name: step.new_configs})
+    elif resource.kind is Kind.SUBJECT:
+        await apply_subject_deletion(target, SubjectDeletion(resource.name, (), is_whole=True))
     elif resource.kind is Kind.MIRROR:
         await _change_mirror(target, step, caller.sources.get(resource.name))
     elif isinstance(resource.subject, quotas.QuotaHolder):

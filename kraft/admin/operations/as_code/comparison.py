@@ -46,7 +46,7 @@ class ValueChange(msgspec.Struct, frozen=True):
 
 
 class Step(NamedTuple):
-    """A change of one resource. Of all kinds but topics, ACLs and mirrors, DELETE removes only `values`."""
+    """A change of one resource. DELETE removes only the `values`, if there are any."""
 
     action: Action
     resource: Resource
@@ -71,8 +71,12 @@ class Differences(NamedTuple):
 
 
 def compare(wanted: Inventory, present: Inventory) -> Differences:
-    """The differences, by kind and name."""
-    steps = (_step(each, present.resources.get(key)) for key, each in wanted.resources.items())
+    """The differences, by kind and name. `schema_planning` compares the subjects."""
+    steps = (
+        _step(each, present.resources.get(key))
+        for key, each in wanted.resources.items()
+        if each.kind is not Kind.SUBJECT
+    )
     deletions = (
         _deletion(each, wanted.resources.get(key))
         for key, each in present.resources.items()

@@ -16,6 +16,8 @@ from kraft.admin.operations.as_code.access_entries import ACL_RESOURCES
 from kraft.admin.operations.as_code.comparison import PASSING_KEYS
 from kraft.admin.operations.as_code.mirror_entries import mirror_entry
 from kraft.admin.operations.as_code.resources import CONFIG_SECTIONS, COUNTS, Inventory, Kind, Resource, Scope
+from kraft.admin.operations.as_code.schema_entries import subject_entry
+from kraft.admin.operations.as_code.schema_snapshot import read_subjects
 from kraft.admin.operations.as_code.snapshot import take_snapshot
 from kraft.admin.operations.configs.changes import HIDDEN
 from kraft.admin.operations.errors import OperationError
@@ -38,7 +40,12 @@ async def export_cluster(target: Target, kinds: Collection[Kind], patterns: Sequ
     scope = Scope(patterns)
     if patterns:
         kinds = set(kinds) - {Kind.CLUSTER, Kind.BROKER}
-    snapshot = await take_snapshot(target, kinds, lambda name: scope.covers(Resource(Kind.TOPIC, name)))
+    snapshot = await take_snapshot(
+        target, set(kinds) - {Kind.SUBJECT}, lambda name: scope.covers(Resource(Kind.TOPIC, name))
+    )
+    gaps = list(snapshot.gaps)
+    if Kind.SUBJECT in kinds:
+        gaps += await _add_subjects(target, scope, snapshot.inventory, is_required=len(kinds) == 1)
     everything = snapshot.inventory.resources
     chosen = {key: each for key, each in everything.items() if scope.covers(each)}
     warnings = [
@@ -49,9 +56,30 @@ async def export_cluster(target: Target, kinds: Collection[Kind], patterns: Sequ
     ]
     return Export(
         document_of(Inventory(chosen, snapshot.inventory.kinds, scope)),
-        [each.label for each in chosen.values() if each.values or each.kind is Kind.ACL],
-        [*snapshot.gaps, *warnings],
+        [each.label for each in chosen.values() if each.values or each.versions or each.kind is Kind.ACL],
+        [*gaps, *warnings],
     )
+
+
+async def _add_subjects(
+    target: Target, scope: Scope, inventory: Inventory, *, is_required: bool
+) -> list[str]:
+    """Add the registry's subjects, and return the gaps. A registry outside the cluster may fail alone."""
+    if not is_required and not await target.has_registry():
+        return []
+    try:
+        subjects = await read_subjects(target, scope)
+    except OperationError as error:
+        if is_required or not target.has_registry_url:
+            raise
+        return [f"the schemas are left out: {error}"]
+    inventory.kinds.add(Kind.SUBJECT)
+    inventory.resources.update((each.key, each) for each in subjects)
+    return [
+        f"the metadata and rules of {each.label} are left out"
+        for each in subjects
+        if any(schema.metadata or schema.rule_set for schema, _ in each.versions)
+    ]
 
 
 def document_of(inventory: Inventory) -> Document:
@@ -73,6 +101,8 @@ def document_of(inventory: Inventory) -> Document:
     }
     if found[Kind.MIRROR] or inventory.kinds == {Kind.MIRROR}:  # releases before 0.8.0 refuse the section
         sections[Kind.MIRROR] = "mirrors", {each.name: mirror_entry(each) for each in found[Kind.MIRROR]}
+    if found[Kind.SUBJECT] or inventory.kinds == {Kind.SUBJECT}:  # likewise before 0.9.0
+        sections[Kind.SUBJECT] = "schemas", {each.name: subject_entry(each) for each in found[Kind.SUBJECT]}
     head: Document = {"scope": list(inventory.scope.patterns), "configs": configs}
     listed = dict(each for kind, each in sections.items() if kind in inventory.kinds)
     return {key: value for key, value in head.items() if value} | listed

@@ -21,6 +21,7 @@ from kraft.admin.operations.as_code.resources import (
     Resource,
     Scope,
 )
+from kraft.admin.operations.as_code.schema_entries import read_subject
 from kraft.admin.operations.as_code.yaml_tree import MAX_NODES, Node, read_documents, repetition
 from kraft.admin.operations.requests import MAX_STRING_BYTES
 from kraft.admin.operations.safe_text import key_only, shortened
@@ -110,6 +111,8 @@ def _resources(kind: Kind, node: Node) -> Iterator[Resource]:
             yield from (read_user(*each) for each in named_entries(node, "user"))
         case Kind.MIRROR:
             yield from (read_mirror(*each) for each in named_entries(node, "mirror"))
+        case Kind.SUBJECT:
+            yield from (read_subject(*each) for each in named_entries(node, "subject"))
         case Kind.QUOTA:
             yield from map(read_quota, node.items() if node.value else ())
         case Kind.ACL:

@@ -25,6 +25,7 @@ from kraft.admin.operations.as_code.resources import (
     Kind,
     Resource,
 )
+from kraft.admin.operations.as_code.schema_planning import NewVersion, plan_schemas
 from kraft.admin.operations.as_code.snapshot import take_snapshot
 from kraft.admin.operations.configs.changes import plan_config_change, send_configs
 from kraft.admin.operations.configs.reading import ConfigScope, topic_values
@@ -57,6 +58,7 @@ class ClusterPlan(msgspec.Struct):
     losses: list[str] = []
     obstacles: list[OperationError] = []
     doomed_topics: list[TopicDeletionPlan] = []
+    new_versions: list[NewVersion] = []
 
     @property
     def destroys(self) -> bool:
@@ -108,12 +110,17 @@ async def plan_cluster(target: Target, wanted: Inventory, *, prune: bool, may_re
     With `may_read_only`, changes that the principal may not make stay unvalidated. A change of configs that
     several topics share is then validated once.
     """
-    snapshot = await take_snapshot(target, wanted.kinds, lambda name: (Kind.TOPIC, name) in wanted.resources)
+    snapshot = await take_snapshot(
+        target, wanted.kinds - {Kind.SUBJECT}, lambda name: (Kind.TOPIC, name) in wanted.resources
+    )
     for kind, error in snapshot.unsupported.items():
         for resource in wanted.of_kind(kind):
             raise located(error, resource)
-    plan = _draft(compare(wanted, snapshot.inventory), await visible_mirrors(target), prune=prune)
-    plan.warnings += snapshot.gaps
+    (steps, deletions), schemas = compare(wanted, snapshot.inventory), await plan_schemas(target, wanted)
+    differences = Differences(steps + schemas.steps, deletions + schemas.deletions)
+    plan = _draft(differences, await visible_mirrors(target), prune=prune)
+    plan.warnings += (*snapshot.gaps, *schemas.warnings)
+    plan.new_versions = schemas.new
     work = topic_work(plan)
     models = _models(plan)
     samples = {name: configs for name, configs in work.configs.items() if models[name] == name}

@@ -14,6 +14,8 @@ from kraft.admin.operations.access.quotas import QuotaHolder
 from kraft.admin.operations.configs.reading import ConfigScope
 from kraft.admin.operations.errors import OperationError, invalid
 from kraft.admin.operations.name_patterns import matches
+from kraft.admin.operations.schemas.names import topic_of
+from kraft.sdk.schemas.api import StoredSchema
 
 PARTITIONS: Final = "partitions"
 REPLICATION_FACTOR: Final = "replication_factor"
@@ -28,6 +30,7 @@ class Kind(StrEnum):
     BROKER = "broker"
     GROUP = "group"
     TOPIC = "topic"
+    SUBJECT = "subject"
     USER = "user"
     QUOTA = "quota"
     ACL = "acl"
@@ -42,6 +45,7 @@ SECTIONS: Final = {
     "acls": (Kind.ACL,),
     "quotas": (Kind.QUOTA,),
     "mirrors": (Kind.MIRROR,),
+    "schemas": (Kind.SUBJECT,),
 }
 """The kinds in each section of a file."""
 CONFIG_SECTIONS: Final = {"cluster": Kind.CLUSTER, "brokers": Kind.BROKER, "groups": Kind.GROUP}
@@ -74,11 +78,19 @@ class PasswordSource(NamedTuple):
     place: Place
 
 
+class ListedVersion(NamedTuple):
+    """A version of a subject. A file may leave out the `version` of the schema or of a reference: -1."""
+
+    schema: StoredSchema
+    place: Place = NOWHERE
+
+
 class Resource(msgspec.Struct, frozen=True):
     """One resource. `places` has the line of each value.
 
     The `values` are configs without units, COUNTS, the limits of a quota, or the iterations of each of a
     user's mechanisms. Empty iterations stand for any number. A mirror's `password` is the file of its login.
+    A registry's subject has its config as `values`, and `versions` from the oldest to the latest.
     """
 
     kind: Kind
@@ -87,6 +99,7 @@ class Resource(msgspec.Struct, frozen=True):
     place: Place = NOWHERE
     places: dict[str, Place] = {}
     password: PasswordSource | None = None
+    versions: tuple[ListedVersion, ...] = ()
 
     @property
     def key(self) -> tuple[Kind, Subject]:
@@ -135,6 +148,8 @@ def _names(resource: Resource) -> list[str]:
             return [acl.resource_name]
         case QuotaHolder() as holder:
             return list(holder.names.values())
+    if resource.kind is Kind.SUBJECT:
+        return [resource.name, topic_of(resource.name)]
     return [] if resource.kind in (Kind.CLUSTER, Kind.BROKER) else [resource.name]
 
 

@@ -58,6 +58,8 @@ class ValueEncoder:
         self, form: ValueFormat, write: Callable[[bytes], bytes] | None, prefix: bytes = b""
     ) -> None:
         self.format = form
+        self.notes: tuple[str, ...] = ()
+        """Warnings about the schema."""
         self._write = write
         self._prefix = prefix
         self._register: Callable[[], Awaitable[tuple[bytes, str]]] | None = None
@@ -88,7 +90,7 @@ class ValueEncoder:
         from kraft.admin.operations.schemas.subjects import require_version, summary_of
 
         form = decoding.format
-        if target.registry is None:
+        if not await target.has_registry():
             raise invalid(f"{form} needs a schema", f"Name a schema file, or pass -X {REGISTRY_URL}=URL.")
         stored = await require_version(
             target, choice.subject, choice.version, "To register a schema, pass its file as the format."
@@ -106,8 +108,15 @@ class ValueEncoder:
 
         codec = await local_schema(path, decoding.format, decoding.message)
         preamble = codec.preamble()
-        if target.registry is None and not choice.is_named:
-            return cls._of_codec(codec, decoding, b"")
+        if not target.has_registry_url and not choice.is_named:
+            bare = cls._of_codec(codec, decoding, b"")
+            if not await target.has_registry():
+                return bare
+            # The readers of a topic without a subject may expect bare values only.
+            if not await target.registry.versions(choice.subject):
+                command = f"kraft schemas register {choice.subject} {path}"
+                bare.notes = (f"the topic has no subject, so no schema id is written; see `{command}`",)
+                return bare
         plan = await plan_registration(target, choice.subject, codec.schema())
 
         async def register() -> tuple[bytes, str]:
@@ -118,6 +127,7 @@ class ValueEncoder:
 
         encoder = cls._of_codec(codec, decoding, prefix_of(plan.id or 0) + preamble)
         encoder._register = register if plan.is_new else None
+        encoder.notes = plan.notes
         return encoder
 
     @classmethod

@@ -1,21 +1,29 @@
-"""Registers schemas, sets compatibility levels, and deletes subjects. Every failure is an OperationError."""
+"""Registers schemas, changes settings, and deletes subjects. Every failure is an OperationError."""
 
 from __future__ import annotations
 
-from typing import Final, get_args
+import re
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
 
 import msgspec
 
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid, translated
-from kraft.admin.operations.records.decoding.schemas import FORMATS
+from kraft.admin.operations.records.decoding.schemas import FORMATS, SCHEMA_TYPES, SUFFIXES, local_schema
+from kraft.admin.operations.records.query import ValueFormat
 from kraft.admin.operations.safe_text import shortened
-from kraft.admin.operations.schemas.subjects import check_subject, describe_subject, require_registry
+from kraft.admin.operations.schemas.names import check_subject, is_context
+from kraft.admin.operations.schemas.settings import checked_setting, read_config, store_settings
+from kraft.admin.operations.schemas.subjects import require_version
+from kraft.admin.operations.schemas.texts import read_schema_file
 from kraft.admin.operations.target import Target
+from kraft.sdk.schemas.api import SchemaReference, StoredSchema, in_context_of
 from kraft.sdk.schemas.errors import RegistryError
-from kraft.sdk.schemas.framing import Compatibility, SchemaText, with_references
+from kraft.sdk.schemas.framing import SchemaText, with_references
 
-LEVELS: Final[tuple[str, ...]] = get_args(Compatibility)
-_LONGEST_REASON: Final = 600
+_LONGEST_REASON: Final = 2000
 
 
 class Registration(msgspec.Struct, frozen=True):
@@ -29,12 +37,17 @@ class Registration(msgspec.Struct, frozen=True):
     notes: tuple[str, ...] = ()
 
 
-class LevelChange(msgspec.Struct, frozen=True):
-    """The compatibility level of a subject, before and after a change."""
+class SettingsChange(msgspec.Struct, frozen=True):
+    """New `values` for a subject or a context, with the compatibility level before and after the change.
+
+    With `inherits`, the scope first loses its own settings. The level is then None, unless it is given.
+    """
 
     subject: str
     before: str | None
-    compatibility: str
+    compatibility: str | None
+    values: dict[str, str]
+    inherits: bool
 
 
 class SubjectDeletion(msgspec.Struct, frozen=True):
@@ -43,15 +56,47 @@ class SubjectDeletion(msgspec.Struct, frozen=True):
     subject: str
     versions: tuple[int, ...]
     is_whole: bool
+    is_permanent: bool = False
+
+
+def parse_reference(text: str) -> SchemaReference:
+    """Read `NAME=SUBJECT@VERSION`. The defaults are NAME, and -1 for the latest version."""
+    parts = re.fullmatch(r"([^=]+?)(?: *= *(.+?))?(?:@([0-9]{1,10}))?", text.strip())
+    if parts is None:
+        raise invalid(f"{text!r} is not a reference", "Write NAME=SUBJECT, or NAME=SUBJECT@VERSION.")
+    return SchemaReference(parts[1], parts[2] or parts[1], int(parts[3] or -1))
+
+
+async def find_reference(target: Target, user: str, reference: SchemaReference) -> SchemaReference:
+    """Check the reference of a schema of `user`, and give the latest version its number."""
+    version = None if reference.version < 0 else reference.version
+    stored = await require_version(target, in_context_of(user, reference.subject), version)
+    return SchemaReference(reference.name, reference.subject, stored.version)
+
+
+async def schema_in_file(
+    target: Target, path: Path, form: ValueFormat, references: Sequence[SchemaReference]
+) -> SchemaText:
+    """Read a schema for a registration. Without `references`, a Protobuf file brings its imports along."""
+    schema_type = SCHEMA_TYPES.get(
+        SUFFIXES.get(path.suffix.lower(), "") if form == ValueFormat.AUTO else form
+    )
+    with translated():
+        if schema_type is None or (not references and (schema_type == "PROTOBUF" or target.has_registry_url)):
+            return (await local_schema(path, form, None)).schema()
+        try:  # the registry validates the text, so no extra is needed here
+            return SchemaText(schema_type, read_schema_file(path), references=tuple(references))
+        except ValueError as error:
+            raise invalid(f"cannot use {path}: {error}", "Check the schema and its format.") from None
 
 
 async def plan_registration(target: Target, subject: str, schema: SchemaText) -> Registration:
-    """Find the schema in the subject, or else check that the schema may follow the latest version."""
-    registry, form = require_registry(target), str(FORMATS[schema.schema_type])
+    """Find the schema in the subject, or else check that the schema may be the next version."""
+    registry, form = target.registry, str(FORMATS[schema.schema_type])
     check_subject(subject)
     with translated():
         is_known = bool(await registry.versions(subject))
-        if not is_known:
+        if not is_known and (target.has_registry_url or schema.imports):
             return Registration(subject, form, is_new=True)
         try:
             stored = await with_references(registry, schema, subject, {}, registers=False)
@@ -60,14 +105,34 @@ async def plan_registration(target: Target, subject: str, schema: SchemaText) ->
             return Registration(subject, form, is_new=True, notes=(note,))
         if found := await registry.find(subject, stored):
             return Registration(subject, form, False, found.version, found.id)
-        if conflicts := await registry.conflicts(subject, stored):
-            why = shortened(" ".join("; ".join(conflicts).split()), _LONGEST_REASON)
-            advice = (
-                "Give new fields a default and keep the types of old fields, or see `kraft schemas alter`."
-            )
-            reason = f"the schema is incompatible with subject {subject!r}: {why}"
-            raise OperationError(FailureKind.CONFLICT, reason, advice)
-    return Registration(subject, form, is_new=True)
+    return Registration(subject, form, is_new=True, notes=await check_successor(target, subject, stored))
+
+
+async def check_successor(target: Target, subject: str, schema: StoredSchema) -> tuple[str, ...]:
+    """Let the registry check a subject's next version. Raises the refusal, and returns the warnings."""
+    if only_latest := target.has_registry_url:
+        with suppress(OperationError):
+            level = (await read_config(target, subject, inherited=True)).get("compatibility", "")
+            only_latest = not level.endswith("TRANSITIVE")
+    with translated():
+        try:
+            result = await target.registry.check(subject, schema, only_latest=only_latest)
+        except RegistryError as error:
+            if error.status not in (404, 405):
+                raise
+            result = await target.registry.check(subject, schema, only_latest=True)
+    if result.refusals:
+        raise incompatibility(subject, result.refusals)
+    return result.warnings
+
+
+def incompatibility(subject: str, refusals: Sequence[str]) -> OperationError:
+    """The error with the reasons against a new version."""
+    why = shortened(" ".join(". ".join(each.rstrip(".") for each in refusals).split()), _LONGEST_REASON)
+    reason = f"the schema is incompatible with subject {subject!r}: {why}"
+    return OperationError(
+        FailureKind.CONFLICT, reason, "Change the schema, or the subject's compatibility level."
+    )
 
 
 async def apply_registration(target: Target, plan: Registration, schema: SchemaText) -> Registration:
@@ -75,39 +140,63 @@ async def apply_registration(target: Target, plan: Registration, schema: SchemaT
     if not plan.is_new:
         return plan
     target.require_unlocked()
-    registry = require_registry(target)
+    registry = target.registry
     with translated():
         stored = await with_references(registry, schema, plan.subject, {}, registers=True)
-        schema_id = await registry.register(plan.subject, stored)
+        added = await registry.register(plan.subject, stored)
         found = await registry.find(plan.subject, stored)
-    return Registration(plan.subject, plan.format, True, None if found is None else found.version, schema_id)
+    version = None if found is None else found.version
+    return Registration(plan.subject, plan.format, True, version, added.id, added.warnings)
 
 
-async def plan_level_change(target: Target, subject: str, level: str) -> LevelChange:
-    """Check the subject and the level, which may have any case."""
-    wanted = level.upper().replace("-", "_")
-    if wanted not in LEVELS:
-        raise invalid(f"{level!r} is not a compatibility level", f"Use {', '.join(LEVELS)}.")
-    return LevelChange(subject, (await describe_subject(target, subject)).compatibility, wanted)
-
-
-async def apply_level_change(target: Target, plan: LevelChange) -> None:
-    """Store the level for the subject."""
-    target.require_unlocked()
+async def plan_settings_change(
+    target: Target, scope: str, given: Mapping[str, str | None], *, inherits: bool
+) -> SettingsChange:
+    """Check the scope and the given values."""
+    values = {key: checked_setting(key, word) for key, word in given.items() if word is not None}
+    if not values and not inherits:
+        raise invalid(
+            "no setting is given", "Pass --compatibility, --mode, --policy, --normalize or --inherit."
+        )
+    check_subject(scope)
+    before = None
     with translated():
-        if not await require_registry(target).set_compatibility(plan.subject, plan.compatibility):
-            reason = f"subject {plan.subject!r} has been deleted"
-            raise OperationError(FailureKind.NOT_FOUND, reason, "See `kraft schemas list`.")
+        if not (inherits or is_context(scope) or await target.registry.versions(scope, deleted=True)):
+            await require_version(target, scope)
+    with suppress(OperationError):
+        before = (await read_config(target, scope, inherited=True)).get("compatibility")
+    return SettingsChange(
+        scope, before, values.get("compatibility", None if inherits else before), values, inherits
+    )
 
 
-async def plan_subject_deletion(target: Target, subject: str, version: int | None = None) -> SubjectDeletion:
-    """Look up one version, or all versions."""
-    found = await describe_subject(target, subject, version)
-    return SubjectDeletion(subject, found.versions if version is None else (version,), version is None)
+async def apply_settings_change(target: Target, plan: SettingsChange) -> None:
+    """Store the settings."""
+    target.require_unlocked()
+    if plan.inherits:
+        with translated():
+            await target.registry.inherit(plan.subject)
+    await store_settings(target, plan.subject, plan.values)
+
+
+async def plan_subject_deletion(
+    target: Target, subject: str, version: int | None = None, *, permanent: bool = False
+) -> SubjectDeletion:
+    """Look up one version, or all versions. A `permanent` deletion also takes soft-deleted versions."""
+    check_subject(subject)
+    with translated():
+        stored = await target.registry.versions(subject, deleted=permanent)
+    versions = sorted(each for each in stored if version in (None, each))
+    versions = versions or [(await require_version(target, subject, version)).version]
+    return SubjectDeletion(subject, tuple(versions), version is None, permanent)
 
 
 async def apply_subject_deletion(target: Target, plan: SubjectDeletion) -> None:
-    """Delete softly, so that Confluent's registry still serves the schemas of stored records."""
+    """After a soft deletion, the registry still serves the schemas of stored records."""
     target.require_unlocked()
+    registry, version = target.registry, None if plan.is_whole else plan.versions[0]
     with translated():
-        await require_registry(target).delete(plan.subject, None if plan.is_whole else plan.versions[0])
+        if not plan.is_permanent or set(plan.versions).intersection(await registry.versions(plan.subject)):
+            await registry.delete(plan.subject, version)
+        if plan.is_permanent:
+            await registry.delete(plan.subject, version, permanent=True)

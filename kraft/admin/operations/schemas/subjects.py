@@ -3,19 +3,26 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from fnmatch import fnmatchcase
-from typing import Final
+from typing import Final, TypeVar
 
 import msgspec
 
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid, not_found, translated
 from kraft.admin.operations.records.decoding.schemas import FORMATS
-from kraft.admin.operations.records.decoding.values import MALFORMED
-from kraft.admin.operations.target import REGISTRY_URL, Target
-from kraft.sdk.schemas.api import RegistryApi, SchemaReference, StoredSchema
-from kraft.sdk.schemas.errors import RegistryError
+from kraft.admin.operations.schemas.names import check_subject
+from kraft.admin.operations.schemas.settings import describe_settings
+from kraft.admin.operations.schemas.texts import DifferenceLine, difference, indented
+from kraft.admin.operations.target import Target
+from kraft.sdk.schemas.api import DEFAULT_CONTEXT, SchemaReference, StoredSchema, SubjectVersion
 
+_Item = TypeVar("_Item")
+_Result = TypeVar("_Result")
+
+MAX_REFERRERS: Final = 100
+"""Referring schemas that a description looks up."""
 _AT_ONCE: Final = 16
 """Requests that a listing has under way. Each subject needs a request of its own."""
 
@@ -42,64 +49,124 @@ class SubjectDetail(SubjectSummary, frozen=True):
     compatibility: str | None
     references: tuple[SchemaReference, ...]
     schema: str
+    guid: str | None
+    mode: str | None
+    referenced_by: tuple[SubjectVersion, ...]
 
 
-def require_registry(target: Target) -> RegistryApi:
-    """The target's registry; raises OperationError without one."""
-    if target.registry is None:
-        advice = f"Pass -X {REGISTRY_URL}=URL, or store that setting in a context."
-        raise invalid("no schema registry is set", advice)
-    return target.registry
+class VersionDifference(msgspec.Struct, frozen=True):
+    """The changes from version `since` to `version`. `since` is None before a subject's first version."""
+
+    name: str
+    since: int | None
+    version: int
+    lines: tuple[DifferenceLine, ...]
 
 
-async def subject_names(target: Target) -> list[str]:
-    """The sorted names of all subjects."""
-    with translated():
-        return sorted(await require_registry(target).subjects())
-
-
-async def list_subjects(target: Target, pattern: str | None = None) -> SubjectList:
-    """All subjects, or those that match a shell's pattern."""
-    registry = require_registry(target)
-    names = [each for each in await subject_names(target) if fnmatchcase(each, pattern or "*")]
-    summaries = []
-    for start in range(0, len(names), _AT_ONCE):
-        part = names[start : start + _AT_ONCE]
-        results = await asyncio.gather(*map(registry.version, part), return_exceptions=True)
-        for name, stored in zip(part, results, strict=True):
-            if isinstance(stored, BaseException):
+async def ask_for_each(items: Sequence[_Item], ask: Callable[[_Item], Awaitable[_Result]]) -> list[_Result]:
+    """The results of one request for each item, with a few requests under way."""
+    results = []
+    for start in range(0, len(items), _AT_ONCE):
+        for result in await asyncio.gather(
+            *map(ask, items[start : start + _AT_ONCE]), return_exceptions=True
+        ):
+            if isinstance(result, BaseException):
                 with translated():
-                    raise stored
-            if stored is not None:  # else the subject has just been deleted
-                summaries.append(summary_of(name, stored))
-    return SubjectList(tuple(summaries))
+                    raise result
+            results.append(result)
+    return results
+
+
+async def subject_names(target: Target, *, deleted: bool = False) -> list[str]:
+    """The sorted names of all subjects, or of the soft-deleted subjects."""
+    with translated():
+        live = set(await target.registry.subjects())
+        return sorted(set(await target.registry.subjects(deleted=True)) - live if deleted else live)
+
+
+async def list_subjects(target: Target, pattern: str | None = None, *, deleted: bool = False) -> SubjectList:
+    """All subjects, or those that match a shell's pattern. `deleted` selects the soft-deleted subjects."""
+    registry = target.registry
+
+    async def latest(name: str) -> StoredSchema | None:
+        if not deleted:
+            return await registry.version(name)
+        number = max(await registry.versions(name, deleted=True), default=1)
+        return await registry.referenced(SchemaReference("", name, number))
+
+    names = [
+        each for each in await subject_names(target, deleted=deleted) if fnmatchcase(each, pattern or "*")
+    ]
+    found = zip(names, await ask_for_each(names, latest), strict=True)
+    return SubjectList(tuple(summary_of(name, stored) for name, stored in found if stored is not None))
+
+
+async def list_holders(target: Target, schema_id: int, pattern: str | None = None) -> SubjectList:
+    """The versions that have an id. A pattern that begins with a context selects that context's id."""
+    with translated():
+        holders = sorted(await target.registry.holders(schema_id, pattern or DEFAULT_CONTEXT))
+    holders = [each for each in holders if fnmatchcase(each.subject, pattern or "*")]
+    found = await ask_for_each(holders, lambda each: require_version(target, each.subject, each.version))
+    return SubjectList(tuple(map(summary_of, (each.subject for each in holders), found)))
 
 
 async def describe_subject(target: Target, name: str, version: int | None = None) -> SubjectDetail:
     """A version of a subject, by default the latest."""
-    registry, stored = require_registry(target), await require_version(target, name, version)
+    registry, stored = target.registry, await require_version(target, name, version)
     with translated():
         versions = await registry.versions(name)
-    level = None
-    with suppress(RegistryError):  # reading schemas and reading configs are separate permissions
-        level = await registry.compatibility(name)
+    settings, referrers = None, []
+    with suppress(OperationError), translated():  # other registries have separate permissions for these parts
+        settings = await describe_settings(target, name)
+        ids = await registry.referrers(name, stored.version)
+        referrers = await ask_for_each(ids[:MAX_REFERRERS], lambda each: registry.holders(each, name))
     return SubjectDetail(
         name,
         summary_of(name, stored).format,
         stored.version,
         stored.id,
         tuple(sorted(versions)),
-        level,
+        settings.compatibility if settings else None,
         stored.references or (),
-        _indented(stored),
+        indented(stored.schema),
+        stored.guid,
+        settings.mode if settings else None,
+        tuple(sorted(each for holders in referrers for each in holders)),
     )
+
+
+async def compare_versions(
+    target: Target, name: str, version: int | None = None, since: int | None = None
+) -> VersionDifference:
+    """The changes of a version, by default of the latest version since its predecessor."""
+    new = await require_version(target, name, version)
+    if since is None:
+        with translated():
+            since = max(
+                (each for each in await target.registry.versions(name) if each < new.version), default=None
+            )
+    old = None if since is None else await require_version(target, name, since)
+    return VersionDifference(name, since, new.version, await changed_lines(old, new))
+
+
+async def changed_lines(old: StoredSchema | None, new: StoredSchema) -> tuple[DifferenceLine, ...]:
+    """The difference of two schemas, which is found on a thread."""
+    return await asyncio.to_thread(difference, compared_text(old) if old else "", compared_text(new))
+
+
+def compared_text(stored: StoredSchema) -> str:
+    """The indented text, after a line for each reference."""
+    references = (
+        f"// {each.name} is version {each.version} of {each.subject}" for each in stored.references or ()
+    )
+    return "\n".join((*sorted(references), indented(stored.schema)))
 
 
 async def require_version(
     target: Target, name: str, version: int | None = None, next_step: str = "See `kraft schemas list`."
 ) -> StoredSchema:
     """A version of a subject, by default the latest. `next_step` is the advice for a missing subject."""
-    registry = require_registry(target)
+    registry = target.registry
     check_subject(name)
     if version is not None and not 0 < version < 2**31:
         raise invalid(f"{version} is not a version", "Versions count from 1.")
@@ -114,20 +181,7 @@ async def require_version(
     raise error
 
 
-def check_subject(name: str) -> None:
-    """Raise OperationError for a name that would turn a request's path into another path."""
-    if name in ("", ".", ".."):
-        raise invalid(f"{name!r} is not a subject", "Name a subject, such as orders-value.")
-
-
 def summary_of(name: str, stored: StoredSchema) -> SubjectSummary:
     """The summary of a registry's response."""
     form = FORMATS.get(stored.schema_type, stored.schema_type.lower())
     return SubjectSummary(name, str(form), stored.version, stored.id)
-
-
-def _indented(stored: StoredSchema) -> str:
-    if stored.schema_type != "PROTOBUF":
-        with suppress(*MALFORMED):
-            return msgspec.json.format(stored.schema)
-    return stored.schema.strip()

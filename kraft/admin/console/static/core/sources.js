@@ -41,6 +41,10 @@ export const subjectList = (topic) => resource(apiUrl("subjects") + queryString(
 export const subjectPage = (subject, version) =>
   resource(apiUrl("subjects", { subject, ...(version && { version }) }), SELDOM_MS);
 
+/** @type {(subject: string, version: string, since: string) => Resource<Api.VersionDifference>} */
+export const versionDifference = (subject, version, since) =>
+  resource(apiUrl("subjects", { subject, version, since }, "difference"), RARELY_MS);
+
 /** @type {() => Resource<Api.AutopilotStatus>} */
 export const autopilotStatus = () => resource(apiUrl("autopilot"), OFTEN_MS);
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -14,10 +13,11 @@ import msgspec
 from kraft.admin.operations.errors import invalid
 from kraft.admin.operations.records.decoding.values import MALFORMED, json_text
 from kraft.admin.operations.records.query import ValueFormat
+from kraft.admin.operations.schemas.texts import read_schema_file
 from kraft.schemas.json_schema.validation import schema_checker
 from kraft.sdk.schemas.api import RegistryApi, StoredSchema
 from kraft.sdk.schemas.framing import SchemaText
-from kraft.sdk.schemas.prefix import PREFIX_BYTES, schema_id_of
+from kraft.sdk.schemas.prefix import prefix_length, schema_key_of
 
 if TYPE_CHECKING:
     from kraft.admin.operations.records.decoding.protobuf import ProtobufMessages
@@ -26,7 +26,8 @@ if TYPE_CHECKING:
 MAX_IMPORTS: Final = 200
 FORMATS: Final = {"AVRO": ValueFormat.AVRO, "PROTOBUF": ValueFormat.PROTOBUF, "JSON": ValueFormat.JSON_SCHEMA}
 """The format of each type of schema in a registry."""
-_SUFFIXES: Final = {
+SCHEMA_TYPES: Final = {str(form): schema_type for schema_type, form in FORMATS.items()}
+SUFFIXES: Final = {
     ".avsc": ValueFormat.AVRO,
     ".json": ValueFormat.JSON_SCHEMA,
     **dict.fromkeys((".proto", ".desc", ".protoset", ".pb", ".binpb"), ValueFormat.PROTOBUF),
@@ -49,21 +50,18 @@ class SchemaCodec(NamedTuple):
 
     def read_framed(self, data: bytes) -> str:
         """Read a value that begins with a schema id."""
-        return self.framed(data[PREFIX_BYTES:])
+        return self.framed(data[prefix_length(data) :])
 
     def read_either(self, data: bytes) -> str:
         """Read a value with or without a schema id. Bare Avro may begin with a zero byte too."""
-        if schema_id_of(data) is not None:
+        if schema_key_of(data) is not None:
             with suppress(*MALFORMED):
                 return self.read_framed(data)
         return self.bare(data)
 
 
-async def registry_schema(registry: RegistryApi, schema_id: int, subject: str | None) -> SchemaCodec:
-    """Fetch a schema for reading; raises ValueError for a missing or unusable schema, and RegistryError."""
-    stored = await registry.by_id(schema_id, subject)
-    if stored is None:
-        raise ValueError("the registry does not have this schema")
+async def registry_schema(registry: RegistryApi, stored: StoredSchema) -> SchemaCodec:
+    """Load a schema for reading; raises ValueError for an unusable schema, and RegistryError."""
     if stored.schema_type == "JSON":  # reading needs no check, and so no library
         return _json_codec(stored.schema, json_text)
     return await stored_schema(registry, stored)
@@ -89,28 +87,22 @@ async def stored_schema(
 async def local_schema(path: Path, form: ValueFormat, message: str | None) -> SchemaCodec:
     """Load a schema file; raises OperationError. With AUTO, the file's suffix tells the format."""
     try:
-        match _SUFFIXES.get(path.suffix.lower()) if form == ValueFormat.AUTO else form:
+        match SUFFIXES.get(path.suffix.lower()) if form == ValueFormat.AUTO else form:
             case ValueFormat.AVRO:
                 with _needs_extra("avro"):
                     from kraft.schemas.avro.codec import ParsedAvro
-                return _avro_codec(ParsedAvro(text := _text_of(path), {}), text)
+                return _avro_codec(ParsedAvro(text := read_schema_file(path), {}), text)
             case ValueFormat.JSON_SCHEMA:
-                return _checking_codec(_text_of(path), {})
+                return _checking_codec(read_schema_file(path), {})
             case ValueFormat.PROTOBUF:
                 with _needs_extra("protoc"):
                     from kraft.admin.operations.records.decoding.protobuf import local_messages
 
-                    source = _text_of(path) if path.suffix.lower() == ".proto" else None
+                    source = read_schema_file(path) if path.suffix.lower() == ".proto" else None
                     return _protobuf_codec(await local_messages(path, source, message))
     except MALFORMED as error:
         raise invalid(f"cannot use {path}: {error}", "Check the schema and its format.") from error
     raise invalid(f"the format of {path} is unclear", "Write avro:, protobuf: or json-schema: before it.")
-
-
-def _text_of(path: Path) -> str:
-    content = path.read_bytes()
-    is_wide = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    return content.decode("utf-16" if is_wide else "utf-8-sig").replace("\r\n", "\n")
 
 
 async def _imports(registry: RegistryApi, schema: StoredSchema) -> dict[str, str]:

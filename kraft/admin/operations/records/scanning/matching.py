@@ -18,11 +18,12 @@ import msgspec
 
 from kafkawire.records import DecodedRecord
 from kraft.admin.operations.errors import suggestion
-from kraft.admin.operations.records.decoding.decoders import RecordDecoder
+from kraft.admin.operations.records.decoding.decoders import RecordDecoder, key_payload, value_payload
 from kraft.admin.operations.records.decoding.group_records import translated_record
 from kraft.admin.operations.records.decoding.values import MALFORMED, plain_value
 from kraft.admin.operations.records.scanning.fields import FieldExpression, field_paths, parse_document
 from kraft.client.consuming.lazy_records import LazyRecords
+from kraft.sdk.schemas.prefix import KEY_ID_HEADER
 
 _BACKSLASH: Final = ord("\\")
 _LIKE_CONDITION: Final = re.compile(r"[\w.\[\]]+ ?([=!<>]=|[=<>]) ?\S")
@@ -84,8 +85,13 @@ class RecordMatcher:
         """Whether the undecoded keys rule out all records. This test is cheap, since it builds no Record."""
         if self._key is None or self._unmet_headers or self._decoder.reads_groups:
             return False
-        keys = [key for columns in records.columns() for key in columns.keys if key is not None]
-        return not any(map(self._key, keys)) and self._decoder.keys.are_searchable(keys)
+        parts = list(records.columns())
+        keys = [key for columns in parts for key in columns.keys if key is not None]
+        if any(map(self._key, keys)) or not self._decoder.keys.are_searchable(keys):
+            return False
+        return not any(
+            name == KEY_ID_HEADER for each in parts for row in filter(None, each.headers) for name, _ in row
+        )
 
     async def matches(self, records: list[DecodedRecord]) -> list[DecodedRecord]:
         """The records that pass the filter."""
@@ -105,22 +111,26 @@ class RecordMatcher:
         if self._headers:
             records = [each for each in records if self._has_headers(each)]
         if is_key := self._key:
-            await keys.prepare(each.key for each in records)
-            records = [each for each in records if each.key is not None and is_key(keys.searchable(each.key))]
+            await keys.prepare(map(key_payload, records))
+            records = [
+                each
+                for each in records
+                if (key := key_payload(each)) is not None and is_key(keys.searchable(key))
+            ]
         if self._part or self._fields:
-            await values.prepare(each.value for each in records)
+            await values.prepare(map(value_payload, records))
         if self._part:
             records = [
                 each
                 for each in records
-                if each.value is not None and self._has_part(values.searchable(each.value))
+                if (value := value_payload(each)) is not None and self._has_part(values.searchable(value))
             ]
         if self._fields:
             self._probe(records)
             records = [
                 each
                 for each in records
-                if each.value is not None and self._has_fields(values.searchable(each.value))
+                if (value := value_payload(each)) is not None and self._has_fields(values.searchable(value))
             ]
         return records
 
@@ -130,7 +140,7 @@ class RecordMatcher:
                 return
             self._probed += 1
             with suppress(*MALFORMED):
-                document = parse_document(self._decoder.values.searchable(record.value or b"null"))
+                document = parse_document(self._decoder.values.searchable(value_payload(record) or b"null"))
                 self._unmet_fields = [each for each in self._unmet_fields if not each.applies(document)]
                 if self._unmet_fields and self._probed <= _SAMPLED_VALUES:
                     _remember(self._seen_fields, field_paths(document))

@@ -12,7 +12,7 @@ import { heading, muted } from "../../parts/page.js";
 import { sampleAge } from "../../parts/states.js";
 import { allKeys } from "../configuration/all_keys.js";
 import { messagesTab } from "../messages/tab.js";
-import { topicSchemas } from "../schemas/screen.js";
+import { newSchemaButton, topicSchemas } from "../schemas/screen.js";
 import { openCreation } from "./changes.js";
 import { topicTable } from "./list.js";
 import { overviewTab } from "./overview.js";
@@ -37,7 +37,7 @@ function topicView(topic) {
     { name: "configs", title: "Configs", view: () => ({ content: allKeys("topic", topic) }) },
   ];
   if (session().data?.has_registry || param("tab") === "schemas")
-    tabs.push({ name: "schemas", title: "Schemas", view: () => ({ content: topicSchemas(topic) }) });
+    tabs.push({ name: "schemas", title: "Schemas", view: () => ({ actions: newSchemaButton(topic), content: topicSchemas(topic) }) });
   const { links, badges, actions, content } = tabbed(tabs, "topics", { topic });
   const parent = h("a", { href: link("topics") }, "Topics");
   return [heading(topic, { parent, beside: [links, badges], actions }), content];
