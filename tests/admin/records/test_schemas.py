@@ -19,7 +19,7 @@ REAL = [pytest.mark.apache, pytest.mark.cluster, pytest.mark.xdist_group("regist
 
 @pytest.fixture
 def offline_cli(offline_cli, monkeypatch):
-    """The commands need no broker, so they get a port on which none listens."""
+    """With a URL, the commands need no broker, so they get a port on which none listens."""
     monkeypatch.setenv("KRAFT_BOOTSTRAP", f"127.0.0.1:{reserve_port()}")
     return offline_cli
 
@@ -62,7 +62,6 @@ async def test_mistakes_get_one_line_and_change_nothing(offline_cli, subjects, t
         subjects.add("a", {"schema": avro_record(id=each)})
     registry = f"-X {REGISTRY_URL}={subjects.url}"
     mistakes = {
-        "list": "no schema registry is set",
         f"register a broken.avsc {registry}": "schema is invalid",
         f"register a missing.avsc {registry}": "missing.avsc",
         f"register a avro {registry}": "is not a file",
@@ -76,6 +75,29 @@ async def test_mistakes_get_one_line_and_change_nothing(offline_cli, subjects, t
     assert (subjects.subjects, subjects.levels) == ({"a": {1: 1, 2: 2}}, {})
     await offline_cli.run(f"schemas delete a --version 1 {registry}")
     assert subjects.subjects == {"a": {2: 2}}
+
+
+@only_apache
+async def test_without_a_registry_one_line_says_what_to_set(cli, target, name):
+    for line in ("schemas list", "export --only schemas"):
+        (complaint,) = (await cli.run(line, status=2)).stderr.splitlines()
+        assert "no schema registry is set" in complaint
+    with pytest.raises(kraft.RegistryError, match="Pass a URL"):
+        await target.client.topic(name, value=kraft.SchemaRegistry().avro(Order)).send(Order(1))
+
+
+@pytest.mark.parametrize("url", [pytest.param("real", marks=REAL)], indirect=True)
+@only_apache
+async def test_the_subjects_of_another_registry_are_code(cli, url, name):
+    versions = [{"schema": avro_record(**{name: each})} for each in ("int", "long")]
+    wanted = json.dumps(
+        {"scope": name, "schemas": {name: {"compatibility": "BACKWARD", "versions": versions}}}
+    )
+    registry = f"-X {REGISTRY_URL}={url}"
+    await cli.run(f"apply - --execute {registry}", input=wanted)
+    for text in (wanted, (await cli.run(f"export {name} --only schemas {registry}")).stdout):
+        assert "BACKWARD" in text
+        await cli.run(f"diff - --prune {registry}", input=text)
 
 
 @dataclass

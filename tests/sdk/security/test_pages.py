@@ -20,7 +20,8 @@ pytestmark = [pytest.mark.apache, pytest.mark.cluster]
     "snippet", [each for each in SNIPPETS if each.page.stem in {"security", "schemas"}], ids=str
 )
 def test_a_snippet_runs(snippet: Snippet, apache_kafka, registry_url: str, name: str) -> None:
-    code = snippet.code.replace("http://localhost:8081", registry_url).replace('"orders"', repr(name))
+    code = snippet.code.replace("SchemaRegistry()", f"SchemaRegistry({registry_url!r})")
+    code = code.replace('"orders"', repr(name))
     for port, listener in ((9092, "PLAINTEXT"), (9093, "MUTUAL"), (9094, "SASL_SSL")):
         code = code.replace(f"localhost:{port}", apache_kafka.addresses[listener])
     assert "localhost" not in code

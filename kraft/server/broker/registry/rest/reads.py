@@ -9,14 +9,19 @@ from typing import Any
 from coordinator.schemas import finding
 from coordinator.schemas.contracts import properties_of
 from coordinator.schemas.errors import Code, RegistryError
-from coordinator.schemas.names import ANY_CONTEXT, context_of
+from coordinator.schemas.names import ANY_CONTEXT, bare, context_of
 from coordinator.schemas.references import referrers_of
 from coordinator.schemas.values import SchemaId, Version
 from kraft.server.broker.registry.rest.call import Call, integer, version_number
 
 
 async def subjects(call: Call) -> bytes:
-    """List subjects, by default of all contexts."""
+    """List subjects, by default of all contexts. Our `withSettings` lists scopes with a config or mode."""
+    if call.flag("withSettings"):
+        scopes = sorted({*call.shard.configs, *call.shard.modes})
+        return await call.page(
+            (each or ":.:") if not bare(each) or call.rights.sees(each) else None for each in scopes
+        )
 
     def is_listed(subject: str) -> bool:
         shown = list(map(call.shows, call.shard.versions.get(subject, ())))

@@ -24,7 +24,10 @@ export function openRegistration({ name = "", format = "avro", schema = "", refe
         field("Subject", input("subject", { required: true, value: name, placeholder: "orders-value" })),
         field("Format", select("format", formats, { value: format })),
       ),
-      field("Schema", textarea("schema", { required: true, rows: 12, value: schema, autofocus: Boolean(name) })),
+      field(
+        "Schema",
+        textarea("schema", { required: true, rows: 12, value: schema, autofocus: Boolean(name) }),
+      ),
       field(
         "References",
         textarea("references", { rows: 2, value: lines }),
@@ -53,7 +56,10 @@ function verdict({ registration, since, lines }) {
   return [
     warnings.length
       ? notice("warn", h("strong", {}, "The schema is compatible, but alters values."), warnings)
-      : notice("good", since ? `The schema may follow version ${since}.` : "The schema begins a new subject."),
+      : notice(
+          "good",
+          since ? `The schema may follow version ${since}.` : "The schema begins a new subject.",
+        ),
     since !== null && differenceView(lines),
   ];
 }

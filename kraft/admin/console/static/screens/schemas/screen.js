@@ -28,7 +28,10 @@ const COLUMNS = [
 export function schemasScreen() {
   if (param("subject")) return subjectView(param("subject"));
   const source = subjectList();
-  const actions = [iconButton("replay", "List again", () => source.refresh()), addButton(source, "New schema", openRegistration)];
+  const actions = [
+    iconButton("replay", "List again", () => source.refresh()),
+    addButton(source, "New schema", openRegistration),
+  ];
   return [heading("Schemas", { actions }), loaded(source, subjectTable)];
 }
 
@@ -74,7 +77,10 @@ function subjectTable({ subjects }) {
     sort: "subject",
     empty: subjects.length
       ? empty("No subject matches", h("a", { href: link("schemas") }, "Clear the filter"))
-      : empty("No subjects", prose("A producer's serializer registers its schema, as does `kraft schemas register`.")),
+      : empty(
+          "No subjects",
+          prose("A producer's serializer registers its schema, as does `kraft schemas register`."),
+        ),
   });
   return listPanel("Filter subjects", plural(rows.length, "subject"), content);
 }
@@ -93,7 +99,9 @@ function subjectView(name) {
         ["Compatibility", subject.compatibility ?? UNKNOWN],
         ["Mode", subject.mode ?? UNKNOWN, Boolean(subject.mode) && subject.mode !== "READWRITE" && "warn"],
       ),
-      h("div.schema-panels", {},
+      h(
+        "div.schema-panels",
+        {},
         panel("Schema", versionChoice(subject), schemaText(subject)),
         h("div.stack", {}, changesPanel(subject), referencesPanel(subject), referrersPanel(subject)),
       ),
@@ -136,16 +144,28 @@ function referrersPanel({ referenced_by }) {
 
 /** @param {Api.SubjectDetail} subject */
 function changesPanel({ name, version, versions }) {
-  const earlier = versions.filter((each) => each < version).toReversed().map(String);
+  const earlier = versions
+    .filter((each) => each < version)
+    .toReversed()
+    .map(String);
   if (!earlier.length) return null;
   const since = earlier.includes(param("since")) ? param("since") : earlier[0];
   const choice = select(
     "since",
     earlier.map((each) => [each, `Since version ${each}`]),
-    { class: "small", "aria-label": "Compare with", value: since, onchange: (event) => amend({ since: event.target.value }) },
+    {
+      class: "small",
+      "aria-label": "Compare with",
+      value: since,
+      onchange: (event) => amend({ since: event.target.value }),
+    },
   );
   const source = versionDifference(name, `${version}`, since);
-  return panel("Changes", choice, loaded(source, ({ lines }) => h("div.padded", {}, differenceView(lines))));
+  return panel(
+    "Changes",
+    choice,
+    loaded(source, ({ lines }) => h("div.padded", {}, differenceView(lines))),
+  );
 }
 
 /** @type {(subject: string, version?: number) => Content} */

@@ -37,7 +37,11 @@ function topicView(topic) {
     { name: "configs", title: "Configs", view: () => ({ content: allKeys("topic", topic) }) },
   ];
   if (session().data?.has_registry || param("tab") === "schemas")
-    tabs.push({ name: "schemas", title: "Schemas", view: () => ({ actions: newSchemaButton(topic), content: topicSchemas(topic) }) });
+    tabs.push({
+      name: "schemas",
+      title: "Schemas",
+      view: () => ({ actions: newSchemaButton(topic), content: topicSchemas(topic) }),
+    });
   const { links, badges, actions, content } = tabbed(tabs, "topics", { topic });
   const parent = h("a", { href: link("topics") }, "Topics");
   return [heading(topic, { parent, beside: [links, badges], actions }), content];

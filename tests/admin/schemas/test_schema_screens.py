@@ -1,0 +1,68 @@
+"""The console registers and compares the schemas of the cluster's registry."""
+
+from __future__ import annotations
+
+import pytest
+
+from kraft.admin.console.state import ConsoleOptions
+from kraft.admin.operations.target import Target
+from tests.admin.console.calling import console_of
+from tests.admin.console.test_permissions import Security
+from tests.admin.schemas.samples import ODD, PRICED, money
+from tests.waiting import PATIENCE
+
+pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("own-registry"), pytest.mark.kafka(brokers=1)]
+
+
+async def test_a_registration_needs_the_callers_rights(kafka):
+    security = Security()
+    async with (
+        Target(kafka.settings(), timeout=PATIENCE) as target,
+        console_of(target, writable=True, authorizer=security) as api,
+    ):
+        assert (await api.get("session"))["has_registry"]
+        await api.apply(await api.post("subjects/money/register", schema=money()))
+        body = {"schema": PRICED, "references": ["Money=money"]}
+        preview = await api.post("subjects/orders-value/register", **body)
+        for denied in ("DESCRIBE on TOPIC money", "WRITE on TOPIC orders"):
+            security.denied = {"DESCRIBE on TOPIC *", denied}
+            await api.post("subjects/orders-value/register", 403, **body)
+        await api.apply(preview, 403)
+        security.denied = {"DESCRIBE on TOPIC *", "DESCRIBE on TOPIC orders"}
+        assert (await api.apply(preview))["version"] == 1
+        assert (await api.get("subjects/money"))["referenced_by"] == []
+        await api.get("subjects/orders-value/difference", 403)
+
+
+@pytest.mark.tools
+async def test_the_page_checks_registers_and_compares(kafka):
+    from playwright.async_api import expect
+
+    from tests.admin.console.browser.chromium import console_page, visit
+    from tests.admin.console.browser.gestures import button, confirm, figure, fill, link, open_dialog, preview
+    from tests.admin.console.browser.test_accessibility import violations
+
+    async with (
+        Target(kafka.settings(), timeout=PATIENCE) as target,
+        console_page(target, ConsoleOptions(writable=True)) as page,
+    ):
+        await visit(page, "#/topics")
+        await link(page, "Schemas").click()
+        await preview(dialog := await open_dialog(page, "New schema", {"Subject": ODD, "Schema": money(2)}))
+        await confirm(dialog, "Register")
+        await expect(page.get_by_role("heading", level=1)).to_have_text(ODD)
+
+        await preview(dialog := await open_dialog(page, "New version"))
+        await expect(button(dialog, "Register")).to_be_disabled()
+        await fill(dialog, {"Schema": money(2).replace("amount", "total")})
+        await button(dialog, "Preview").click()
+        await expect(dialog.get_by_role("alert")).to_contain_text("Money.total")
+        await fill(dialog, {"Schema": money(3)})
+        await preview(dialog)
+        await expect(dialog).to_contain_text("alters values")
+        await confirm(dialog, "Register")
+
+        await expect(figure(page, "Version")).to_have_text("2")
+        await expect(page.locator("del")).to_contain_text('"scale": 2')
+        await expect(page.locator("ins")).to_contain_text('"scale": 3')
+        assert not await violations(page)

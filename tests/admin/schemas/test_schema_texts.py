@@ -1,0 +1,52 @@
+"""Files of schemas, their entries in YAML, and their differences."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from kraft.admin.operations.as_code.files import read_inventory
+from kraft.admin.operations.errors import OperationError
+from kraft.admin.operations.schemas import texts
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
+def test_a_file_may_come_from_any_editor(tmp_path, encoding):
+    (path := tmp_path / "a.proto").write_bytes("// Köln\r\nmessage A {\r}".encode(encoding))
+    assert texts.read_schema_file(path) == "// Köln\nmessage A {\n}"
+
+
+def test_files_and_comparisons_are_limited(tmp_path, monkeypatch):
+    monkeypatch.setattr(texts, "MAX_FILE_BYTES", 2)
+    monkeypatch.setattr(texts, "MAX_COMPARED_LINES", 2)
+    (path := tmp_path / "a").write_text("abc")
+    with pytest.raises(ValueError, match="larger"):
+        texts.read_schema_file(path)
+    lines = texts.difference("=\n" * 9 + "a\nb\nc", "=\n" * 9 + "x\nb\ny")
+    assert "".join(each.sign for each in lines) == "…    ---+++"
+
+
+@given(st.text("abc", max_size=4), st.text("abc", max_size=4))
+def test_a_difference_has_both_texts(old, new):
+    lines = texts.difference("\n".join(old), "\n".join(new))
+    sides = ["".join(each.text for each in lines if each.sign != other) for other in "+-"]
+    assert sides == (["", ""] if old == new else [old, new])
+
+
+@pytest.mark.parametrize(
+    ("entry", "reason"),
+    [
+        ("lost.avsc", "lost.avsc"),
+        ("{schema: {type: int}}", "must be a text"),
+        ("{schema: a, file: b}", "either"),
+        ("{schema: a, versions: []}", "beside"),
+        ("{schema: a, format: xml}", "format"),
+        ("{compatibility: some}", "BACKWARD"),
+        ("[{schema: a, version: 2}, {schema: b, version: 2}]", "oldest"),
+        ("[{schema: a, references: [c]}, {schema: b}]", "only the last"),
+    ],
+)
+def test_a_mistake_in_an_entry_names_its_line(entry, reason):
+    with pytest.raises(OperationError, match=f"^f.yaml:2: .*{reason}"):
+        read_inventory([("f.yaml", f"schemas:\n  a: {entry}")])
