@@ -153,16 +153,22 @@ class TypedTopic(Generic[K, V]):
                 f"Correct the {part}, or the type in topic({part}=...)."
             ) from error
 
-    async def prepare_decoding(self, records: Callable[[], Iterable[StoredParts]]) -> None:
-        """Let the serializers fetch schemas. Only a serializer that needs schemas iterates the records."""
+    async def prepare_decoding(self, keys: Iterable[bytes | None], values: Iterable[bytes | None]) -> None:
+        """Let the serializers fetch schemas. Only a serializer that needs schemas iterates its payloads."""
+        await self.key_serializer.prepare_decoding(each for each in keys if each is not None)
+        await self.value_serializer.prepare_decoding(each for each in values if each is not None)
+
+    async def prepare_records(self, records: Callable[[], Iterable[StoredParts]]) -> None:
+        """`prepare_decoding` for whole records, whose headers may name their schemas."""
 
         def payloads(serializer: Serializer[Any], header: str) -> Iterator[bytes]:
             for key, value, headers in records():
                 if (data := key if header == KEY_ID_HEADER else value) is not None:
                     yield _payload(serializer, data, headers, header)
 
-        await self.key_serializer.prepare_decoding(payloads(self.key_serializer, KEY_ID_HEADER))
-        await self.value_serializer.prepare_decoding(payloads(self.value_serializer, VALUE_ID_HEADER))
+        await self.prepare_decoding(
+            payloads(self.key_serializer, KEY_ID_HEADER), payloads(self.value_serializer, VALUE_ID_HEADER)
+        )
 
     def decode_key(
         self, data: bytes | None, partition: int, offset: int, headers: RecordHeaders = ()

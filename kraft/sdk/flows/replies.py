@@ -74,7 +74,7 @@ class PendingRequests:
                 f"No reply has arrived in {replies.name!r} within {limit:g} s. "
                 f"Check the service that reads {record.topic!r}, or raise timeout=."
             ) from None
-        await replies.prepare_decoding(lambda: [(None, reply.raw_value, reply.headers)])
+        await replies.prepare_records(lambda: [(None, reply.raw_value, reply.headers)])
         return replies.decode_value(reply.raw_value, reply.partition, reply.offset, reply.headers)
 
     async def _exchange(self, record: EncodedRecord, topic: str) -> ConsumerRecord[bytes, bytes]:

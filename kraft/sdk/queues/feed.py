@@ -279,9 +279,7 @@ class TaskFeed(Generic[K, V]):
         while not self.stopped.is_set():
             try:
                 for topic in dict.fromkeys(each.partition.topic for each in deliveries):
-                    await self._topics.types[topic].prepare_decoding(
-                        partial(_stored_parts, deliveries, topic)
-                    )
+                    await self._topics.types[topic].prepare_records(partial(_stored_parts, deliveries, topic))
             except KafkaError as error:
                 _log.warning("queue %s waits for the schemas of its tasks: %s", self.name, error)
                 await backoff.pause()

@@ -151,7 +151,7 @@ class Handout(Generic[K, V]):
         """Let the serializers fetch the schemas of the waiting records."""
         for fetched in list(self.waiting):
             topic = self._topic_named(fetched.partition.topic)
-            await topic.prepare_decoding(partial(_stored_parts, _records(fetched)))
+            await topic.prepare_records(partial(_stored_parts, _records(fetched)))
 
     def take_batch(self, holder: RecordHolder, most: int) -> ConsumerRecords[K, V]:
         """Hand out up to `most` records of the first waiting run."""
