@@ -35,6 +35,7 @@ FLAGS = {name: {flag for each in command.params for flag in each.opts} for name,
 CHANGING = {name for name, flags in FLAGS.items() if "--dry-run" in flags}
 READING_VERBS = {"list", "describe", "get", "diff", "check", "show", "status", "explain", "hanging"}
 UNCHANGING = {
+    "schemas settings",
     *("cluster", "doctor", "autopilot", "log-dirs", "quorum", "export", "join-token create"),
     *("run", "dev", "top", "console", "queues dead-letters", "queues depth", "queues scheduled"),
     "mirrors verify",
