@@ -7,6 +7,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
+from jsonschema import ValidationError
 from jsonschema.validators import validator_for
 
 from kraft.schemas.parsing import parse
@@ -39,6 +40,16 @@ def test_record_names_are_titles() -> None:
     assert schema_of(union, {"paid": {"title": "Paid"}}).record_names() == ("Event", "Paid")
 
 
+def is_tolerated(error: ValidationError) -> bool:
+    """Duplicates, empty lists of names or values, and draft 4's flags without a bound are harmless."""
+    if error.context:
+        failed = {each.relative_schema_path[0] for each in error.context if not is_tolerated(each)}
+        return len(failed) < len(error.validator_value)
+    if error.validator == "minItems":
+        return error.absolute_path[-1] in ("enum", "required")
+    return error.validator in ("uniqueItems", "dependencies")
+
+
 @pytest.mark.parametrize("draft", [DRAFT_4, DRAFT_6, DRAFT_7, DRAFT_2019, DRAFT_2020])
 def test_validity_is_that_of_the_metaschema(draft: str) -> None:
     library = validator_for({"$schema": draft})
@@ -46,14 +57,13 @@ def test_validity_is_that_of_the_metaschema(draft: str) -> None:
         inner = {key: each for key, each in random_pair(chance)[1].items() if key != "$schema"}
         schema = {"$schema": draft, "not": damaged(chance, inner)}
         errors = library(library.META_SCHEMA).iter_errors(schema)
-        harmless = ("uniqueItems", "dependencies")
-        is_valid = all(each.validator in harmless or each.instance == [] for each in errors)
+        is_valid = all(map(is_tolerated, errors))
         try:
             schema_of(schema)
             problem = ""
         except InvalidSchemaError as error:
             problem = str(error)
-        assert is_valid == (not problem) or "$ref" in problem or "[]" in problem, schema
+        assert is_valid == (not problem) or "$ref" in problem, schema
 
 
 @pytest.mark.parametrize(
