@@ -27,6 +27,7 @@ from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import HOST, plan_cluster
 from kraft.server.broker.handlers.records import fetch, fetch_coalescing, fetch_lingers
 from kraft.server.broker.handlers.records.fetch_lingers import LINGERS_FROM, Lingers
+from kraft.server.system import loop_load
 from logstore.segments.slices import LogSlice
 from replication.partition import LocalReplica
 from tests.broker.handlers.test_requests_in_steps import batch
@@ -128,6 +129,8 @@ async def scene(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
         count("encode", fetch_coalescing, "encode_fetch_response")
         monkeypatch.setattr(fetch, "MAX_RESULT_AGE", math.inf)  # a stalled machine must not add a read
         monkeypatch.setattr(fetch_lingers, "LINGERS_FROM", math.inf)
+        for name in ("SAMPLE", "BUSY_FROM"):  # the loop counts as busy
+            monkeypatch.setattr(loop_load, name, 0)
         yield made
 
 
@@ -302,7 +305,7 @@ async def test_lingering_readers_get_every_record_once(scene: Scene, monkeypatch
 
 async def test_the_readers_of_a_quiet_partition_never_linger() -> None:
     now = 0.0
-    lingers, readers = Lingers(lambda: now), [object() for _ in range(100)]
+    lingers, readers = Lingers(lambda: now, lambda: True), [object() for _ in range(100)]
     for _ in range(3):
         now += 2 * fetch_lingers.WINDOW
         lingers.served("partition", readers)
@@ -313,3 +316,11 @@ async def test_the_readers_of_a_quiet_partition_never_linger() -> None:
     linger.append(over.set)
     await over.wait()
     assert not any(lingers.of(reader) is not None for reader in readers)
+
+
+async def test_no_reader_lingers_while_the_core_has_time_to_spare() -> None:
+    is_busy = False
+    lingers, readers = Lingers(lambda: 1.0, lambda: is_busy), [object() for _ in range(100)]
+    for is_busy in (False, False, False, True):
+        lingers.served("partition", readers)
+        assert (lingers.of(readers[0]) is not None) == is_busy

@@ -31,6 +31,7 @@ from kraft.server.broker.network.dispatch import Request, close_after
 from kraft.server.broker.network.outgoing import ResponsePart, joined_if_small
 from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.stepping.read_turns import ReadTurns
+from kraft.server.system.loop_load import LoopLoad
 
 NO_BODY = memoryview(b"")
 """The body of a waiting request, which must not keep the connection's buffer."""
@@ -101,7 +102,7 @@ class FetchCoalescer:
         self._read_turns = read_turns
         self._read_alone = read_alone
         self._by_key: dict[Hashable, CoalescedFetches] = {}
-        self.lingers = Lingers(self._now)
+        self.lingers = Lingers(self._now, LoopLoad(self._now).is_busy)
 
     def open(self, key: Hashable, head: Head) -> CoalescedFetches:
         """Let later fetches join this head, instead of an earlier head with the same key."""

@@ -8,7 +8,8 @@ each record alone, and use whatever CPU the broker has. A linger prevents that:
 3. The fetches are then equal, so the records of that time share one response (`fetch_coalescing`).
 4. That response begins the next linger. A linger that is followed by no records is the last.
 
-Fewer readers never linger. Nor do the readers of a quiet partition, or a reader with a backlog.
+No linger begins while the core has time to spare. Fewer readers never linger. Nor do the readers of a quiet
+partition, or a reader with a backlog.
 """
 
 from __future__ import annotations
@@ -31,8 +32,9 @@ Linger = list[Callable[[], None]]
 class Lingers:
     """The lingers of one broker. Connections are kept by their `id`, so that closed connections are freed."""
 
-    def __init__(self, now: Callable[[], float]) -> None:
+    def __init__(self, now: Callable[[], float], is_busy: Callable[[], bool]) -> None:
         self._now = now
+        self._is_busy = is_busy
         self._window_ends = 0.0
         self._recent: dict[Hashable, set[int]] = {}
         """The readers of each partition in the current window."""
@@ -51,7 +53,7 @@ class Lingers:
             recent = self._recent_readers(partition)
             is_repeated = not recent.isdisjoint(readers)
             recent |= readers
-            if len(recent) < LINGERS_FROM or not is_repeated:
+            if len(recent) < LINGERS_FROM or not is_repeated or not self._is_busy():
                 return
             readers = self._recent.pop(partition)
             self._running[partition] = ([], set())
