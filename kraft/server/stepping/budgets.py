@@ -40,6 +40,8 @@ LONGEST_SCRAPE_TURN: Final = 0.004
 
 ITEMS_PER_STEP: Final = 128
 """Items of any work that takes microseconds for an item."""
+REQUEST_BYTES_PER_TURN: Final = 256 * 1024
+"""Bytes of long requests after which a connection yields. uvloop reads a full socket 32 times in a row."""
 PRODUCED_PARTITIONS_PER_STEP: Final = 200
 """Batches of a produce request to verify, or to respond to. A request with more batches is long."""
 FETCHED_PARTITIONS_PER_STEP: Final = 16

@@ -22,6 +22,7 @@ from kraft.server.broker.network.listener import Listeners
 from kraft.server.broker.network.outgoing import ResponsePart
 from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.broker.network.session import MAX_LISTED_PARTITIONS
+from kraft.server.stepping.budgets import REQUEST_BYTES_PER_TURN
 from kraft.server.system import open_files
 from tests.waiting import until
 
@@ -200,6 +201,28 @@ async def test_a_connection_is_not_read_between_its_turns(responses: Responses) 
     assert [await receive(reader) for _ in range(100)] == [b"a0"] * 100
     await quiet(responses)
     assert connection._transport.is_reading()
+    writer.close()
+    accepting.cancel()
+    await listeners.close()
+
+
+async def test_large_requests_end_a_turn_however_little_time_they_take() -> None:
+    """The time of a turn starts anew with each read, and uvloop reads 32 times in a pass."""
+    is_reading: asyncio.Queue[bool] = asyncio.Queue()
+
+    def dispatch(connection: ClientConnection, _: memoryview) -> None:
+        asyncio.get_running_loop().call_soon(
+            lambda: is_reading.put_nowait(connection._transport.is_reading())
+        )
+
+    listeners = Listeners(dispatch, ConnectionLimits(), now=lambda: 0.0)
+    port = await listeners.bind("PLAINTEXT", "127.0.0.1", 0)
+    listeners.listen()
+    accepting = asyncio.create_task(listeners.accept())
+    _, writer = await asyncio.open_connection("127.0.0.1", port)
+    for expected in (True, False, True, False):
+        writer.write(framed(bytes(REQUEST_BYTES_PER_TURN // 2)))
+        assert await is_reading.get() is expected
     writer.close()
     accepting.cancel()
     await listeners.close()

@@ -27,7 +27,7 @@ from kraft.server.broker.network.request_memory import RequestMemory
 from kraft.server.broker.network.response_slot import Amend, ResponseSlot
 from kraft.server.broker.network.session import ClientSession
 from kraft.server.broker.network.unread_responses import UnreadResponses
-from kraft.server.stepping.budgets import PASS_BUDGET
+from kraft.server.stepping.budgets import PASS_BUDGET, REQUEST_BYTES_PER_TURN
 
 FLUSH_FROM = 64 * 1024
 """Bytes up to which the responses of pipelined requests are collected into one write."""
@@ -121,6 +121,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._ready: list[ResponsePart] = []
         """The finished responses that the next `_flush` writes."""
         self._ready_size = 0
+        self._bytes_since_yield = 0
         self._next_turn: asyncio.Handle | None = None
         self._idle_since: float | None = None
         """None after any traffic, until `idle_since` reads the clock."""
@@ -362,13 +363,14 @@ class ClientConnection(asyncio.BufferedProtocol):
             since_clock_check += 1
             if since_clock_check == _CLOCK_CHECK_EVERY or len(frame) >= LONG_REQUEST:
                 since_clock_check = 0
-                if self._shared.now() > turn_ends:
+                self._bytes_since_yield += len(frame)
+                if self._bytes_since_yield >= REQUEST_BYTES_PER_TURN or self._shared.now() > turn_ends:
                     self._yield_turn()
                     return
 
     def _yield_turn(self) -> None:
         """Leave the other requests to a later turn. Reading stops, or uvloop would go on with this socket."""
-        self._flow.turn = Turn.YIELDED
+        self._flow.turn, self._bytes_since_yield = Turn.YIELDED, 0
         self._shared.backlogged.add(self)
         self.process_soon()
 
