@@ -16,6 +16,9 @@ RETRY_ISR_AFTER = 0.5
 BrokerEpochs = Callable[[int], int | None]
 """Returns a broker's epoch, or None if the broker is unknown, fenced or shutting down (KIP-841)."""
 
+BARRED_JOIN_WAIT = 0.5
+"""Seconds for which the high watermark waits for a barred follower, from when that was last caught up."""
+
 
 class FollowerProgress(msgspec.Struct):
     """The progress of one follower in the current leader epoch.
@@ -41,6 +44,8 @@ class FollowerProgress(msgspec.Struct):
     """The end of the records that a stream has sent. They count for nothing until they are acknowledged."""
     leader_end_at: float = 0.0
     """The time of the fetch that set `leader_end_when_fetched`."""
+    is_barred: bool = False
+    """The controller has kept the running follower out of the ISR, as for a hanging disk."""
 
     def fetched(self, offset: int, broker_epoch: int, leader_end: int, now: float) -> None:
         """Record a fetch at `offset`.
@@ -98,13 +103,13 @@ class LeaderRole:
         self.local_id = local_id
         self.epoch = epoch
         self.start_offset = start_offset
+        self.followers: dict[int, FollowerProgress] = {}
         self.isr = isr
         self.broker_epochs = broker_epochs
         self.replicas: tuple[int, ...] = ()
         self.eligible: tuple[int, ...] = ()
         self.offline: tuple[int, ...] = ()
         """The followers whose log directory has failed. Their last fetch says nothing about them."""
-        self.followers: dict[int, FollowerProgress] = {}
         self.retry_isr_at = 0.0
         self.full: set[int] = set()
         """The replicas whose disks are full, the leader included; see `full_replicas`."""
@@ -130,6 +135,8 @@ class LeaderRole:
         self.in_sync = len(isr.committed.members)
         self.is_isr_settled = self.is_proposal_sent = False
         self.maximal = isr.maximal
+        for broker in isr.committed.members & self.followers.keys():
+            self.followers[broker].is_barred = False
 
     def adopt_isr(self, isr: CommittedIsr, now: float) -> None:
         """Take a newer ISR from the metadata.
@@ -142,7 +149,15 @@ class LeaderRole:
                 follower = self.followers.get(broker)
                 if follower is not None and self.broker_epochs(broker) == follower.broker_epoch:
                     self.retry_isr_at = now + RETRY_ISR_AFTER
+                    follower.is_barred = True
         self.isr = isr
+
+    def drop_refused_change(self, now: float) -> None:
+        """Return to the committed ISR, because the controller has found a member ineligible."""
+        for broker in (self.maximal - self._isr.committed.members) & self.followers.keys():
+            self.followers[broker].is_barred = True
+        self.isr = self._isr.committed
+        self.retry_isr_at = now + RETRY_ISR_AFTER
 
     def assign(self, replicas: tuple[int, ...], now: float) -> None:
         """Set the replicas. Remaining replicas keep their progress."""
@@ -184,6 +199,8 @@ class LeaderRole:
             if follower.end_offset >= end:
                 continue
             wait = lag if join_wait is None or follower.keeps_pace else join_wait
+            if follower.is_barred:
+                wait = min(wait, BARRED_JOIN_WAIT)
             if broker in maximal or self._is_about_to_join(broker, follower, local_end, now, wait):
                 end = follower.end_offset
         return end

@@ -596,8 +596,7 @@ class LocalReplica:
             return
         is_pending = isinstance(leader.isr, PendingExpand | PendingShrink)
         if is_pending and leader.isr.committed.partition_epoch == change.partition_epoch:
-            leader.isr = leader.isr.committed
-            leader.retry_isr_at = now + RETRY_ISR_AFTER
+            leader.drop_refused_change(now)
             self.outbox.awake[self] = None
             self._advance_high_watermark(leader, now)
 

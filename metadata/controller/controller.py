@@ -82,6 +82,7 @@ from metadata.controller.partitions.partitions import (
 )
 from metadata.controller.partitions.reassignments import alter_reassignments
 from metadata.controller.partitions.reported_logs import note_missing_logs, note_shortened_logs
+from metadata.controller.partitions.stalled_disks import leave_spared
 from metadata.controller.sessions import Sessions
 from metadata.controller.settings.acls import create_acls, delete_acls
 from metadata.controller.settings.client_quotas import alter_quotas
@@ -174,6 +175,7 @@ class Controller:
         self._leaving: set[int] = set()
         """Brokers that stay active while they are being removed from their partitions."""
         self._links = LinkReports()
+        self._stalled: dict[int, int] = {}
         self._copies = BestCopies()
         self._clocks = MachineClocks(config.session_timeout)
         self.controller_support = controller_support
@@ -191,7 +193,7 @@ class Controller:
         return Deciding(self._steps(self._view(image), command, now, now_ms), self._view)
 
     def _view(self, image: MetadataImage) -> View:
-        return View(self.config, image, self._leaving, self._links.confirmed)
+        return View(self.config, image, self._leaving, self._links.confirmed, self._stalled)
 
     def _begin(self, view: View) -> DecisionSteps[Reply]:
         records: list[MetadataRecord] = [*settle_level(view.image, self.controller_support())]
@@ -304,8 +306,8 @@ class Controller:
         self._clocks.note(_machine_of(broker), command.wall_ms, now, now_ms)
         self._sessions.record_disks(broker.broker_id, command.disks)
         reporters = self._links.note(view, command)
-        if broker.active and command.limps and others_can_take_over(view, broker.broker_id):
-            command = replace(command, want_fence=True)
+        view, command = yield from self._note_stall(view, command)
+        broker = brokers.check_epoch(view, command.broker_id, command.broker_epoch)
         led = False
         if broker.active and (command.want_fence or command.want_shutdown):
             self._sessions.record_heartbeat(
@@ -331,6 +333,20 @@ class Controller:
             view = yield from route_around(view, reporter)
         sources = tuple(each for each in sorted(view.image.brokers) if view.is_cut(each, broker.broker_id))
         return Decision(decision.records, replace(decision.reply, unreachable_from=sources))
+
+    def _note_stall(
+        self, view: View, command: BrokerHeartbeat
+    ) -> Generator[Sequence[MetadataRecord], View, tuple[View, BrokerHeartbeat]]:
+        """Have a broker with a hanging disk fenced, or removed from the partitions that can spare it."""
+        if not command.limps:
+            self._stalled.pop(command.broker_id, None)
+            return view, command
+        self._stalled[command.broker_id] = command.broker_epoch
+        if not view.image.is_active(command.broker_id):
+            return view, command
+        if others_can_take_over(view, command.broker_id):
+            return view, replace(command, want_fence=True)
+        return (yield from leave_spared(view, command.broker_id)), command
 
     def _register(
         self, view: View, command: RegisterBroker, now: float, now_ms: int

@@ -161,6 +161,7 @@ class View:
 
     `leaving` holds active brokers that are being removed from their partitions in steps. `unreachable`
     holds what brokers have reported (`BrokerHeartbeat.unreachable`), by the reporter's broker epoch.
+    `stalled` holds the epochs of the brokers whose disks hang, by broker id.
     """
 
     def __init__(
@@ -169,7 +170,9 @@ class View:
         image: MetadataImage,
         leaving: Collection[int] = frozenset(),
         unreachable: Mapping[int, Collection[int]] = MappingProxyType({}),
+        stalled: Mapping[int, int] = MappingProxyType({}),
     ) -> None:
+        self.stalled = stalled
         self.unreachable = unreachable
         self.config = config
         self.image = image
@@ -180,6 +183,11 @@ class View:
     def is_active(self, broker_id: int) -> bool:
         """Whether the broker may lead and join an ISR."""
         return self.image.is_active(broker_id) and broker_id not in self.leaving
+
+    def is_stalled(self, broker_id: int) -> bool:
+        """Whether the broker's last heartbeat has reported a hanging disk."""
+        broker = self.image.brokers.get(broker_id)
+        return broker is not None and self.stalled.get(broker_id) == broker.epoch
 
     def is_cut(self, source: int, target: int) -> bool:
         """Whether the active broker `source` has reported that it cannot reach the broker `target`."""

@@ -6,10 +6,9 @@ from metadata.controller.decision import View
 
 
 def others_can_take_over(view: View, broker_id: int) -> bool:
-    """Whether each replicated partition of this broker has `min.insync.replicas` in sync elsewhere.
+    """Whether each partition of this broker has `min.insync.replicas` in sync elsewhere.
 
-    Unreplicated partitions are ignored, since they are unavailable anyway while the disk hangs. False if the
-    broker has no replicated partitions.
+    False if the broker has an unreplicated partition, which the page cache may still serve, or no partition.
     """
     configured = {resource.name for resource in view.image.configs.by_resource}
     # Partitions that are alike are checked once. The empty name stands for all topics without configs.
@@ -17,7 +16,7 @@ def others_can_take_over(view: View, broker_id: int) -> bool:
         (partition.replicas, partition.isr, topic.name if topic.name in configured else "")
         for topic in view.image.topics
         for partition in topic.partitions
-        if broker_id in partition.replicas and len(partition.replicas) > 1
+        if broker_id in partition.replicas
     }
     others = {each for each in view.image.brokers if each != broker_id and view.is_active(each)}
     return bool(states) and all(

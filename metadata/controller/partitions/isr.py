@@ -15,6 +15,7 @@ from metadata.controller.commands.all_commands import (
 from metadata.controller.decision import Decision, DecisionSteps, View, step_is_full
 from metadata.controller.partitions.election import Change, Election, change_partition
 from metadata.controller.partitions.former_isr import brokers_of
+from metadata.controller.partitions.stalled_disks import can_spare_stalled
 from metadata.image import PartitionImage
 from metadata.partition_records import gathered
 from metadata.records import LeaderRecoveryState, PartitionChangeRecord
@@ -59,6 +60,9 @@ def _decide_proposal(
     if error is not ErrorCode.NONE:
         return error, None
     rules = view.rules(topic)
+    joining = (each.broker_id for each in item.new_isr if each.broker_id not in partition.isr)
+    if view.stalled and any(map(view.is_stalled, joining)) and can_spare_stalled(view, partition, rules):
+        return ErrorCode.INELIGIBLE_REPLICA, None
     change = Change(
         isr=tuple(member.broker_id for member in item.new_isr),
         election=Election.UNCLEAN if rules.unclean else Election.ONLINE,
