@@ -7,7 +7,7 @@ is recoverable after a crash at any point.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from kafkawire.aliases import Buffer
 from kafkawire.errors import KafkaError
@@ -27,8 +27,12 @@ from logstore.producers.replay import note_batch, restore_producers
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
 from logstore.recovery.recovery import LoadedLog
 from logstore.segments.segment import Segment
+from logstore.segments.segment_files import SegmentFile
 from logstore.segments.segments import Segments
 from logstore.validation import StampedBatch
+
+AppendObserver = Callable[[SegmentFile, int, int], None]
+"""Takes a file, and the start and the end of its new bytes."""
 
 
 class LogContent:
@@ -43,6 +47,7 @@ class LogContent:
         "_has_manifest",
         "_listing",
         "_storage",
+        "_unreported",
         "cleaned_to",
         "config",
         "directory",
@@ -53,10 +58,12 @@ class LogContent:
         "failure",
         "last_written",
         "now_ms",
+        "on_appended",
         "prepared",
         "producers",
         "purges",
         "replacements",
+        "reported_bytes",
         "restored_checksum",
         "rewrites",
         "rewriting",
@@ -79,7 +86,10 @@ class LogContent:
         self._storage = storage
         self.directory = directory
         self.snapshots = SnapshotFiles(storage, directory)
-        self._batches_since_snapshot = 0
+        self._batches_since_snapshot = self._unreported = 0
+        self.on_appended: tuple[AppendObserver, ...] = ()
+        self.reported_bytes = 1 << 20
+        """Appended bytes that are collected for one call of `on_appended`."""
         self.config = config
         self.segments = Segments(loaded.files, loaded.segments)
         self.end_offset = self.segments.active.next_offset
@@ -242,7 +252,15 @@ class LogContent:
                 self.fail(str(error))
             raise
         segment.written_ms = self.now_ms
+        self._unreported += len(data)
+        if self._unreported >= self.reported_bytes:
+            self._report_appends(segment.file, segment.size + len(data))
         return segment
+
+    def _report_appends(self, file: SegmentFile, end: int) -> None:
+        start, self._unreported = max(0, end - self._unreported), 0
+        for observer in self.on_appended:
+            observer(file, start, end)
 
     def must_roll(self, size: int, last: StampedBatch) -> bool:
         """Whether `size` more bytes, ending with the batch `last`, need a new segment."""

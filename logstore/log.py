@@ -25,7 +25,7 @@ from kafkawire.records import (
 )
 from logstore.compaction.compaction import Compaction
 from logstore.config import LOG_APPEND_TIME, LogConfig
-from logstore.content import LogContent
+from logstore.content import AppendObserver, LogContent
 from logstore.disk.storage import Storage, StorageError, Syncable
 from logstore.epochs import EpochEnd, EpochStart
 from logstore.invariants import violated
@@ -576,6 +576,11 @@ class Log:
     def needs_sync(self) -> bool:
         """Whether a clean stop must sync the log."""
         return self._content.needs_sync
+
+    def observe_appends(self, observer: AppendObserver, at_least: int) -> None:
+        """Report the appended ranges of the segment files, each time that `at_least` bytes are new."""
+        self._content.on_appended += (observer,)
+        self._content.reported_bytes = at_least
 
     def files_to_sync(self) -> list[Syncable]:
         """The files to sync so that all current records are durable; raises StorageError."""

@@ -20,7 +20,7 @@ import msgspec
 from logstore.checkpoints import LEADER_EPOCHS
 from logstore.content import LogContent
 from logstore.disk.files import LOG, path_of, read_whole, write_whole
-from logstore.disk.storage import File, Storage, StorageError
+from logstore.disk.storage import File, Storage, StorageError, write_paced
 from logstore.manifest import MANIFEST
 from logstore.segments.segment import Segment
 from logstore.steps import LogSteps, in_thread
@@ -184,7 +184,7 @@ def _log_files(storage: Storage, directory: str) -> dict[str, int]:
 
 def _copy_range(read_at: Callable[[int, int], bytes], target: File, position: int, size: int) -> int:
     data = read_at(position, size)
-    target.write_at(position, data)
+    write_paced(target, position, data)
     return len(data)
 
 

@@ -12,6 +12,7 @@ from kafkawire.frequent.produce_client import decode_produce_response, encode_pr
 from kafkawire.headers import parse_request_header
 from kafkawire.produce import ProducePartition, ProduceRequest, ProduceResult
 from kraft.process.clock import SystemClock
+from kraft.server.broker.disks.disk_waits import DiskWaits
 from kraft.server.broker.handlers.records.produce import ProduceHandler
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.monitoring.traffic import BrokerTraffic
@@ -81,6 +82,7 @@ class OwnHandler:
             turns=Turns(self.clock.monotonic),
             transactions=SimpleNamespace(verification=verification),
             stalls=SimpleNamespace(measured=lambda *_: None),
+            log_directories=SimpleNamespace(waits=DiskWaits()),
             metadata=MetadataCache(),
             traffic=self.traffic,
             rights=SimpleNamespace(enabled=False),

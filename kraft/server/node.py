@@ -65,13 +65,14 @@ from kraft.server.security.tls.settings import TlsError
 from kraft.server.status import add_health_route, add_metrics_route, add_status_routes, operators_permission
 from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.system.loop_watch import LoopWatch
+from kraft.server.system.node_storage import NodeStorage
 from kraft.server.transport.client.client import Peer, PeerOptions
 from kraft.server.transport.clock_check import ClockCheck, last_write_ms
 from kraft.server.transport.node_security import link_security
 from kraft.server.transport.server.acceptor import AdmitKafka, refuse_kafka
 from kraft.server.transport.server.routes import PROBES
 from kraft.server.transport.server.server import NodeServer
-from logstore.disk.storage import LocalStorage, Storage, StorageError
+from logstore.disk.storage import Storage, StorageError
 from metadata.controller.decision import ControllerConfig
 from metadata.image import MetadataImage
 from metadata.machines import machine_of
@@ -122,7 +123,7 @@ class Node:
         self._clock = clock or SystemClock()
         self._rng = random.Random()
         self._incarnation = uuid.uuid4()
-        self._storage = storage or LocalStorage()
+        self._storage = storage or NodeStorage()
         reserve_bytes = config.settings[RESERVE_KEY]
         assert isinstance(reserve_bytes, int)
         self._reserve = DiskReserve(self._storage, directories_of(config), self._clock, reserve_bytes)

@@ -7,7 +7,7 @@ from functools import partial
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, read_header
 from logstore.disk.files import ABORTED_INDEX, CLEANED, LOG, path_of, sync_file, write_whole
-from logstore.disk.storage import Storage
+from logstore.disk.storage import Storage, write_paced
 from logstore.segments.aborted import AbortedTransaction, AbortedTransactions
 from logstore.segments.indexes import Indexes
 from logstore.segments.segment import Segment
@@ -126,7 +126,7 @@ class CleanedSegment:
         data, position = b"".join(self._pending), self.size - self._pending_size
         self._pending.clear()
         self._pending_size = 0
-        yield from in_thread(lambda: self._file.write_at(position, data), len(data))
+        yield from in_thread(lambda: write_paced(self._file, position, data), len(data))
 
     def finish(self) -> LogSteps[None]:
         """Write and sync all files of the segment. Raises StorageError, FileNotFoundError."""

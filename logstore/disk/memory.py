@@ -13,6 +13,7 @@ from typing import Protocol
 from zlib import crc32
 
 from kafkawire.aliases import Buffer
+from logstore.disk.dirty_pages import DirtyPages
 from logstore.disk.page_cache import PageCache
 from logstore.disk.storage import File, MakeRoom, Stamp, StorageError, StorageFullError
 
@@ -406,6 +407,12 @@ class MemoryStorage:
                 self.sync(path, inode)
         self.sync_directory(directory)
         return lambda file: file.path.startswith(f"{directory}/")
+
+    def write_back(self, file: File, position: int, size: int, *, wait: bool) -> None:
+        """Do nothing: a crash may keep or lose any unsynced bytes."""
+
+    def dirty_pages(self) -> Sequence[DirtyPages]:
+        return ()
 
     def space(self, directory: str) -> tuple[int, int]:
         del directory  # all directories share one volume

@@ -14,8 +14,9 @@ from functools import partial
 from typing import Final, Protocol, TypeVar
 
 from kafkawire.aliases import Buffer
+from logstore.disk.dirty_pages import DirtyPages, measure_dirty_pages
 from logstore.disk.page_cache import PageCache, SystemCache
-from logstore.disk.write_back import PIECE, check_written, write_back
+from logstore.disk.write_back import PIECE, begin_write_back, check_written, write_back
 
 T = TypeVar("T")
 
@@ -131,6 +132,15 @@ class Storage(Protocol):
         The result tells whether the sync has covered a file, and raises StorageError for a failed write.
         """
 
+    def write_back(self, file: File, position: int, size: int, *, wait: bool) -> None:
+        """Send a range of a file from the page cache to the disk. Only a sync makes the range durable.
+
+        A StorageError is as final as a failed sync, and no sync reports that error again.
+        """
+
+    def dirty_pages(self) -> Sequence[DirtyPages]:
+        """The dirty pages under each limit that applies to this process. Empty if that is not known."""
+
     def space(self, directory: str) -> tuple[int, int]:
         """Total and usable bytes of the directory's volume; -1 where that is not known."""
 
@@ -195,7 +205,8 @@ class LocalFile:
 
     def truncate(self, size: int) -> None:
         try:
-            os.ftruncate(self._descriptor, size)
+            if size or self.size():  # ext4 would write a new file that was emptied to the disk at its close
+                os.ftruncate(self._descriptor, size)
         except OSError as error:
             raise _storage_error(error, self._path) from error
 
@@ -228,7 +239,18 @@ class LocalFile:
         # Forget the descriptor first: another thread may reuse its number during the close.
         descriptor, self._descriptor = self._descriptor, -1
         if descriptor >= 0:
-            os.close(descriptor)
+            self._storage.close_descriptor(descriptor)
+
+
+def write_paced(file: File, position: int, data: Buffer) -> None:
+    """Write the next part of a large file at the disk's pace, in a thread. Raises StorageError.
+
+    The file's dirty pages would otherwise bring the kernel's throttle on all writers.
+    """
+    file.write_at(position, data)
+    if isinstance(file, LocalFile):
+        for _ in file.write_back():
+            pass
 
 
 class LocalStorage:
@@ -242,12 +264,25 @@ class LocalStorage:
 
         Each attempt asks for twice as much, since another program may take the space first.
         """
+        if error.errno in _NO_SPACE and self.free_pending():
+            try:
+                return operation()
+            except OSError as again:
+                error = again
         while error.errno in _NO_SPACE and any(make_room(path, size) for make_room in self.on_full):
             try:
                 return operation()
             except OSError as again:
                 error, size = again, 2 * size
         raise _storage_error(error, path) from error
+
+    def close_descriptor(self, descriptor: int) -> None:
+        """Close a file. A subclass may leave the last close of a removed file for later."""
+        os.close(descriptor)
+
+    def free_pending(self) -> bool:
+        """Finish the closes that were left for later. Returns whether that may have freed space."""
+        return False
 
     def open(self, path: str, *, create: bool = False) -> LocalFile:
         flags = os.O_RDWR | os.O_CLOEXEC | (os.O_CREAT if create else 0)
@@ -353,6 +388,15 @@ class LocalStorage:
 
         device = sync_file_system(directory)
         return None if device is None else partial(_is_written_to, device)
+
+    def write_back(self, file: File, position: int, size: int, *, wait: bool) -> None:
+        try:
+            (write_back if wait else begin_write_back)(file.fileno(), position, size)
+        except OSError as error:
+            raise _failed_sync(error, file.path) from error
+
+    def dirty_pages(self) -> Sequence[DirtyPages]:
+        return measure_dirty_pages()
 
     def space(self, directory: str) -> tuple[int, int]:
         try:

@@ -15,6 +15,7 @@ PIECE: Final = 8 << 20
 """Bytes of one range, which an ordinary disk writes in a tenth of a second."""
 
 _WAIT_BEFORE: Final = 1
+_WRITE: Final = 2
 _WAIT_BEFORE_WRITE_AND_WAIT_AFTER: Final = 7
 _WHOLE_FILE: Final = 0
 _NOT_FOR_THIS_FILE: Final = (errno.ENOSYS, errno.EINVAL, errno.ESPIPE, errno.EOPNOTSUPP)
@@ -22,12 +23,17 @@ _NOT_FOR_THIS_FILE: Final = (errno.ENOSYS, errno.EINVAL, errno.ESPIPE, errno.EOP
 _sync_file_range = getattr(ctypes.CDLL(None, use_errno=True), "sync_file_range", None)
 
 
-def write_back(descriptor: int, position: int) -> None:
-    """Write the PIECE at `position` and wait for the disk; does nothing if unsupported.
+def write_back(descriptor: int, position: int, size: int = PIECE) -> None:
+    """Write the range at `position` and wait for the disk; does nothing if unsupported.
 
     Raises OSError, which a later sync does not report again.
     """
-    _sync_range(descriptor, position, PIECE, _WAIT_BEFORE_WRITE_AND_WAIT_AFTER)
+    _sync_range(descriptor, position, size, _WAIT_BEFORE_WRITE_AND_WAIT_AFTER)
+
+
+def begin_write_back(descriptor: int, position: int, size: int) -> None:
+    """Queue the range for the disk, so that the disk can work on several ranges at once. Raises OSError."""
+    _sync_range(descriptor, position, size, _WRITE)
 
 
 def check_written(descriptor: int) -> bool:

@@ -70,18 +70,22 @@ class AbortedTransactions:
         """The content of the `.txnindex` file."""
         return b"".join(_ENTRY.pack(_VERSION, *entry) for entry in self._entries)
 
-    def save(self, storage: Storage, directory: str, base_offset: int) -> None:
-        """Write the index and its checksum, or remove both if there is no entry. Raises StorageError."""
+    def save(self, storage: Storage, directory: str, base_offset: int, *, durable: bool = True) -> list[str]:
+        """Write the index and its checksum, or remove both if there is no entry. Raises StorageError.
+
+        Only the checksum reveals a missing index, and that is not synced. So the index must be durable before
+        a start can trust the segment. Returns the path that is left to sync, if any.
+        """
         path, checksum_path = (
             path_of(directory, base_offset, each) for each in (ABORTED_INDEX, ABORTED_CHECKSUM)
         )
         storage.remove(checksum_path)
         if data := self.encode():
-            # Only the checksum reveals a missing index, and that is not synced. So the index is made durable.
-            write_whole(storage, path, data, durable=True)
+            write_whole(storage, path, data, durable=durable)
             _save_checksum(storage, checksum_path, data)
         else:
             storage.remove(path)
+        return [path] if data and not durable else []
 
     @classmethod
     def load(cls, storage: Storage, directory: str, base_offset: int) -> AbortedTransactions:

@@ -163,9 +163,14 @@ class Segment:
         """Write the transaction index; raises StorageError."""
         self.aborted.save(self._storage, self._directory, self.base_offset)
 
-    def seal(self) -> list[str]:
-        """Save, and free the active segment's caches; return the paths to sync. Raises StorageError."""
-        paths = self.save()
+    def seal(self, *, is_roll: bool = False) -> list[str]:
+        """Save, and free the active segment's caches; return the paths to sync. Raises StorageError.
+
+        A roll syncs nothing: a start recovers the segment until the log's next sync has passed its end.
+        """
+        self.may_have_index = True
+        place = self._storage, self._directory, self.base_offset
+        paths = self.indexes.save(*place) + self.aborted.save(*place, durable=not is_roll)
         self.release()
         self._start_recent(self.next_offset)
         return paths

@@ -81,6 +81,11 @@ class FileSync:
         for _ in self.steps():
             pass
 
+    def write_back(self, position: int, size: int, *, wait: bool) -> None:
+        """See `Storage.write_back`."""
+        if (descriptor := self._opened()) is not None:
+            self._storage.write_back(descriptor.file, position, size, wait=wait)
+
     def is_covered(self, covers: Callable[[File], bool]) -> bool:
         """Ask the result of `Storage.sync_volume` about this file. Raises StorageError."""
         descriptor = self._opened()
@@ -245,6 +250,10 @@ class SegmentFile:
     def sync(self) -> None:
         held = self.descriptor()
         held.file.sync()
+
+    def for_write_back(self) -> FileSync:
+        """The file as another thread may use it, whether or not the file is open."""
+        return FileSync(self._files.storage, self.path, self.held)
 
     def fileno(self) -> int:
         """See `descriptor`; -1 if the file cannot be opened."""

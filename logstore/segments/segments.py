@@ -87,7 +87,7 @@ class Segments:
         """
         new = self._create(base_offset, config, now_ms)
         try:
-            paths = self.active.seal()
+            paths = self.active.seal(is_roll=True)
         except StorageError:
             new.file.close()
             self._storage.remove(new.path(LOG))

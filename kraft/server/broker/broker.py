@@ -41,6 +41,7 @@ from kraft.server.broker.coordination.internal_topic_growth import InternalTopic
 from kraft.server.broker.coordination.internal_topics import InternalTopics
 from kraft.server.broker.disks.directory_watch import DirectoryWatch
 from kraft.server.broker.disks.durability import Durability, DurabilitySettings, SparedRecords
+from kraft.server.broker.disks.early_write_back import EarlyWriteBack
 from kraft.server.broker.disks.full_disks import FullDisks
 from kraft.server.broker.disks.housekeeping import Housekeeping
 from kraft.server.broker.disks.log_cleaner import CleanerSettings, LogCleaner
@@ -66,7 +67,7 @@ from kraft.server.broker.quotas.client_quotas import ClientQuotas
 from kraft.server.broker.registry.context import RegistryContext, RunJob
 from kraft.server.broker.registry.registry import Registry
 from kraft.server.broker.replication.fetch_server import FetchServer
-from kraft.server.broker.replication.fetch_streams import FetchSettings
+from kraft.server.broker.replication.fetch_streams import FetchSettings, FollowerDisks
 from kraft.server.broker.replication.fetcher_manager import ReplicaFetcherManager
 from kraft.server.broker.replication.isr_updates import IsrUpdates
 from kraft.server.broker.replication.replica_changes import ReplicaChanges
@@ -90,6 +91,8 @@ from replication.replicas import Replicas
 
 TICK_INTERVAL = 0.1
 """Seconds between calls of `Part.tick`."""
+STALL_SHARE = 0.8
+"""The share of `broker.session.timeout.ms` that caps STALL_THRESHOLD. The rest is for the hand-over."""
 STALL_THRESHOLD = 3.0
 STALL_COOLDOWN = 10.0
 """Seconds for which other brokers lead after a disk operation has hung longer than STALL_THRESHOLD."""
@@ -103,6 +106,7 @@ class _Replication(msgspec.Struct, frozen=True):
     fetch_server: FetchServer
     copy_server: CopyServer
     changes: ReplicaChanges
+    syncs: LogSyncs
 
 
 def _outbox(
@@ -113,7 +117,10 @@ def _outbox(
 
 
 def _replication(
-    base: BrokerBase, publish: Callable[[MetadataImage], None], on_roles_changed: Callable[[], None]
+    base: BrokerBase,
+    publish: Callable[[MetadataImage], None],
+    on_roles_changed: Callable[[], None],
+    on_synced: Callable[[ReplicaFetcher], None],
 ) -> _Replication:
     configuration, clock, replicas = base.configuration, base.clock, base.replicas
     settings = FetchSettings(
@@ -121,10 +128,12 @@ def _replication(
         max_bytes=configuration.number("replica.fetch.response.max.bytes"),
         partition_bytes=configuration.number("replica.fetch.max.bytes"),
     )
+    syncs = LogSyncs(replicas, base.directories, clock, base.stalls, on_synced, base.on_failure)
+    disks = FollowerDisks(base.directories.waits, syncs.sync)
     return _Replication(
         isr_updates=IsrUpdates(base.identity.node_id, replicas.outbox, base.controller, clock.monotonic),
         followers=ReplicaFetcherManager(
-            base.controller, base.broker_links.peer, clock, settings, base.on_failure
+            base.controller, base.broker_links.peer, clock, settings, base.on_failure, disks
         ),
         fetch_server=FetchServer(
             replicas,
@@ -136,6 +145,7 @@ def _replication(
         ),
         copy_server=CopyServer(replicas, base.on_failure),
         changes=ReplicaChanges(replicas, clock, publish, on_roles_changed),
+        syncs=syncs,
     )
 
 
@@ -146,19 +156,18 @@ class _Maintenance(msgspec.Struct, frozen=True):
     cleaner: LogCleaner
     scrubber: LogScrubber
     moves: LogMoves
+    write_back: EarlyWriteBack
 
 
 def _maintenance(
-    base: BrokerBase, followers: ReplicaFetcherManager, find_spared: Callable[[], Awaitable[SparedRecords]]
+    base: BrokerBase, syncs: LogSyncs, find_spared: Callable[[], Awaitable[SparedRecords]]
 ) -> _Maintenance:
     configuration = base.configuration
     durability = Durability(
         base.replicas,
         base.directories,
         base.clock,
-        LogSyncs(
-            base.replicas, base.directories, base.clock, base.stalls, followers.changed, base.on_failure
-        ),
+        syncs,
         DurabilitySettings(
             high_watermarks=configuration.seconds("replica.high.watermark.checkpoint.interval.ms"),
             recovery_points=configuration.seconds("log.flush.offset.checkpoint.interval.ms"),
@@ -185,7 +194,14 @@ def _maintenance(
         cleaner.retry,
         base.on_failure,
     )
-    return _Maintenance(durability, cleaner, scrubber, _log_moves(base))
+    return _Maintenance(
+        durability, cleaner, scrubber, _log_moves(base), EarlyWriteBack(base.directories, syncs)
+    )
+
+
+def _stall_detector(session_timeout: float, stalled: Callable[[float], None]) -> StallDetector:
+    threshold = min(STALL_THRESHOLD, STALL_SHARE * session_timeout)
+    return StallDetector(threshold, STALL_COOLDOWN, stalled, time.thread_time)
 
 
 def _log_moves(base: BrokerBase) -> LogMoves:
@@ -389,7 +405,7 @@ class BrokerServer:
         # The controller counts a link as broken until the next heartbeat, and its grace time is short.
         links = ControllerLinks(identity.node_id, network.controllers, make_peer, self._heartbeat_now)
         session_timeout = configuration.seconds("broker.session.timeout.ms")
-        stalls = StallDetector(STALL_THRESHOLD, STALL_COOLDOWN, self._stalled, time.thread_time)
+        stalls = _stall_detector(session_timeout, self._stalled)
         outbox = _outbox(self._outbox_filled, directories, stalls)
         base = self._base = BrokerBase(
             identity=identity,
@@ -404,8 +420,8 @@ class BrokerServer:
             broker_links=BrokerLinks(identity.node_id, make_peer, session_timeout, clock.monotonic),
             replicas=Replicas(identity.node_id, directories, configuration, outbox, self._fetcher_changed),
         )
-        self._replication = _replication(base, self._publish, self._roles_changed)
-        self._maintenance = _maintenance(base, self._replication.followers, self._find_spared)
+        self._replication = _replication(base, self._publish, self._roles_changed, self._fetcher_changed)
+        self._maintenance = _maintenance(base, self._replication.syncs, self._find_spared)
         self._liveness = _liveness(base, self._replication, self._heartbeat_now, self._roles_changed)
         self._coordination = _coordination(base, self._liveness.lease, self._share_states_pending)
         self._feed = MetadataFeed(links.peers, self, self._leader_changed, links.follow)
@@ -445,6 +461,7 @@ class BrokerServer:
             replication.changes,  # may publish an image at once, so the parts that prepare stand before
             replication.isr_updates,
             maintenance.durability,
+            maintenance.write_back,
             maintenance.cleaner,
             self._liveness.full_disks,
             maintenance.scrubber,

@@ -13,8 +13,8 @@ from typing import Final, TypeVar
 
 T = TypeVar("T")
 
-MAX_THREADS: Final = 8
-"""More threads than callers; each caller runs one operation at a time."""
+MAX_THREADS: Final = 64
+"""More threads than callers; each caller runs one operation at a time. Threads start on demand."""
 
 _THREADS: Final = ThreadPoolExecutor(MAX_THREADS, thread_name_prefix="disk")
 

@@ -17,6 +17,7 @@ import pytest
 from kafkawire.records import build_batch
 from kraft.process.clock import SystemClock
 from kraft.server.broker.disks.deleted_logs import Deleted, DeletedLogs
+from kraft.server.broker.disks.dirty_ranges import DirtyRange
 from kraft.server.broker.disks.durability import (
     SEGMENTS_AT_ONCE,
     Durability,
@@ -388,3 +389,27 @@ async def test_retention_spares_the_records_of_dead_letters(is_complete: bool, s
     async with running(broker):
         await broker.deleted.removing.wait()
     assert (queue.log.start_offset, other.log.start_offset, broker.failures) == (0, start, [])
+
+
+async def test_a_sync_does_not_count_if_a_write_back_has_taken_its_error() -> None:
+    is_synced = threading.Event()
+
+    class Storage(MemoryStorage):
+        def sync(self, path: str, inode: Any) -> None:
+            super().sync(path, inode)
+            is_synced.set()
+
+        def write_back(self, file: Any, *_: int, **__: bool) -> None:
+            is_synced.wait()
+            raise StorageError(file.path, "Input/output error")
+
+    broker = Broker(Storage(random.Random(1)))
+    partition, syncs = broker.host("here", 1), broker.durability._syncs
+    is_synced.clear()
+    writing = asyncio.create_task(
+        syncs.write_back([DirtyRange(partition.log.read(8, 1, up_to=9).file, 0, 1)])
+    )
+    await asyncio.sleep(0)
+    with pytest.raises(StorageError):
+        await syncs.sync([partition])
+    assert (await writing, len(broker.failures), partition.log.recovery_point) == (None, 1, 0)

@@ -12,8 +12,9 @@ import cbor2
 
 from kafkawire.records import build_batch
 from kraft.server.broker.cluster.controller_client import ControllerClient
+from kraft.server.broker.disks.disk_waits import DiskWaits
 from kraft.server.broker.replication.fetch_server import FetchServer
-from kraft.server.broker.replication.fetch_streams import FetchSettings
+from kraft.server.broker.replication.fetch_streams import FetchSettings, FollowerDisks
 from kraft.server.broker.replication.fetcher_manager import CHECKSUMS, ReplicaFetcherManager
 from kraft.server.transport.before_0_5 import (
     fetch_from_wire,
@@ -43,7 +44,10 @@ async def exchange(bench: Bench, before_fetch: Callable[[], object] = lambda: No
     peer: Any = SimpleNamespace(call=call)
     controller = ControllerClient({}, clock.monotonic)
     controller.broker_epoch = bench.brokers[FOLLOWER].epoch
-    manager = ReplicaFetcherManager(controller, lambda _: peer, clock, FetchSettings(), failures.append)
+    disks = FollowerDisks(DiskWaits(), lambda _: asyncio.sleep(0))
+    manager = ReplicaFetcherManager(
+        controller, lambda _: peer, clock, FetchSettings(), failures.append, disks
+    )
     bench.lose_connection(FOLLOWER, LEADER)
     await manager._call(bench.brokers[FOLLOWER].replicas.fetchers[LEADER], peer)
     assert not failures

@@ -30,6 +30,8 @@ from kraft.server.broker.disks.cluster_memory import ClusterMemory
 from kraft.server.broker.disks.cut_records import CutRecords
 from kraft.server.broker.disks.deleted_logs import Deleted, DeletedLogs
 from kraft.server.broker.disks.directory_states import DirectoryStates
+from kraft.server.broker.disks.dirty_ranges import REPORTED_BYTES, DirtyRanges
+from kraft.server.broker.disks.disk_waits import DiskWaits
 from kraft.server.broker.disks.found_logs import FoundLog, ambiguous, choose_log
 from kraft.server.broker.disks.future_logs import FUTURE, FutureLogs
 from kraft.server.broker.disks.log_names import DELETED, deleted_name, parent_of, stem_of
@@ -57,10 +59,12 @@ from logstore.checkpoints import (
     mark_clean_shutdown,
 )
 from logstore.config import LogConfig
+from logstore.disk.dirty_pages import DirtyPages
 from logstore.disk.storage import CrossDeviceError, File, Storage, StorageError, StorageFullError
 from logstore.log import Log
 from logstore.recovery.recovery import Recovered
 from logstore.recovery.summary import LogSummary
+from logstore.segments.segment_files import SegmentFile
 from logstore.steps import BlockingCall, LogSteps, run
 from replication.partition import LocalReplica
 from replication.replicas import NoRoomForLogError, OfflineLogError
@@ -92,6 +96,8 @@ class LogDirectories:
         self.expiry = expiry or ExpiryClock(clock)
         self.paths = tuple(paths)
         self.reserve = reserve or DiskReserve(storage, paths, clock)
+        self.waits = DiskWaits()
+        self.dirty = {path: DirtyRanges(path, self.waits.behind) for path in paths}
         self._census = StrayCensus(storage)
         self.cut_records = CutRecords(storage, self.reserve)
         self.states = states or DirectoryStates(paths)
@@ -241,6 +247,7 @@ class LogDirectories:
             raise StorageError(parent, self.states.offline[parent])
         self._found.pop(name, None)  # the log's checkpoints were kept until now
         self._live[key] = _LiveLog(topic_id, log)
+        log.observe_appends(self._note_append, REPORTED_BYTES)
         self._recovery.advance(len(self._found))
         self._report_truncation(log, known[RECOVERY_POINTS])
         if restored is None:  # a log with a mark gets no summary
@@ -250,6 +257,9 @@ class LogDirectories:
         if known[LOG_STARTS] > self.checkpoints.offsets(parent, LOG_STARTS).get(key, 0):
             self.checkpoints.enter(parent, key, log)  # a returned stray log has brought its start along
         return log, known[HIGH_WATERMARKS]
+
+    def _note_append(self, file: SegmentFile, start: int, end: int) -> None:
+        self.dirty[parent_of(parent_of(file.path))].add(file, start, end)  # a log may move
 
     def _restore(
         self, name: str, topic_id: UUID, config: LogConfig, known: dict[str, int]
@@ -497,6 +507,10 @@ class LogDirectories:
                 with self.states.tolerating(), contextlib.suppress(StorageFullError):
                     partition.log.prepare_summary()
         self._summarizes = True
+
+    def dirty_pages(self) -> Sequence[DirtyPages]:
+        """See `Storage`."""
+        return self._storage.dirty_pages()
 
     def sync_volume(self, path: str) -> Callable[[File], bool] | None:
         """See `Storage`."""

@@ -3,6 +3,9 @@
 Logs whose acknowledgements wait for a sync have their own lane, and never queue behind background syncs. Each
 lane runs one sync at a time; requests that arrive meanwhile share the next sync. After a failed sync the page
 cache cannot be trusted, so the log directory goes offline until a restart (Rebello et al., ATC'20).
+
+The kernel reports a failed write once. A write-back may take that report from a sync of the same log, so a
+sync counts only after such write-backs have succeeded.
 """
 
 from __future__ import annotations
@@ -10,13 +13,16 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
+from typing import Any
 
 from kraft.process.clock import Clock
+from kraft.server.broker.disks.dirty_ranges import DirtyRange
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.log_names import parent_of
 from kraft.server.broker.disks.stalls import DiskWork, StallDetector
 from kraft.server.stepping.disk_threads import in_disk_thread
-from logstore.disk.storage import Syncable
+from logstore.disk.dirty_pages import DirtyPages
+from logstore.disk.storage import StorageError, Syncable
 from logstore.segments.segment_files import FileSync
 from replication.fetches.fetcher import ReplicaFetcher
 from replication.partition import LocalReplica
@@ -26,6 +32,8 @@ LOGS_PER_SYNC = 32
 """Logs per sync. Preparing a log takes up to 0.2 ms of the event loop."""
 LOGS_FOR_VOLUME_SYNC = 64
 """From this many unsynced logs in a directory on, a stopping broker syncs the whole volume at once."""
+WRITE_BACK_STEP = 2 << 20
+"""Bytes after which a write-back shows its progress, so that a slow disk does not seem to hang."""
 
 
 class LogSyncs:
@@ -48,6 +56,8 @@ class LogSyncs:
         self._on_failure = on_failure
         self._lanes = {True: asyncio.Lock(), False: asyncio.Lock()}
         self._in_flight: dict[asyncio.Future[None], frozenset[LocalReplica]] = {}
+        self._write_backs: dict[asyncio.Future[Any], set[str]] = {}
+        """The running and the failed write-backs, with the directories of their logs."""
 
     async def sync(self, partitions: Iterable[LocalReplica]) -> None:
         """Sync these logs at least up to their current ends, or take them offline. Raises StorageError."""
@@ -71,6 +81,34 @@ class LogSyncs:
             elif path in states.online:
                 with states.tolerating():
                     await self._sync(here, volume=path)
+
+    async def write_back(self, ranges: Sequence[DirtyRange]) -> Sequence[DirtyPages] | None:
+        """Write ranges to their disk, and return the dirty pages that are left. None after a failure."""
+        steps = [
+            (file.for_write_back(), position, min(WRITE_BACK_STEP, end - position))
+            for file, start, end in ranges
+            for position in range(start, end, WRITE_BACK_STEP)
+        ]
+        work = self._stalls.begin()
+        writing = in_disk_thread(partial(self._write_back, steps, work))
+        self._write_backs[writing] = {parent_of(each.file.path) for each in ranges}
+        try:
+            await self._await_sync(writing)
+        except StorageError as error:
+            self._on_failure(error)
+            return None
+        finally:
+            self._stalls.end(work)
+        del self._write_backs[writing]
+        return writing.result()
+
+    def _write_back(self, steps: Sequence[tuple[FileSync, int, int]], work: DiskWork) -> Sequence[DirtyPages]:
+        """Queue all steps, then wait for each. Runs in a thread."""
+        for wait in (False, True):
+            for file, position, size in steps:
+                file.write_back(position, size, wait=wait)
+                work.progressed()
+        return self._directories.dirty_pages()
 
     async def settled(self) -> None:
         """Wait for the running syncs."""
@@ -106,6 +144,9 @@ class LogSyncs:
         self._in_flight[syncing] = frozenset(ends)
         try:
             await self._await_sync(syncing)
+            for writing, logs in tuple(self._write_backs.items()):
+                if any(each.log.directory in logs for each in ends):
+                    await self._await_sync(writing)
         finally:
             del self._in_flight[syncing]
             self._stalls.end(work)
@@ -118,7 +159,7 @@ class LogSyncs:
         if covers is None or not all(file.is_covered(covers) for file in files if isinstance(file, FileSync)):
             _sync_all(files, work)
 
-    async def _await_sync(self, syncing: asyncio.Future[None]) -> None:
+    async def _await_sync(self, syncing: asyncio.Future[Any]) -> None:
         """Wait for a sync, even when cancelled.
 
         A stopping broker must learn of a failure, because a repeated sync would falsely succeed.

@@ -142,6 +142,9 @@ class SourceFetcher:
             for copy, position in wanted:
                 if copy in self.epochs:
                     copy.answered(position, now, now_ms)
+        size = sum(len(records_of(result)) for result in response.results)
+        if (disk_wait := self._base.directories.waits.charge(self, size)) is not None:
+            await disk_wait
 
     def _send(
         self, connection: Connection, wanted: list[_Asked], wait: float, max_bytes: int

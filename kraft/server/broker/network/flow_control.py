@@ -63,6 +63,8 @@ class Pause(Enum):
     """A request is worked on in steps. The connection keeps its bytes, and takes no further request's."""
     THROTTLED = auto()
     """The client has exceeded a quota. The socket is still read, until the buffer is full."""
+    SLOW_DISK = auto()
+    """The client produces faster than the disk writes."""
 
 
 WITHOUT_SOCKET: Final = (ConnectionState.LEFT, ConnectionState.CLOSED)

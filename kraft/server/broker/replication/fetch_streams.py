@@ -8,22 +8,25 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from math import inf
 
 import msgspec
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.clock import Clock
+from kraft.server.broker.disks.disk_waits import DiskWaits
 from kraft.server.stepping.pace import apply_in_turns
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerTimeout, ProtocolError
 from kraft.server.transport.server.channel import ServedChannel
 from kraft.server.transport.server.link import Link
 from logstore.disk.storage import StorageError
+from logstore.disk.write_back import PIECE
 from logstore.steps import LogSteps
 from replication.fetches.fetch_messages import (
     MAX_REPLIES,
+    ReplicaFetchReply,
     StreamFetch,
     decode_fetch,
     decode_reply,
@@ -32,6 +35,7 @@ from replication.fetches.fetch_messages import (
 )
 from replication.fetches.fetcher import ReplicaFetcher
 from replication.fetches.streams import ReplyStream
+from replication.partition import LocalReplica
 
 STREAM = "replica.stream"
 
@@ -49,6 +53,13 @@ class FetchSettings(msgspec.Struct, frozen=True):
     max_bytes: int = 10 * 1024 * 1024
     partition_bytes: int = 1024 * 1024
     timeout: float = 5.0
+
+
+class FollowerDisks(msgspec.Struct, frozen=True):
+    """Lets a follower wait for its disks without holding the event loop. `sync` raises StorageError."""
+
+    waits: DiskWaits
+    sync: Callable[[Iterable[LocalReplica]], Awaitable[None]]
 
 
 class StreamSender:
@@ -159,7 +170,10 @@ class StreamReceiver:
         clock: Clock,
         next_fetch: Callable[[float], StreamFetch],
         compare: Callable[[StreamFetch], Awaitable[StreamFetch]],
+        disks: FollowerDisks,
     ) -> None:
+        self._disks = disks
+        self._behind = disks.waits.behind
         self._fetcher = fetcher
         self._wake = wake
         self._clock = clock
@@ -167,7 +181,7 @@ class StreamReceiver:
         self._compare = compare
         self._is_idle = False
         """Whether the task has nothing to do. Otherwise replies queue, and so keep their order."""
-        self._replies: deque[LogSteps[None]] = deque()
+        self._replies: deque[tuple[ReplicaFetchReply, LogSteps[None]]] = deque()
         self._uncompared: StreamFetch | None = None
         self._failure: Exception | None = None
         self._unanswered_since = inf
@@ -182,7 +196,9 @@ class StreamReceiver:
                     request, self._uncompared = await self._compare(self._uncompared), None
                     self._send(request, self._clock.monotonic())
                 elif self._replies:
-                    await apply_in_turns(self._replies.popleft(), self._clock)
+                    reply, steps = self._replies.popleft()
+                    await self._wait_for_disks(reply)
+                    await apply_in_turns(steps, self._clock)
                     self._fetch(self._clock.monotonic())
                     if self._replies:
                         await asyncio.sleep(0)
@@ -195,6 +211,16 @@ class StreamReceiver:
         finally:
             self._is_idle = False
             self._channel.close()
+
+    async def _wait_for_disks(self, reply: ReplicaFetchReply) -> None:
+        """Wait for a disk that is behind. Sync large logs before a truncation, to shorten its own sync."""
+        size = sum(each.size for each in reply.partitions) if self._behind else 0
+        if size and (wait := self._disks.waits.charge(self, size)) is not None:
+            await wait
+        diverged = [(each.topic_id, each.partition) for each in reply.partitions if each.diverging_epoch >= 0]
+        replicas = map(self._fetcher.partitions.get, diverged)
+        if large := [each for each in replicas if each and each.log.needs_sync and each.log.size > PIECE]:
+            await self._disks.sync(large)
 
     async def _sleep(self, timeout: float) -> None:
         """Wait for work. Raises PeerTimeout if a fetch has been without a reply for `timeout` seconds."""
@@ -215,11 +241,12 @@ class StreamReceiver:
         now = self._clock.monotonic()
         self._unanswered_since = inf
         try:
-            steps = self._fetcher.apply_steps(*decode_reply(data), now)
-            if self._is_idle and next(steps, steps) is steps:  # no slow work
+            reply, records = decode_reply(data)
+            steps = self._fetcher.apply_steps(reply, records, now)
+            if self._is_idle and not self._behind and next(steps, steps) is steps:  # no slow work
                 self._fetch(now)
             elif len(self._replies) < MAX_REPLIES:
-                self._replies.append(steps)
+                self._replies.append((reply, steps))
                 self._hand_over()
             else:
                 self._failed(ProtocolError(f"more than {MAX_REPLIES} replies in flight"))

@@ -12,11 +12,13 @@ from kafkawire.produce import ProducePartition, ProduceRequest, ProduceResult, k
 from kafkawire.records import BATCH_OVERHEAD
 from kafkawire.versions.transactions import abortable_produce
 from kraft.server.broker.context import BrokerContext
+from kraft.server.broker.disks.log_names import parent_of
 from kraft.server.broker.handlers.records import sampling
 from kraft.server.broker.handlers.records.leader_hints import leader_hint
 from kraft.server.broker.handlers.records.produce_rights import check_batch
 from kraft.server.broker.handlers.records.refused_batches import RefusedBatches
 from kraft.server.broker.network.dispatch import Request
+from kraft.server.broker.network.flow_control import Pause
 from kraft.server.broker.network.session import ClientSession
 from kraft.server.broker.record_work import RecordWork
 from logstore.disk.storage import StorageError, StorageFullError
@@ -63,6 +65,7 @@ class BatchAppender:
         self._records = RecordWork(context.turns)
         self._validation: SchemaValidation | None = None
         self._refused = RefusedBatches()
+        self._disk_waits = context.log_directories.waits
 
     def append(
         self,
@@ -107,7 +110,16 @@ class BatchAppender:
 
         if produce.acks == _ACKS_ALL and replica.high_watermark <= appended.last_offset:
             uncommitted.append((replica, appended.last_offset + 1, replica.role))
+        if self._disk_waits.behind:
+            self._wait_for_disk(request, replica, len(records))
         return self._accept(session, part, codec, appended)
+
+    def _wait_for_disk(self, request: Request, replica: LocalReplica, size: int) -> None:
+        """Hold back the next requests of a heavy producer. The current request gets its response."""
+        connection = request.connection
+        if (wait := self._disk_waits.charge(connection, size, parent_of(replica.log.directory))) is not None:
+            connection.pause(Pause.SLOW_DISK)
+            wait.add_done_callback(lambda _: connection.resume(Pause.SLOW_DISK))
 
     def _admit(
         self, request: Request, produce: ProduceRequest, part: ProducePartition, flags: int, now: float

@@ -1,0 +1,64 @@
+"""Measures how close this process is to the kernel's throttle for writes (Linux).
+
+The kernel puts each writer to sleep once the dirty pages pass the middle between its background threshold and
+its dirty threshold. A cgroup with a memory limit gets the same share of its own memory. Source:
+`balance_dirty_pages` and `domain_dirty_limits` in mm/page-writeback.c.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+from collections.abc import Iterator
+from typing import NamedTuple
+
+
+class DirtyPages(NamedTuple):
+    """`size` bytes of the page cache are not on a disk yet. From `throttle` bytes on, each write sleeps."""
+
+    size: int
+    throttle: int
+
+    def room(self, share: float) -> int:
+        """The bytes left until a share of the throttle is reached; negative beyond that share."""
+        return int(share * self.throttle) - self.size
+
+
+def measure_dirty_pages(root: str = "") -> list[DirtyPages]:
+    """The dirty pages of the machine, and of each cgroup that limits this process. Empty if unknown."""
+    machine, page = _text(f"{root}/proc/vmstat"), os.sysconf("SC_PAGE_SIZE")
+    throttle = page * _sum(machine, "nr_dirty_threshold|nr_dirty_background_threshold") // 2
+    memory = page * _sum(machine, "nr_free_pages|nr_inactive_file|nr_active_file")
+    if not throttle or not memory:
+        return []
+    found = [DirtyPages(page * _sum(machine, "nr_dirty|nr_writeback"), throttle)]
+    return found + [
+        DirtyPages(size, throttle * own // memory) for size, own in _cgroups(root) if own < memory
+    ]
+
+
+def _cgroups(root: str) -> Iterator[tuple[int, int]]:
+    """The dirty bytes of each cgroup with a limit, and the bytes that its page cache may take."""
+    for controller, path in re.findall(r"(?m)^\d+:(memory|):(.*)$", _text(f"{root}/proc/self/cgroup")):
+        if controller:  # version 1 has no throttle, but a write waits when only dirty pages could be evicted
+            limits, dirty, taken = ["limit_in_bytes"], "total_dirty|total_writeback", "total_rss|total_shmem"
+        else:
+            limits, dirty, taken = ["max", "high"], "file_dirty|file_writeback", "anon|shmem|kernel"
+        parts = path.rstrip("/").split("/")
+        for depth in range(1, len(parts) + 1):
+            stem = f"{root}/sys/fs/cgroup/{controller}{'/'.join(parts[:depth])}/memory"
+            values = [int(text) for name in limits if (text := _text(f"{stem}.{name}").strip()).isdecimal()]
+            if values and min(values) < 2**62:  # version 1 writes "no limit" as a number
+                status = _text(f"{stem}.stat")
+                yield _sum(status, dirty), max(0, min(values) - _sum(status, taken))
+
+
+def _sum(text: str, names: str) -> int:
+    return sum(map(int, re.findall(rf"\n(?:{names}) (\d+)", f"\n{text}")))
+
+
+def _text(path: str) -> str:
+    with contextlib.suppress(OSError), open(path, "rb", buffering=0) as file:
+        return file.read().decode(errors="replace")
+    return ""
