@@ -31,6 +31,8 @@ MEASURED = (
     "replicated",
     "replication_cost",
     "tailing",
+    "light_tailing",
+    "bulk_writer",
     "long_line",
     "tls",
     "failover",

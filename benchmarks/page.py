@@ -17,6 +17,8 @@ SUBJECTS = {
     "cold_reads": "Beside a reader of cold records",
     "autopilot": "While the autopilot moves replicas",
     "paused_leader": "A paused leader",
+    "bulk_writer": "Beside a bulk producer",
+    "light_tailing": "Tailing readers on a quiet node",
     "large_restarts": "Restarts with many partitions",
     "queues": "Queues",
     "celery_tasks": "Celery beside Redis",

@@ -291,8 +291,7 @@ class ClusterHistory:
             writer = LastWriter(self._context, 97)
             writer.start()
             self._await("a healed cluster does not accept a record", 30.0, lambda: writer.done)
-            if self._shape.trial_cuts and self.plan.has(TRIAL):
-                self._try_a_cut()
+            self._run_trial()
             last = self._last()
             for client in last:
                 client.start()
@@ -443,6 +442,10 @@ class ClusterHistory:
         ]
         if given_up:
             raise ViolationError(f"there was no fault, but {len(given_up)} records were not acknowledged")
+
+    def _run_trial(self) -> None:
+        if self._shape.trial_cuts and self.plan.has(TRIAL):
+            self._try_a_cut()
 
     def _try_a_cut(self) -> None:
         """Cut a node off, and check that each partition with a healthy majority takes writes."""

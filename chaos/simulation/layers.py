@@ -17,6 +17,8 @@ from chaos.cluster.plan import Plan
 from chaos.cluster.queue_mutants import MUTANTS as QUEUE_MUTANTS
 from chaos.damage import history as damage
 from chaos.damage.mutants import MUTANTS as DAMAGE_MUTANTS
+from chaos.disks import history as disks
+from chaos.disks.mutants import MUTANTS as DISK_MUTANTS
 from chaos.losses import history as losses
 from chaos.losses.mutants import MUTANTS as LOSS_MUTANTS
 from chaos.mirrors import history as mirrors
@@ -107,6 +109,13 @@ LAYERS: Mapping[str, Layer] = {
         MIRROR_MUTANTS,
         heavy=True,
         history_class=mirrors.MirrorHistory,
+    ),
+    "disks": Layer(
+        "a cluster with a bulk producer, in which a broker's disk is slow or hangs",
+        disks.run_history,
+        DISK_MUTANTS,
+        heavy=True,
+        history_class=disks.DiskHistory,
     ),
 }
 

@@ -15,6 +15,7 @@ pytestmark = pytest.mark.cluster
 WITHIN = {
     "cluster": 150,
     "damage": 100,
+    "disks": 20,
     "losses": 50,
     "mirrors": 50,
     "operations": 100,

@@ -23,6 +23,7 @@ class Counts(NamedTuple):
 COUNTS = {
     "cluster": Counts(3, 500, 15),
     "damage": Counts(1, 100, 15),
+    "disks": Counts(1, 60, 15),
     "losses": Counts(2, 60, 15),
     "mirrors": Counts(1, 60, 10),
     "operations": Counts(4, 60, 15),

@@ -1,0 +1,1 @@
+"""The simulation of slow and hanging disks."""
