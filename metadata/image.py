@@ -56,6 +56,12 @@ IDLE_AUTOPILOT: Final = AutopilotRecord()
 
 _NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
 
+RELAY_LISTENER: Final = "http"
+"""The listener of HTTP callers, whose requests brokers relay to each other. A broker's id is its host there.
+
+The names of configured listeners are in upper case.
+"""
+
 
 class BrokerState(Enum):
     """The state of a registered broker."""
@@ -114,6 +120,8 @@ class BrokerImage(msgspec.Struct, frozen=True):
 
     def endpoint(self, listener: str) -> Endpoint | None:
         """The advertised endpoint of a listener, if the broker has that listener."""
+        if listener == RELAY_LISTENER:
+            return Endpoint(listener, str(self.broker_id), 1)
         return next((each for each in self.endpoints if each.listener == listener), None)
 
     def security_protocol(self, listener: str) -> str:

@@ -8,10 +8,11 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Callable
-from typing import Any, Final, cast
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Any, Final, NamedTuple, cast
 
-from aiohttp import web
+from aiohttp import StreamReader, web
 from aiohttp.http import HttpProcessingError
 from aiohttp.typedefs import Handler
 
@@ -23,6 +24,8 @@ STRANGERS_BYTES: Final = 32 * 1024 * 1024
 """Limit of the unanswered requests of all strangers. The connection with the most bytes gives way."""
 MAX_LINES: Final = 2048
 """Limit of the lines in one stranger's unanswered requests. Each header and chunk costs the parser a call."""
+ADMISSION_SECONDS: Final = 10.0
+"""Time in which a request whose body has more lines must be `admitted`."""
 SILENT_SECONDS: Final = 5.0
 _KEEPALIVE_SECONDS: Final = 60.0
 
@@ -73,6 +76,27 @@ def trust(request: web.Request) -> None:
     cast("_Connection", request.protocol).leave_strangers()
 
 
+@contextmanager
+def admitted(request: web.Request, *, cancels: bool) -> Iterator[None]:
+    """Spare a request that its handler limits: its body does not count, and no newer stranger displaces it.
+
+    With `cancels`, the caller's leaving cancels the handler.
+    """
+    if request.transport is None:
+        raise ConnectionResetError
+    connection = cast("_Connection", request.protocol)
+    connection.admit(_Admission(request.content, asyncio.current_task() if cancels else None))
+    try:
+        yield
+    finally:
+        connection.end_admission()
+
+
+class _Admission(NamedTuple):
+    body: StreamReader
+    handler: asyncio.Task[Any] | None
+
+
 @web.middleware
 async def _accounting(request: web.Request, handler: Handler) -> web.StreamResponse:
     connection = cast("_Connection", request.protocol)
@@ -90,12 +114,13 @@ class _Strangers:
         self.silent_seconds = silent_seconds
         self.unanswered: dict[_Connection, int] = {}
         """The bytes of each stranger since its last response, oldest connection first."""
+        self.admitted: dict[_Connection, _Admission] = {}
         self._most = most
         self._bytes = 0
 
     def add(self, connection: _Connection) -> None:
-        while self.unanswered and len(self.unanswered) >= self._most():
-            next(iter(self.unanswered)).drop()
+        while len(self.unanswered) - len(self.admitted) >= max(1, self._most()):
+            next(each for each in self.unanswered if each not in self.admitted).drop()
         self.unanswered[connection] = 0
 
     def set(self, connection: _Connection, size: int) -> None:
@@ -106,6 +131,8 @@ class _Strangers:
 
     def remove(self, connection: _Connection) -> None:
         self._bytes -= self.unanswered.pop(connection, 0)
+        if (admission := self.admitted.pop(connection, None)) and admission.handler:
+            admission.handler.cancel()
 
 
 class _Connection(web.RequestHandler):
@@ -125,7 +152,9 @@ class _Connection(web.RequestHandler):
         )
         self._strangers = strangers
         self._lines = 0
-        self._is_dropped = False
+        self._is_dropped = self._has_head = False
+        self._parked = bytearray()
+        """A body beyond MAX_LINES, which waits unparsed for the admission of its request."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._socket = cast("asyncio.Transport", transport)
@@ -138,25 +167,58 @@ class _Connection(web.RequestHandler):
         super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:
-        if (size := self._strangers.unanswered.get(self)) is not None:
-            self._lines += data.count(b"\r\n")
-            if self._lines > MAX_LINES:
-                self.drop()
-            else:
-                self._strangers.set(self, size + len(data))
-        if not self._is_dropped:
+        admission, size = self._strangers.admitted.get(self), self._strangers.unanswered.get(self)
+        if size is not None and (admission is None or admission.body.is_eof()):
+            self._strangers.set(self, size + len(data))
+            if not self._has_head:
+                head, blank_line, data = data.partition(b"\r\n\r\n")
+                self._parse_counted(head + blank_line)
+                self._has_head = bool(blank_line)
+            if data:
+                self._parse_counted(data)
+        elif not self._is_dropped:
             super().data_received(data)
 
+    def _parse_counted(self, data: bytes) -> None:
+        self._lines += data.count(b"\r\n")
+        if self._is_dropped:
+            return
+        if self._lines <= MAX_LINES:
+            super().data_received(data)
+        elif not self._has_head:
+            self.drop()
+        else:
+            if not self._parked:
+                self._silence.cancel()
+                self._silence = asyncio.get_running_loop().call_later(ADMISSION_SECONDS, self.drop)
+            self._parked += data
+            self._socket.pause_reading()
+
+    def admit(self, admission: _Admission) -> None:
+        if self in self._strangers.unanswered:
+            self._strangers.admitted[self] = admission
+            self._strangers.set(self, 0)
+        if self._parked and not self._is_dropped:
+            parked, self._parked = self._parked, bytearray()
+            self._silence.cancel()
+            self._socket.resume_reading()
+            self.data_received(bytes(parked))
+
+    def end_admission(self) -> None:
+        if self._strangers.admitted.pop(self, None):  # a connection in use gives way last
+            self._strangers.unanswered[self] = self._strangers.unanswered.pop(self)
+
     def end_silence(self) -> None:
-        self._silence.cancel()
+        if not self._parked:
+            self._silence.cancel()
 
     def answered(self) -> None:
-        if self in self._strangers.unanswered:
-            self._lines = 0
+        if self in self._strangers.unanswered and not self._parked:
+            self._lines, self._has_head = 0, False
             self._strangers.set(self, 0)
 
     def leave_strangers(self) -> None:
-        self.end_silence()
+        self._silence.cancel()
         self._strangers.remove(self)
 
     def drop(self) -> None:

@@ -47,6 +47,7 @@ from kraft.server.discovery import check_no_original, discover_voters, first_vot
 from kraft.server.format_marker import FormatMarker
 from kraft.server.gateway.node_routes import add_console_routes
 from kraft.server.gateway.node_view import LocalClusterView
+from kraft.server.http_api.node_routes import add_http_api
 from kraft.server.joining.errors import JoinError
 from kraft.server.ports import Bind, ListenError, NodePorts, local_address
 from kraft.server.quorum.config import QuorumConfig
@@ -444,6 +445,7 @@ class Node:
         if broker is None:
             return _Starts(start)
         callers = cache(partial(self._http_callers, broker, authenticator))
+        add_http_api(server, broker, callers)
         registry = add_registry_routes(server.routes, broker.context.registry, callers)
         return _Starts(start, partial(server.start_beside, registry))
 

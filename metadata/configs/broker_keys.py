@@ -16,6 +16,7 @@ from metadata.configs.network_keys import NETWORK
 from metadata.configs.node_keys import (
     CONSOLE,
     FAILURE_DETECTION,
+    HTTP_API,
     IDENTITY,
     METRICS,
     broker_setting,
@@ -429,6 +430,7 @@ _GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
     ("Client quotas", QUOTAS),
     ("Console", CONSOLE),
     ("Schema registry", REGISTRY),
+    ("HTTP API", HTTP_API),
     ("Logs", LOG_MANAGER),
     ("Threads", THREADS),
     ("Producers and transactions", PRODUCERS),

@@ -216,6 +216,23 @@ CONSOLE: Final = (
     ),
 )
 
+HTTP_API: Final = (
+    broker_setting(
+        "http.api.enable",
+        _BOOLEAN,
+        None,
+        "Ours. Whether the HTTP port produces, reads and serves queues. By default, only with logins.",
+        update=UpdateMode.CLUSTER_WIDE,
+    ),
+    broker_setting(
+        "http.api.request.max.bytes",
+        _INT,
+        4 * 1024 * 1024,
+        "Ours. Limit of a request's body in the HTTP API, and of one record in a stream.",
+        _POSITIVE,
+    ),
+)
+
 FAILURE_DETECTION: Final = (
     broker_setting(
         "broker.heartbeat.interval.ms",

@@ -61,6 +61,8 @@ NOT_WHILE_IDLE = (
     "coordinator.schemas",
     "kraft.schemas",
     "kraft.sdk",
+    "kraft.server.http_api.errors",
+    "kraft.server.http_api.relay",
     "kraft.server.metrics",
     "kraft.server.joining.entry",
 )

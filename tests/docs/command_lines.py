@@ -22,11 +22,11 @@ APACHE_NEEDS = ("an authorizer", "Apache Kafka", "Apache Kafka 4", "a hanging on
 
 _CODE = re.compile(r"^ *```(\w*)\n(.*?)^ *```$|^ {4}([^\n]*)$", re.MULTILINE | re.DOTALL)
 _CALL = re.compile(r"(^|[|;&(] *|\b(until|do) )(\w+=\S+ )*kraft(-node)? [a-z-]")
-_PREPARATION = re.compile(r"(echo|printf|export|jq|seq) ")
+_PREPARATION = re.compile(r"(echo|printf|export|jq|seq|curl -f) ")
 
 
 def lines_of(page: Path) -> list[str]:
-    """The lines that call the program, and the lines of `sh` blocks that prepare their input."""
+    """The lines that call the program, and the lines of `sh` blocks that prepare input or run `curl -f`."""
     lines = []
     for language, block, indented in _CODE.findall(page.read_text(encoding="utf-8").replace("\\\n", "")):
         for written in (block or indented).splitlines():

@@ -39,6 +39,7 @@ _SETTINGS = (
     BROKER_SETTINGS
     | STEADY_SETTINGS
     | {"offsets.topic.replication.factor": "2", "transaction.state.log.replication.factor": "2"}
+    | {"http.api.enable": "true"}
 )
 _SECOND_ID = {"cluster.id": "c2Vjb25kLWNsdXN0ZXItMQ"}
 
@@ -61,6 +62,7 @@ class Stage:
         self._target = Target(self.plan.bootstrap, timeout=PATIENCE)
         self.addresses = {
             "localhost:9092": self.plan.bootstrap,
+            "http://localhost:9093": f"http://{HOST}:{self.plan.nodes[0].node_port}",
             "localhost:9094": self.plan.bootstrap,
             "new-host:9092": self._second.plan.bootstrap,
             **dict.fromkeys(("kafka-1:9092", "site-a:9092"), self._second.plan.bootstrap),

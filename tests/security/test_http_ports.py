@@ -15,7 +15,7 @@ from aiohttp import web
 import kraft
 from kraft.admin.console.guard import ApiError, read_body
 from kraft.process import http_port
-from kraft.process.http_port import MAX_LINES, HttpPort, trust
+from kraft.process.http_port import MAX_LINES, HttpPort, admitted, trust
 from kraft.server.security.sasl.oauthbearer import MAX_MESSAGE
 
 HOST = "127.0.0.1"
@@ -44,6 +44,9 @@ Connect = Callable[[], Awaitable[Caller]]
 
 
 async def measure(request: web.Request) -> web.Response:
+    if "Admit" in request.headers:
+        with admitted(request, cancels=False):
+            return web.Response(text=str(len(await request.read())))
     if "Node" in request.headers:
         trust(request)
     try:
@@ -112,14 +115,25 @@ async def test_the_largest_request_gives_way(connect: Connect, monkeypatch: pyte
     assert await small.send(b"\r\n\r\n") == b"0"
 
 
-async def test_a_body_in_tiny_chunks_is_not_parsed(connect: Connect) -> None:
-    def chunked(count: int) -> bytes:
-        return HEAD + b"Transfer-Encoding: chunked\r\n\r\n" + b"1\r\nx\r\n" * count + b"0\r\n\r\n"
+async def test_a_body_in_tiny_chunks_is_not_parsed(connect: Connect, monkeypatch: pytest.MonkeyPatch) -> None:
+    def chunked(count: int, header: bytes = b"") -> bytes:
+        return HEAD + header + b"Transfer-Encoding: chunked\r\n\r\n" + b"1\r\nx\r\n" * count + b"0\r\n\r\n"
 
     caller = await connect()
     for _ in range(3):
         assert await caller.send(chunked(MAX_LINES // 4)) == b"%d" % (MAX_LINES // 4)
+    assert await caller.send(chunked(MAX_LINES, b"Admit: 1\r\n")) == b"%d" % MAX_LINES
+    monkeypatch.setattr(http_port, "ADMISSION_SECONDS", 0.05)
     assert await caller.send(chunked(MAX_LINES)) is None
+
+
+async def test_an_admitted_request_gives_way_to_nobody(connect: Connect) -> None:
+    caller = await connect()
+    caller.writer.write(HEAD + b"Admit: 1\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n")
+    await caller.reader.readuntil(b"\r\n\r\n")
+    for _ in range(5):
+        await (await connect()).post()
+    assert await caller.send(b"ab") == b"2"
 
 
 async def test_malformed_requests_leave_one_line_without_their_text(

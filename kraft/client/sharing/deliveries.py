@@ -13,6 +13,7 @@ from uuid import UUID
 import msgspec
 
 from kafkawire.batches.columns import Columns
+from kafkawire.batches.reader import records_section
 from kafkawire.errors import KafkaError
 from kafkawire.records import headers
 from kraft.client.consuming.decoding import split_batches
@@ -105,11 +106,16 @@ class Acquired(NamedTuple):
 
 
 def read_acquired(
-    data: bytes, ranges: Sequence[tuple[range, int]], name: TopicPartition, place: PartitionId, broker: int
+    data: bytes,
+    ranges: Sequence[tuple[range, int]],
+    name: TopicPartition,
+    place: PartitionId,
+    broker: int,
+    max_unpacked: int | None = None,
 ) -> Acquired:
     """Find the records of ascending `ranges`, each with its delivery count, in a response's batches."""
     found, problem = Acquired([], [], [], ""), "the response lacks the records"
-    batches = _batches(memoryview(data))
+    batches = _batches(memoryview(data), max_unpacked)
     end, epoch, content = -1, 0, None
     for offsets, count in ranges:
         position = offsets.start
@@ -135,10 +141,12 @@ def read_acquired(
     return found._replace(problem=problem) if found.unreadable else found
 
 
-def _batches(data: memoryview) -> Iterator[tuple[int, int, Columns | KafkaError | None]]:
+def _batches(data: memoryview, room: int | None) -> Iterator[tuple[int, int, Columns | KafkaError | None]]:
     """Each batch's next offset and leader epoch, with its records or the reason why decoding has failed."""
     try:
         for start, header in headers(data):
+            if room is not None and header.compression:
+                room -= len(records_section(header, data, start, limit=room))
             try:
                 one = data[start : start + header.size]
                 records = split_batches(one, 0, None, committed_only=False, lazy=False).records

@@ -56,6 +56,8 @@ class ShareOptions(msgspec.Struct, frozen=True):
 
     A fetch that gets several records and leaves none behind is a sign of a steady stream. The next request
     to that broker then waits for `gather` seconds, so that it carries more records.
+
+    `max_unpacked` limits the decompressed bytes of a partition's response. Further records are released.
     """
 
     group_id: str
@@ -64,6 +66,7 @@ class ShareOptions(msgspec.Struct, frozen=True):
     renews: bool = True
     ignores_assignment: bool = False
     gather: float = 0.0
+    max_unpacked: int | None = None
 
 
 class SessionOwner(Protocol):
@@ -316,7 +319,8 @@ class ShareSession:
                     (range(each.first_offset, each.last_offset + 1), each.delivery_count)
                     for each in result.acquired_records
                 ]
-                acquired = read_acquired(result.records, ranges, name, place, self.broker)
+                limit = self._owner.options.max_unpacked
+                acquired = read_acquired(result.records, ranges, name, place, self.broker, limit)
                 epoch = self._epoch_of(place)
                 self._owner.lost(self.locks.acquire(place, acquired, now, now - asked_at, epoch), _EXPIRED)
                 if epoch < 0 and self.locks.grace:  # the member may have reported to a successor already

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
+
+import msgspec
 
 from kraft.schemas.schema import InvalidSchemaError
 
@@ -31,3 +33,20 @@ def schema_checker(schema: Any, others: Iterable[tuple[str, Any]] = ()) -> Calla
             raise ValueError(f"{mistake.message} - at `{mistake.json_path}`")
 
     return check
+
+
+def text_checker(text: str, referenced: Mapping[str, str]) -> Callable[[bytes], str]:
+    """Like `schema_checker`, for texts. The function returns the checked document."""
+    from referencing.exceptions import Unresolvable
+
+    others = [(name, msgspec.json.decode(each)) for name, each in referenced.items()]
+    check = schema_checker(msgspec.json.decode(text), others)
+
+    def checked(body: bytes) -> str:
+        try:
+            check(msgspec.json.decode(body))
+        except Unresolvable as error:
+            raise ValueError(f"the schema refers to the unknown {error.ref}") from error
+        return body.decode()
+
+    return checked

@@ -489,6 +489,10 @@ class BrokerServer:
             handlers.handle(method, self._base.broker_links.registered_only(handler))
 
     @property
+    def broker_links(self) -> BrokerLinks:
+        return self._base.broker_links
+
+    @property
     def lifecycle(self) -> BrokerLifecycle:
         return self._liveness.lifecycle
 

@@ -29,6 +29,7 @@ from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.system.open_files import FilesForClients, limit
 from kraft.server.transport.binding import bind_host, start_listening
 from kraft.server.transport.raw_sockets import next_connection
+from metadata.image import RELAY_LISTENER
 
 IDLE_CHECKS: Final = 40
 """Checks of all connections per `connections.max.idle.ms`."""
@@ -92,7 +93,7 @@ class Listeners:
         self._bound: list[_Bound] = []
         self._counts = ConnectionCounts()
         self._disconnected = asyncio.Event()
-        self._is_short_of_files = False
+        self._is_short_of_files = self._is_listening = False
         self.protocols = dict(security.protocols)
         """The protocol of each listener, set before the listener accepts. The default is PLAINTEXT."""
         self.tls, self._audit, self.logins = security.tls, security.audit, security.logins
@@ -123,6 +124,7 @@ class Listeners:
 
     def listen(self) -> None:
         """Start listening; `accept` serves the connections."""
+        self._is_listening = True
         for _, bound in self._bound:
             start_listening(bound, BACKLOG)
 
@@ -251,6 +253,18 @@ class Listeners:
         connection.session.protocol = protocol
         return connection
 
+    def relayed(self, principal: str, host: str) -> ClientConnection:
+        """Create the protocol for a caller that has logged in over HTTP. Raises ConnectionRefusedError."""
+        name = RELAY_LISTENER
+        if not self._is_listening:
+            raise ConnectionRefusedError("the broker serves no clients now")
+        if self._room(name) <= 0 or not self._counts.add(name, host, self._quota(name)):
+            raise ConnectionRefusedError("the broker is at max.connections or max.connections.per.ip")
+        connection = self.connection(name)
+        connection.session.principal = principal
+        connection.on_lost.append(partial(self._on_disconnect, name, host))
+        return connection
+
     def _on_disconnect(self, listener: str, address: str) -> None:
         self._counts.remove(listener, address)
         self._disconnected.set()
@@ -270,6 +284,7 @@ class Listeners:
 
     async def close(self) -> None:
         """Close the listening sockets and every connection. Call it after `accept` has been cancelled."""
+        self._is_listening = False
         for _, bound in self._bound:
             bound.close()
         if self._handshakes is not None:

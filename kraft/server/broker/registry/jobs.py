@@ -21,6 +21,7 @@ from kraft.schemas.schema import (
     SchemaType,
     Verdict,
 )
+from kraft.schemas.writing import MISFITS, ValueWriter, value_writer
 
 MAX_FINDINGS: Final = 50
 MAX_MESSAGE_LENGTH: Final = 1000
@@ -49,7 +50,22 @@ class Serialize(Struct, frozen=True, tag=True):
     source: Source
 
 
-Job = Parse | Check | Serialize
+class Write(Struct, frozen=True, tag=True):
+    """Gives the `WrittenValues` of JSON documents, in at most `max_bytes`."""
+
+    source: Source
+    documents: list[bytes | None]
+    max_bytes: int
+
+
+class WrittenValues(Struct, frozen=True):
+    """The values before the first document that does not fit, and the reason for that document."""
+
+    values: list[bytes | None]
+    misfit: str = ""
+
+
+Job = Parse | Check | Serialize | Write
 
 
 class Findings(Struct, frozen=True):
@@ -73,7 +89,9 @@ def perform(job: bytes) -> bytes:
         return msgspec.msgpack.encode((None, reason))
 
 
-def _result(job: Job) -> Parsed | Findings | str:
+def _result(job: Job) -> Parsed | Findings | WrittenValues | str:
+    if isinstance(job, Write):
+        return _written(job)
     schema, flaw = _parsed(job.source)
     match job:
         case Parse():
@@ -91,6 +109,24 @@ def _result(job: Job) -> Parsed | Findings | str:
 
             assert isinstance(schema, ProtobufSchema)
             return schema.serialized()
+
+
+def _written(job: Write) -> WrittenValues:
+    write, values, size = _writer(job.source), list[bytes | None](), 0
+    for document in job.documents:
+        try:
+            value = document and write(document)
+        except MISFITS as error:
+            return WrittenValues(values, str(error)[:MAX_MESSAGE_LENGTH] or type(error).__name__)
+        if (size := size + len(value or b"")) > job.max_bytes:
+            return WrittenValues(values, f"the encoded data pass {job.max_bytes:,} bytes")
+        values.append(value)
+    return WrittenValues(values)
+
+
+@lru_cache(64)
+def _writer(source: Source) -> ValueWriter:
+    return value_writer(SchemaType(source.schema_type), source.text, dict(source.referenced))
 
 
 @lru_cache(2)

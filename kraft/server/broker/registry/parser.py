@@ -15,7 +15,16 @@ from coordinator.schemas.shard import RegistryShard
 from coordinator.schemas.values import Content, Source, Version
 from kraft.schemas import identity
 from kraft.server.broker.registry.context import RunJob
-from kraft.server.broker.registry.jobs import MAX_FINDINGS, Check, Findings, Job, Parse, Serialize
+from kraft.server.broker.registry.jobs import (
+    MAX_FINDINGS,
+    Check,
+    Findings,
+    Job,
+    Parse,
+    Serialize,
+    Write,
+    WrittenValues,
+)
 
 _R = TypeVar("_R")
 
@@ -44,6 +53,10 @@ class Parser:
     async def serialize(self, source: Source) -> str:
         """A Protobuf schema's descriptor in base64."""
         return await self._run(Serialize(source), str)
+
+    async def write(self, source: Source, documents: list[bytes | None], max_bytes: int) -> WrittenValues:
+        """Encode JSON documents with a schema."""
+        return await self._run(Write(source, documents, max_bytes), WrittenValues)
 
     async def check(self, shard: RegistryShard, plan: Plan, versions: Iterable[Version]) -> Findings:
         """Check the plan's schema against each version, up to the first version that refuses it."""

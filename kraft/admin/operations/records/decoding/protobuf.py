@@ -5,15 +5,11 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-from google.protobuf import json_format
-from google.protobuf.message import DecodeError, EncodeError, Message
-from google.protobuf.message_factory import GetMessageClass
-
 from kafkawire.codec.varints import zigzag
 from kafkawire.errors import KafkaError
-from kraft.admin.operations.records.decoding.values import to_json
 from kraft.schemas.protobuf.compiling import Compiled, compile_schema, load_descriptor_set
 from kraft.schemas.protobuf.descriptors import message_indexes
+from kraft.schemas.protobuf.json_values import read_message, write_message
 from kraft.sdk.schemas.framing import SchemaText
 from kraft.sdk.schemas.protobuf import schema_of_file, split_indexes
 
@@ -34,27 +30,19 @@ class ProtobufMessages:
 
     def read(self, body: bytes) -> str:
         """Translate a bare message to JSON."""
-        return self._text(self._only_name(f"as {self._file.name}:NAME"), body)
+        return read_message(self._pool, self._only_name(f"as {self._file.name}:NAME"), body)
 
     def read_indexed(self, body: bytes) -> str:
         """Translate a message that follows the indexes of its type."""
         try:
             indexes, encoded = split_indexes(body)
-            return self._text(self._chosen or self._by_indexes[tuple(indexes)], encoded)
+            return read_message(self._pool, self._chosen or self._by_indexes[tuple(indexes)], encoded)
         except (LookupError, KafkaError):
             raise ValueError("the indexes name no message of the schema") from None
 
     def write(self, document: bytes) -> bytes:
         """Translate JSON to a bare message. Equal documents get equal bytes, as keys need."""
-        message = self._class_of(self._only_name("to write"))()
-        # The parser takes `[]` for an empty message. Only the well-known types have other forms than objects.
-        if not document.lstrip().startswith(b"{") and self._file.package != "google.protobuf":
-            raise ValueError("expected a JSON object")
-        try:
-            json_format.Parse(document.decode(), message, descriptor_pool=self._pool)
-            return message.SerializeToString(deterministic=True)
-        except (json_format.Error, EncodeError) as error:
-            raise ValueError(" ".join(str(error).split()).rstrip(".")) from None
+        return write_message(self._pool, self._only_name("to write"), document)
 
     def written_indexes(self) -> bytes:
         """The indexes that precede a written message, after the schema's id."""
@@ -73,9 +61,6 @@ class ProtobufMessages:
             raise ValueError(f"name the message {how}, one of {self._names}")
         return self._chosen or self._by_indexes[0,]
 
-    def _class_of(self, name: str) -> type[Message]:
-        return GetMessageClass(self._pool.FindMessageTypeByName(name))
-
     def _resolved(self, message: str) -> str:
         for name in (f"{self._file.package}.{message}", message):
             try:
@@ -83,18 +68,6 @@ class ProtobufMessages:
             except KeyError:
                 continue
         raise ValueError(f"the message {message!r} is none of {self._names}")
-
-    def _text(self, name: str, body: bytes) -> str:
-        try:
-            document = json_format.MessageToDict(
-                self._class_of(name).FromString(body),
-                always_print_fields_with_no_presence=True,
-                preserving_proto_field_name=True,
-                descriptor_pool=self._pool,
-            )
-        except (DecodeError, json_format.Error) as error:
-            raise ValueError(f"the bytes do not fit {name}") from error
-        return to_json(document)
 
 
 async def local_messages(path: Path, source: str | None, message: str | None) -> ProtobufMessages:

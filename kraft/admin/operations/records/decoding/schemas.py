@@ -8,13 +8,11 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-import msgspec
-
 from kraft.admin.operations.errors import invalid
 from kraft.admin.operations.records.decoding.values import MALFORMED, json_text
 from kraft.admin.operations.records.query import ValueFormat
 from kraft.admin.operations.schemas.texts import read_schema_file
-from kraft.schemas.json_schema.validation import schema_checker
+from kraft.schemas.json_schema.validation import text_checker
 from kraft.sdk.schemas.api import RegistryApi, StoredSchema
 from kraft.sdk.schemas.framing import SchemaText
 from kraft.sdk.schemas.prefix import prefix_length, schema_key_of
@@ -120,7 +118,7 @@ async def _imports(registry: RegistryApi, schema: StoredSchema) -> dict[str, str
 
 
 def _avro_codec(schema: ParsedAvro, text: str) -> SchemaCodec:
-    from kraft.admin.operations.records.decoding.avro_json import read_avro, write_avro
+    from kraft.schemas.avro.json_values import read_avro, write_avro
 
     read, write = partial(read_avro, schema), partial(write_avro, schema)
     return SchemaCodec(ValueFormat.AVRO, read, read, write, lambda: SchemaText("AVRO", text))
@@ -149,19 +147,7 @@ def _json_codec(text: str, read: Callable[[bytes], str]) -> SchemaCodec:
 
 def _checking_codec(text: str, imports: Mapping[str, str]) -> SchemaCodec:
     with _needs_extra("json-schema"):
-        from referencing.exceptions import Unresolvable
-
-        others = [(name, msgspec.json.decode(each)) for name, each in imports.items()]
-        check = schema_checker(msgspec.json.decode(text), others)
-
-    def read(body: bytes) -> str:
-        try:
-            check(msgspec.json.decode(body))
-        except Unresolvable as error:
-            raise ValueError(f"the schema refers to the unknown {error.ref}") from error
-        return body.decode()
-
-    return _json_codec(text, read)
+        return _json_codec(text, text_checker(text, imports))
 
 
 @contextmanager

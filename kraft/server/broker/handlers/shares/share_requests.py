@@ -31,6 +31,7 @@ from kraft.server.broker.handlers.shares.share_fetch import DelayedShareFetch, l
 from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.dispatch import Request, continue_in_turns
 from kraft.server.broker.network.response_slot import ResponseSlot
+from metadata.image import RELAY_LISTENER
 from metadata.levels import require_share_groups
 
 MAX_MEMBER_ID_LENGTH: Final = 36
@@ -186,7 +187,10 @@ class ShareRequestHandler:
     def _lost(self, connection: ClientConnection) -> None:
         del self._latest[connection]
         for session in self._manager.sessions.of_origin(connection):
-            self._manager.close_session(session, is_lost=True)
+            if connection.session.listener == RELAY_LISTENER:  # a broker is lost, and its workers go on
+                self._manager.remove_session(session)
+            else:
+                self._manager.close_session(session, is_lost=True)
 
 
 def _bytes_of(topic_id: UUID | None) -> bytes:

@@ -133,7 +133,7 @@ class SharePartitionManager:
     def open_session(self, group_id: str, member_id: str, origin: Hashable) -> ShareSession:
         """Open a session. The member keeps the records of a session that this replaces, as in Kafka."""
         if (earlier := self.sessions.get(group_id, member_id)) is not None:
-            self._remove(earlier)
+            self.remove_session(earlier)
         return self.sessions.open(group_id, member_id, origin)
 
     def forget_partition(self, session: ShareSession, key: TopicIdPartition) -> None:
@@ -144,11 +144,12 @@ class SharePartitionManager:
 
     def close_session(self, session: ShareSession, *, is_lost: bool = False) -> None:
         """Remove a session, and release its member's records."""
-        self._remove(session)
+        self.remove_session(session)
         for driver in self._groups.get(session.group_id, {}).values():
             driver.release_member(session.member_id, is_lost=is_lost)
 
-    def _remove(self, session: ShareSession) -> None:
+    def remove_session(self, session: ShareSession) -> None:
+        """Remove a session. Its member keeps its records until their locks expire."""
         for key in session.partitions:
             if (driver := self._get(session.group_id, key)) is not None:
                 driver.detach(session)

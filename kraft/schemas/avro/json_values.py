@@ -2,15 +2,19 @@
 
 The JSON is plain: a union is its value, bytes are base64, times are ISO 8601, and decimals are texts.
 Writing also takes a number for a time or a decimal, and a union as `{"string": "a"}`, as Java's tools do.
+
+The *standard* JSON of Avro's specification differs: bytes and decimals are texts in Latin-1, and a label
+always chooses a union's branch.
 """
 
 from __future__ import annotations
 
 import sys
 from base64 import b64decode
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from datetime import date, datetime, time
 from decimal import Context, Decimal, Inexact, InvalidOperation
+from difflib import get_close_matches
 from io import BytesIO
 from typing import Any, Final
 from uuid import UUID
@@ -19,9 +23,6 @@ import fastavro
 import msgspec
 from fastavro.write import LOGICAL_WRITERS
 
-from kraft.admin.operations.errors import suggestion
-from kraft.admin.operations.records.decoding.values import to_json
-from kraft.admin.operations.safe_text import shortened
 from kraft.schemas.avro.codec import ParsedAvro
 from kraft.schemas.avro.types import (
     INTEGERS,
@@ -47,14 +48,15 @@ def read_avro(schema: ParsedAvro, body: bytes) -> str:
         raise ValueError("the bytes do not fit the schema") from error
     if rest := len(body) - stream.tell():
         raise ValueError(f"{rest} bytes follow the value")
-    return to_json(document)
+    return msgspec.json.encode(document).decode()
 
 
-def write_avro(schema: ParsedAvro, text: bytes) -> bytes:
-    """Encode a JSON document; raises one of MALFORMED. A string or an enum's symbol needs no quotes."""
+def write_avro(schema: ParsedAvro, text: bytes, *, is_standard: bool = False) -> bytes:
+    """Encode a JSON document; raises one of MISFITS. A string or an enum's symbol needs no quotes."""
     root = schema.types.expand(schema.types.root)
-    is_bare = root["type"] in ("string", "enum") and not text.startswith(b'"')
-    value = _Conversion(schema.types).of(root, text.decode() if is_bare else _parse(text), "$")
+    is_bare = not is_standard and root["type"] in ("string", "enum") and not text.startswith(b'"')
+    conversion = _Conversion(schema.types, is_standard=is_standard)
+    value = conversion.of(root, text.decode() if is_bare else _parse(text), "$")
     if schema.is_raw:
         return bytes(value)
     fastavro.schemaless_writer(output := BytesIO(), schema.record, {"$": value})
@@ -75,7 +77,8 @@ class _Conversion:
     fastavro itself ignores unknown fields, and takes the first branch of a union that roughly fits.
     """
 
-    def __init__(self, types: AvroTypes, *, is_default: bool = False) -> None:
+    def __init__(self, types: AvroTypes, *, is_default: bool = False, is_standard: bool = False) -> None:
+        self._is_standard = is_standard
         self._types = types
         self._is_default = is_default
         """Whether the JSON is a field's default. A schema spells bytes and decimals in Latin-1."""
@@ -94,15 +97,20 @@ class _Conversion:
                     key: self.of(schema["values"], each, f"{path}.{key}") for key, each in entries.items()
                 }
         try:
+            if self._is_standard and isinstance(datum, str) and schema["type"] in ("bytes", "fixed"):
+                return self._scalar(schema, datum.encode("latin-1"))
             return self._scalar(schema, datum if self._is_default else _stored_form(schema, datum))
         except (ValueError, TypeError, ArithmeticError):
-            raise _MisfitError(f"expected {_described(schema)}, got {_quoted(datum)}", path) from None
+            expected = _described(schema).replace(
+                "in base64", "in Latin-1" if self._is_standard else "in base64"
+            )
+            raise _MisfitError(f"expected {expected}, got {_quoted(datum)}", path) from None
 
     def _record(self, schema: Definition, given: dict[str, object], path: str) -> dict[str, object]:
         fields = {each["name"]: each for each in schema["fields"]}
         for name in given:
             if name not in fields:
-                raise _MisfitError(f"{schema['name']} has no field {name!r}", path, suggestion(name, fields))
+                raise _MisfitError(f"{schema['name']} has no field {name!r}", path, _nearest(name, fields))
         record = {}
         for name, field in fields.items():
             if name in given:
@@ -115,6 +123,10 @@ class _Conversion:
         return record
 
     def _union(self, branches: list[Definition], datum: object, path: str) -> tuple[str, object]:
+        if self._is_standard and isinstance(datum, dict) and len(datum) == 1:
+            for branch in branches:
+                if (name := branch_name(branch)) in datum:
+                    return name, self.of(branch, datum[name], path)
         fitting, misfits = [], []
         for branch in branches:
             try:
@@ -204,13 +216,26 @@ def _described(schema: Definition) -> str:
         return form[1].format_map({"scale": 0, **schema})
     match schema["type"]:
         case "enum":
-            return shortened(f"one of {', '.join(schema['symbols'])}", 200)
+            return _cut(f"one of {', '.join(schema['symbols'])}", 200)
         case "bytes" | "fixed":
             return f"{schema.get('size', '')} bytes in base64".lstrip()
     return branch_name(schema)
 
 
+def _nearest(name: str, fields: Iterable[str]) -> str:
+    spellings = {each.lower(): each for each in fields}
+    return "".join(
+        f"Did you mean {spellings[each]!r}?" for each in get_close_matches(name.lower(), spellings, 1)
+    )
+
+
+def _cut(text: str, limit: int) -> str:
+    return text if len(text) <= limit else f"{text[:limit]}…"
+
+
 def _quoted(datum: object) -> str:
     if isinstance(datum, dict | list):
         return "an object" if isinstance(datum, dict) else "an array"
-    return shortened(str(datum) if isinstance(datum, Decimal) else to_json(datum), _LONGEST_QUOTE)
+    return _cut(
+        str(datum) if isinstance(datum, Decimal) else msgspec.json.encode(datum).decode(), _LONGEST_QUOTE
+    )

@@ -1,0 +1,36 @@
+"""Translates between Protobuf and JSON without generated classes. Errors are ValueError."""
+
+from __future__ import annotations
+
+import msgspec
+from google.protobuf import json_format
+from google.protobuf.descriptor_pool import DescriptorPool
+from google.protobuf.message import DecodeError, EncodeError
+from google.protobuf.message_factory import GetMessageClass
+
+
+def write_message(pool: DescriptorPool, name: str, document: bytes) -> bytes:
+    """Translate JSON to a bare message. Equal documents get equal bytes, as keys need."""
+    message = GetMessageClass(pool.FindMessageTypeByName(name))()
+    # The parser takes `[]` for an empty message. Only the well-known types have other forms than objects.
+    if not document.lstrip().startswith(b"{") and not name.startswith("google.protobuf."):
+        raise ValueError("expected a JSON object")
+    try:
+        json_format.Parse(document.decode(), message, descriptor_pool=pool)
+        return message.SerializeToString(deterministic=True)
+    except (json_format.Error, EncodeError) as error:
+        raise ValueError(" ".join(str(error).split()).rstrip(".")) from None
+
+
+def read_message(pool: DescriptorPool, name: str, body: bytes) -> str:
+    """Translate a bare message to JSON."""
+    try:
+        document = json_format.MessageToDict(
+            GetMessageClass(pool.FindMessageTypeByName(name)).FromString(body),
+            always_print_fields_with_no_presence=True,
+            preserving_proto_field_name=True,
+            descriptor_pool=pool,
+        )
+    except (DecodeError, json_format.Error) as error:
+        raise ValueError(f"the bytes do not fit {name}") from error
+    return msgspec.json.encode(document).decode()

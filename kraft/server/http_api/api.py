@@ -1,0 +1,100 @@
+"""Admits each request, and passes the request to its route."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+from typing import Final
+
+import msgspec
+from aiohttp import web
+
+from kraft.process.http_port import admitted
+from kraft.process.http_requests import HttpRefusalError
+from kraft.server.broker.broker import BrokerServer
+from kraft.server.http_api.budget import RequestBudget
+from kraft.server.http_api.call import HEADERS, JSON, RestCall
+from kraft.server.http_api.clients import CallerClients
+from kraft.server.http_api.errors import FAILURES, RestError, failure_of, status_of
+from kraft.server.http_api.page import DOCUMENTS
+from kraft.server.http_api.producing.schemas import SchemaWriters
+from kraft.server.http_api.queues.service import HttpQueues
+from kraft.server.http_api.relay.dialing import Relay
+from kraft.server.http_api.relay.serving import RelayedCaller
+from kraft.server.http_api.table import RestServices, find_route
+from kraft.server.security.http_callers import HttpCallers
+from kraft.server.stepping.owned_tasks import OwnedTasks
+from metadata.image import BrokerState
+from metadata.levels import Level, allows
+
+ENABLE_KEY: Final = "http.api.enable"
+
+
+class HttpApi:
+    """The API of one broker."""
+
+    def __init__(self, broker: BrokerServer, callers: HttpCallers) -> None:
+        self._broker = broker
+        self._callers = callers
+        self._budget = RequestBudget()
+        self._clients = CallerClients(broker.context, Relay(broker, callers))
+        self.services = RestServices(SchemaWriters(), HttpQueues(broker, self._clients))
+        self._upkeep = OwnedTasks()
+        self._upkeep.start(self._clients.end_idle())
+
+    async def respond(self, request: web.Request) -> web.StreamResponse:
+        """Serve a request. The page and the description are the same on every cluster, and need no login."""
+        if request.method in ("GET", "HEAD") and (document := DOCUMENTS.get(request.path.rstrip("/"))):
+            return document()
+        try:
+            return await self._serve(request)
+        except FAILURES as error:
+            failure = failure_of(error)
+            return web.Response(
+                body=msgspec.json.encode(failure) + b"\n",
+                status=status_of(failure.error_code),
+                content_type=JSON,
+                headers=HEADERS | (error.headers if isinstance(error, HttpRefusalError) else {}),
+            )
+
+    async def _serve(self, request: web.Request) -> web.StreamResponse:
+        route, path = find_route(request.method, request.rel_url.raw_path)
+        caller = await self._callers.admit(request)
+        self._check_available()
+        context, principal = self._broker.context, caller.identity.principal
+        if path.get("cluster_id", context.cluster_id) != context.cluster_id:
+            raise RestError(404, f"This is the cluster {context.cluster_id}.")
+        self._budget.requests.check(principal)
+        with (
+            self._budget.requests.holding(principal, 1),
+            self._clients.of(RelayedCaller(principal, caller.audited.address[0])) as client,
+            admitted(request, cancels=route.polls),
+            ExitStack() as held,
+        ):
+            call = RestCall(request, path, caller, self._callers, client, context, self._budget.memory, held)
+            return await route.serve(self.services, call)
+
+    def _check_available(self) -> None:
+        image = self._broker.metadata.image
+        own = image.brokers.get(self._broker.context.node_id)
+        # A record that a stopping broker takes may end with an unknown outcome.
+        is_leaving = own is None or own.state is BrokerState.SHUTTING_DOWN
+        if is_leaving or not self._broker.serving or self._upkeep.is_closed:
+            raise RestError(503, "This broker does not serve now. Try another.", {"Retry-After": "1"})
+        is_on = self._broker.context.configuration.current_value(image, ENABLE_KEY)
+        if is_on is None and not self._callers.has_logins():
+            reason = (
+                f"The HTTP API is off, since the cluster has no logins. Set {ENABLE_KEY}=true to open it."
+            )
+            raise RestError(403, reason)
+        if is_on is False:
+            raise RestError(403, f"The HTTP API is off: {ENABLE_KEY} is false.")
+        if not allows(image, Level.SCHEMAS):
+            reason = f"The HTTP API needs cluster.version {Level.SCHEMAS:d}. Run `kraft features upgrade`."
+            raise RestError(503, reason)
+
+    async def close(self) -> None:
+        """End all clients. Other brokers can still finish the tasks that callers have taken here."""
+        await self._upkeep.close()
+        await self._clients.close()
+        await self.services.queues.close()
+        await self.services.writers.close()

@@ -1,0 +1,55 @@
+"""The API's routes on a broker, and its handlers for other brokers. Each imports its code at first use."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final
+
+from aiohttp import web
+
+from kraft.server.broker.broker import BrokerServer
+from kraft.server.http_api import FINISH_CALL, RELAY_CHANNEL
+from kraft.server.stepping.late import Late
+from kraft.server.transport.messages import CallResult
+from kraft.server.transport.server.channel import ChannelReceiver, ServedChannel
+from kraft.server.transport.server.link import Link
+from kraft.server.transport.server.routes import OWN_LOGIN
+from kraft.server.transport.server.server import NodeServer
+
+if TYPE_CHECKING:
+    from kraft.server.http_api.api import HttpApi
+    from kraft.server.security.http_callers import HttpCallers
+
+_PATH: Final = r"/{path:(?:topics|consumers|queues|v3|http)(?:/[\s\S]*)?}"
+
+
+def add_http_api(server: NodeServer, broker: BrokerServer, callers: Callable[[], HttpCallers]) -> None:
+    """Add the routes and the handlers. The API ends with the server."""
+
+    def build() -> HttpApi:
+        from kraft.server.http_api.api import HttpApi
+
+        return HttpApi(broker, callers())
+
+    api = Late("kraft.server.http_api.api", build)
+
+    async def respond(request: web.Request) -> web.StreamResponse:
+        return await (await api.get()).respond(request)
+
+    def relay(channel: ServedChannel) -> ChannelReceiver:
+        from kraft.server.http_api.relay.serving import RelayReceiver
+
+        return RelayReceiver(broker, callers(), channel)
+
+    async def finish(_: Link, value: Any) -> CallResult:
+        return CallResult(api.built and await api.built.services.queues.finish_for_peer(value))
+
+    async def close(_: web.Application) -> None:
+        if api.built is not None:
+            await api.built.close()
+
+    server.routes.add("*", _PATH, respond, OWN_LOGIN)
+    server.handlers.handle_channel(RELAY_CHANNEL, relay)
+    server.handlers.handle(FINISH_CALL, broker.broker_links.registered_only(finish))
+    server.app.on_shutdown.append(close)  # ends long polls, for which the server would wait
+    server.app.on_cleanup.append(close)

@@ -1,0 +1,33 @@
+"""The OpenAPI description, the page and the manual agree with the served routes."""
+
+from __future__ import annotations
+
+import re
+
+from kraft.server.http_api.errors import RestCode
+from kraft.server.http_api.table import ROUTES
+from tests.docs.snippets import ROOT
+from tests.http_api.callers import NO_LOGINS, Start
+
+
+async def test_each_described_route_is_served_and_on_the_page(start: Start) -> None:
+    _, api = await start(NO_LOGINS)
+    document = await api.ask("/http/openapi.json")
+    async with api.http.get(f"{api.url}/http") as response:
+        page = await response.text()
+    described = [(method.upper(), path) for path, methods in document["paths"].items() for method in methods]
+    assert described == [(each.method, each.path) for each in ROUTES]
+    for method, path in described:
+        assert f"<b>{method}</b> {path}<" in page
+        assert await api.code(re.sub(r"\{\w+\}", "1", path), None if method == "GET" else {}) == 403
+    schemas = document["components"]["schemas"]
+    assert set(re.findall(r"#/components/schemas/(\w+)", str(document))) == set(schemas)
+    assert [
+        name for each in schemas.values() for name in each["properties"] if f"{name}</code>" not in page
+    ] == []
+    assert "Consumer instances are left out, because" in page
+
+
+def test_the_manual_has_each_error_code() -> None:
+    manual = (ROOT / "docs/http.md").read_text(encoding="utf-8")
+    assert [each for each in RestCode if f"{each:d}" not in manual] == []
