@@ -50,6 +50,7 @@ MEASURED = (
     "queues",
     "celery_tasks",
     "mirrors",
+    "registry",
     "loop_holds",
     "clients",
     "arrow",

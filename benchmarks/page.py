@@ -24,6 +24,7 @@ SUBJECTS = {
     "celery_tasks": "Celery beside Redis",
     "transactions": "Transactions",
     "validation": "Validation of schema ids",
+    "registry": "Schema registry",
     "arrow": "Reading into Arrow",
     "clients": "The SDK beside other Python clients",
 }

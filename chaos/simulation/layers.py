@@ -27,6 +27,8 @@ from chaos.operations.history import run_history as run_operations_history
 from chaos.operations.mutants import MUTANTS as OPERATIONS_MUTANTS
 from chaos.quorum.mutants import MUTANTS as QUORUM_MUTANTS
 from chaos.quorum.simulation import run_history as run_quorum_history
+from chaos.registry import history as registry
+from chaos.registry.mutants import MUTANTS as REGISTRY_MUTANTS
 from chaos.replication import history as replication
 from chaos.replication.mutants import MUTANTS as REPLICATION_MUTANTS
 from chaos.simulation.planting import MisfitError, Mutant, fits
@@ -116,6 +118,13 @@ LAYERS: Mapping[str, Layer] = {
         DISK_MUTANTS,
         heavy=True,
         history_class=disks.DiskHistory,
+    ),
+    "registry": Layer(
+        "a schema registry whose clients register and delete through failovers and compaction",
+        registry.run_history,
+        REGISTRY_MUTANTS,
+        heavy=True,
+        history_class=registry.RegistryHistory,
     ),
 }
 

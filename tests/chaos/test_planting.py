@@ -19,6 +19,7 @@ WITHIN = {
     "losses": 50,
     "mirrors": 50,
     "operations": 100,
+    "registry": 50,
     "replication": 100,
     "quorum": 500,
 }

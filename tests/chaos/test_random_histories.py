@@ -27,6 +27,7 @@ COUNTS = {
     "losses": Counts(2, 60, 15),
     "mirrors": Counts(1, 60, 10),
     "operations": Counts(4, 60, 15),
+    "registry": Counts(1, 40, 15),
     "replication": Counts(6, 500, 25),
     "quorum": Counts(20, 2000, 100),
 }

@@ -27,6 +27,7 @@ from kraft.server.metrics.reference_page import render
 from kraft.server.metrics.scopes import MetricsScope
 from kraft.server.stepping.budgets import SCRAPED_ITEMS_PER_STEP
 from tests.metrics.scraping import Samples
+from tests.registry.rest_client import Rest
 
 HERE = Path(__file__).parent
 PLAIN_SECTIONS = [
@@ -61,6 +62,7 @@ async def test_a_node_serves_exactly_the_catalogue(start, family) -> None:
     await cluster.create("orders", [1])
     await cluster.produce(1, "orders")
     await cluster.commit("billing", "orders", 0)
+    await asyncio.to_thread(Rest(cluster.plan.nodes[0].node_port).put, "/config", compatibility="FULL")
     samples = await cluster.shows("kafka_consumergroup_lag", [5])
     spellings = [metric.spelling(family) for metric in CATALOGUE]
     assert {each.name: set(each.labels) for each in samples.all} == {

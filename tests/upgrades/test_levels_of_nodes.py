@@ -21,6 +21,7 @@ from metadata.levels import NEWEST_LEVEL
 from tests.admin.support import CommandRunner, isolate
 from tests.forked_nodes import forked_cluster
 from tests.node.protocol.conftest import Wire
+from tests.registry.rest_client import Refused, Rest
 from tests.waiting import PATIENCE, until
 
 pytestmark = pytest.mark.cluster
@@ -122,6 +123,8 @@ async def test_a_new_cluster_gets_its_level_with_its_last_voter(tmp_path: Path) 
     async with forked_cluster(plan_cluster(3, 1, tmp_path)) as nodes:
         await concurrently([nodes.processes[each].start(PATIENCE) for each in (101, 102, 1)])
         assert "cluster.version" not in levels(nodes)[0]
+        registry = Rest(nodes.plan.nodes[-1].node_port)
+        assert (registry.get("/subjects"), registry.put("/mode", mode="IMPORT")) == ([], Refused(42205))
         await nodes.processes[103].start(PATIENCE)
         await until(is_marked_everywhere)
         assert levels(nodes)[0] == NEW_CLUSTER

@@ -417,9 +417,17 @@ class NodeProcess:
                 machine.storage, machine.log_dirs, machine.clock, reserve=self.reserve, states=states
             ),
             machine.clock,
-            BrokerNetwork(self._peer, controllers, dial=self._dial),
+            BrokerNetwork(self._peer, controllers, dial=self._dial, run_schema_job=_run_schema_job),
             self._fail,
         )
+
+
+async def _run_schema_job(job: bytes) -> bytes:
+    """Stands for the registry's worker, while the broker goes on."""
+    from kraft.server.broker.registry.jobs import perform
+
+    await asyncio.sleep(0.005)
+    return perform(job)
 
 
 def justifies_exit(error: BaseException) -> bool:

@@ -19,7 +19,7 @@ PartitionKey = tuple[str, int]
 COPY_JOURNAL: Final = "__kraft_copy"
 OFFSETS_TOPIC: Final = "__consumer_offsets"
 TRANSACTIONS_TOPIC: Final = "__transaction_state"
-STATE_TOPICS: Final = (OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state")
+STATE_TOPICS: Final = (OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state", "__kraft_schemas")
 """The topics of the coordinators."""
 
 

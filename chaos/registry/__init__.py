@@ -1,0 +1,1 @@
+"""Simulates a schema registry whose clients register and delete through failovers and compaction."""
