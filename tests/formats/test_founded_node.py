@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.formats import managed_sample, queue_sample
+from tests.formats import managed_sample, queue_sample, registry_sample
 from tests.formats.test_versions import HERE, WRITERS
 
 
@@ -31,3 +31,10 @@ async def test_a_founded_node_opens_whole(number: int, tmp_path: Path) -> None:
 async def test_a_queue_on_two_processes_opens_whole(number: int, tmp_path: Path) -> None:
     unpack(number, tmp_path)
     await queue_sample.check(tmp_path, number)
+
+
+@pytest.mark.cluster
+@pytest.mark.parametrize("number", [each for each in sorted(WRITERS) if each >= 10])
+async def test_a_registry_opens_whole(number: int, tmp_path: Path) -> None:
+    unpack(number, tmp_path)
+    await registry_sample.check(tmp_path)

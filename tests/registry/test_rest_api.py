@@ -166,6 +166,7 @@ def test_configs_are_inherited_field_by_field(rest: Rest) -> None:
     assert [rest.register(subject, each) for subject in "st" for each in spellings] == [1, 1, 1, 2]
     rest.put("/config/other", alias="t")
     assert rest.get("/subjects/other/versions") == [1, 2]
+    assert rest.delete("/subjects/other") == Refused(40401)
     assert rest.delete("/config") == {"compatibilityLevel": "FULL"}
     assert rest.delete("/config/s")["compatibilityLevel"] == "BACKWARD"
     assert rest.delete("/config/s") == Refused(40401)

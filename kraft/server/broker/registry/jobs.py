@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from coordinator.schemas.registering import Parsed
 from coordinator.schemas.values import Forms, Source
+from kraft.schemas.limits import checked_size
 from kraft.schemas.parsing import parse
 from kraft.schemas.schema import (
     Direction,
@@ -86,7 +87,9 @@ def perform(job: bytes) -> bytes:
         return msgspec.msgpack.encode((_result(msgspec.msgpack.decode(job, type=Job)), ""))
     except (InvalidSchemaError, MissingExtraError, UnicodeError) as error:
         reason = str(error)[:MAX_MESSAGE_LENGTH].encode(errors="replace").decode()
-        return msgspec.msgpack.encode((None, reason))
+    except Exception as error:  # noqa: BLE001 - the root of every job; a worker has no log
+        reason = f"the parser has failed with {error!a}"[:MAX_MESSAGE_LENGTH]
+    return msgspec.msgpack.encode((None, reason))
 
 
 def _result(job: Job) -> Parsed | Findings | WrittenValues | str:
@@ -97,6 +100,7 @@ def _result(job: Job) -> Parsed | Findings | WrittenValues | str:
         case Parse():
             normalized = schema.normalized()
             text = normalized if job.normalize else schema.printed()
+            checked_size(text)  # a later check must be able to parse the stored text
             return Parsed(text, Forms(digest(text), digest(normalized), schema.record_names()), flaw)
         case Check():
             verdicts = _verdicts(schema, job)

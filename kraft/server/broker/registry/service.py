@@ -34,8 +34,10 @@ from metadata.image import SCHEMAS
 RETRY_SECONDS: Final = 20.0
 """Time for which a command is repeated. Covers the replacement of a paused broker."""
 CALL_SECONDS: Final = 2 * WALL_SECONDS
-MAX_PENDING: Final = 1000
-"""Commands of one broker's callers, for reads and for the others. Fewer than the calls that a link allows."""
+MAX_PENDING_BYTES: Final = 32 << 20
+"""Limit of the unanswered reads of one broker's callers, and of their other commands."""
+COMMAND_BYTES: Final = 32 << 10
+"""The weight of a command beside its body. Keeps the commands below the calls that a link allows."""
 
 _UNCERTAIN: Final = ErrorCode.REQUEST_TIMED_OUT
 """The command may have taken effect."""
@@ -85,16 +87,18 @@ class RegistryService:
     # -- the way to the coordinator ---------------------------------------------------------------
 
     async def _send(self, command: Command) -> Any:
-        method = command.request.method if isinstance(command, Ask) else ""
+        method, body = (
+            (command.request.method, command.request.body) if isinstance(command, Ask) else ("", b"")
+        )
         is_read = method == "GET" or isinstance(command, Find)
-        if self._pending[is_read] >= MAX_PENDING:
+        if self._pending[is_read] >= MAX_PENDING_BYTES:
             raise RegistryError(Code.TIMEOUT, "Too many requests wait for the registry. Try again.")
-        self._pending[is_read] += 1
+        self._pending[is_read] += COMMAND_BYTES + len(body)
         try:
             # A second DELETE of `latest` would take another version.
             return await self._repeat(command, may_run_twice=method != "DELETE")
         finally:
-            self._pending[is_read] -= 1
+            self._pending[is_read] -= COMMAND_BYTES + len(body)
 
     async def _repeat(self, command: Command, *, may_run_twice: bool) -> Any:
         monotonic = self._base.clock.monotonic

@@ -11,7 +11,7 @@ from coordinator.schemas import deleting
 from coordinator.schemas.errors import Code, RegistryError
 from coordinator.schemas.finding import find_version, subjects_with, versions_of
 from coordinator.schemas.formats import Kind, record_of
-from coordinator.schemas.names import bare
+from coordinator.schemas.names import bare, checked_subject
 from coordinator.schemas.settings import check_writable, checked_config, config_in, mode_in
 from coordinator.schemas.values import LATEST, Config, Mode
 from kafkawire.access.acls import AclOperation
@@ -30,7 +30,7 @@ class _ModeBody(msgspec.Struct):
 
 async def delete_subject(call: Call, name: str) -> list[int]:
     """Returns the numbers of the deleted versions."""
-    subject, permanent = call.subject(name, AclOperation.DELETE), call.flag("permanent")
+    subject, permanent = _deletable(call, name), call.flag("permanent")
     numbers = [each.number for each in versions_of(call.shard, subject, deleted=permanent)]
     records = deleting.delete_subject(call.shard, subject, permanent=permanent)
     call.change(AclOperation.DELETE, subject, f"{_verb(call)} the subject {subject}", records)
@@ -39,12 +39,18 @@ async def delete_subject(call: Call, name: str) -> list[int]:
 
 async def delete_version(call: Call, name: str, text: str) -> int:
     """Returns the number of the deleted version."""
-    subject, permanent = call.subject(name, AclOperation.DELETE), call.flag("permanent")
+    subject, permanent = _deletable(call, name), call.flag("permanent")
     number = version_number(text)
     version = find_version(call.shard, subject, number, deleted=permanent or number != LATEST)
     records = deleting.delete_version(call.shard, version, permanent=permanent)
     call.change(AclOperation.DELETE, subject, f"{_verb(call)} version {version.number} of {subject}", records)
     return version.number
+
+
+def _deletable(call: Call, name: str) -> str:
+    """A delete follows no alias, which another user may have set."""
+    call.rights.require(AclOperation.DELETE, subject := checked_subject(name, call.context))
+    return subject
 
 
 def _verb(call: Call) -> str:
