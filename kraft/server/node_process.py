@@ -137,7 +137,10 @@ def _advice(failure: NodeFailureError | FormatError) -> str:
         case (_, StorageError()) | (FormatError(), OSError()):
             return "Check the path, its permissions and its disk, then start the node again."
         case _, OSError():
-            return "Choose a free port and an address of this machine in listeners or node.listener."
+            return (
+                "Choose a free port and an address of this machine in listeners, node.listener "
+                "or schema.registry.listener."
+            )
     return ""
 
 

@@ -69,8 +69,8 @@ def _without_intact_state(lost: _Damage) -> Finding:
     """A coordinator loads its whole partition or nothing, and no client may truncate that partition."""
     summary = f"{counted(len(lost), 'partition')} of coordinators without an intact replica."
     advice = (
-        f"{_first_steps(lost)} Or give up the partition's groups, offsets or transactions: stop the brokers "
-        "of all its replicas, move the partition's directories away, and start the brokers."
+        f"{_first_steps(lost)} Or give up the partition's groups, offsets, transactions or schemas: stop "
+        "the brokers of all its replicas, move the partition's directories away, and start the brokers."
     )
     command = f"kraft topics describe {min(lost)[0]}"
     return Finding("records-damaged", "critical", summary, _subjects(lost), advice, command)
