@@ -174,8 +174,10 @@ class ReplicaSession:
         if partition is None or (goes_on and known is not None and known.partition is not partition):
             self._refuse(asked, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, None)
             return
-        partition.note_disk(self.replica_id, key in full)
-        partition.note_health(self.replica_id, asked.health, now)
+        leader = partition.role
+        if isinstance(leader, LeaderRole) and (full or leader.full or asked.health or leader.damaged):
+            partition.note_disk(self.replica_id, key in full)
+            partition.note_health(self.replica_id, asked.health, now)
         try:
             diverging = partition.fetched_by(
                 self.replica_id, broker_epoch, asked.leader_epoch, asked.offset, asked.last_epoch, now

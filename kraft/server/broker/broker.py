@@ -441,6 +441,7 @@ class BrokerServer:
         self.on_published: list[Callable[[MetadataDelta], None]] = []
         """Observers outside the broker, which are called after the parts."""
         self.parts = self._list_parts()
+        self._ticking = [part for part in self.parts if type(part).tick is not Part.tick]
 
     def _list_parts(self) -> tuple[Part, ...]:
         """All parts. `part.py` says what the order means."""
@@ -635,5 +636,5 @@ class BrokerServer:
 
     def _tick(self) -> None:
         now = self._base.clock.monotonic()
-        for part in self.parts:
+        for part in self._ticking:
             part.tick(now)

@@ -20,6 +20,8 @@ from kraft.server.transport.errors import ProtocolError
 
 BUFFER_SIZE: Final = 16 * 1024
 """Bytes of a link's receive buffer. A larger message is received into a buffer of its own."""
+UNCOPIED_FROM: Final = 256 * 1024
+"""Bytes from which a second write costs less than a copy of a message's last piece."""
 
 _SIZE: Final = Struct(">I")
 _EMPTY_FRAME: Final = _SIZE.pack(0)
@@ -142,7 +144,13 @@ class FramedSocket(asyncio.BufferedProtocol):
             self.close()
             self._overflow()
             return False
-        transport.write(b"".join((_SIZE.pack(sum(map(len, pieces))), *pieces)))
+        size = sum(map(len, pieces))
+        if size < UNCOPIED_FROM or len(pieces[-1]) < UNCOPIED_FROM:
+            transport.write(b"".join((_SIZE.pack(size), *pieces)))
+        else:  # `writelines` ignores the buffer's limits in some versions of asyncio
+            transport.write(b"".join((_SIZE.pack(size), *pieces[:-1])))
+            if not transport.is_closing():
+                transport.write(pieces[-1])
         return True
 
     async def drained(self) -> None:
