@@ -26,7 +26,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: tools prepare demo lint lint-console bench pictures interop bytecode lock clean \
 	test test-without-lint test-full test-long test-simulations test-long-runs test-properties test-tools \
-	test-lowest test-pythons test-bytecode test-django test-celery \
+	test-lowest test-pythons test-bytecode test-django test-celery compiled test-compiled \
 	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest
 
 $(RUNTIME): pyproject.toml kraft/version.py $(LOCK)
@@ -59,6 +59,7 @@ tools: $(WITH)dev $(VENV)/kafka-python-2
 prepare: $(WITH)test-apache
 	$(MAKE) $(LOWEST_VENV)/.installed-test-lowest $(LOWEST)
 	$(BIN)/python -m tests.sdk.servers.downloads
+	$(MAKE) compiled
 
 # Both files serve every Python that pyproject.toml allows. The first has the newest versions; the second has the
 # lowest versions of the runtime dependencies, and the newest tools that go with them.
@@ -177,6 +178,22 @@ test-django: $(WITH)test-django
 
 test-bytecode: $(WITH)pytest
 	$(PYTEST) tests/sdk/reading/test_unwinding.py
+
+# The compiled wheel, in an environment of its own. It is built again when a source has changed.
+COMPILED := $(abspath $(VENV))/compiled
+
+compiled: $(WITH)lint
+	$(BIN)/python -m benchmarks.compiled_build
+
+# The wheel's packages stand before the checkout on the path, so the tests import the compiled modules.
+test-compiled: $(WITH)test compiled
+	site=$$(echo $(COMPILED)/lib/python*/site-packages); \
+	export PYTHONPATH=$$site:$$site/kraft/_bundled:$(CURDIR) HYPOTHESIS_PROFILE=quick; \
+	$(COMPILED)/bin/kraft --version | grep compiled && \
+	$(COMPILED)/bin/python -P -m pytest -p no:randomly --target=test -n auto --dist=loadfile \
+		-k 'not hypothesis and not _model.py' $(or $(ARGS),tests/node/protocol tests/logstore tests/replication)
+	$(COMPILED)/bin/kraft chaos sim --histories 10 --jobs 2
+	$(COMPILED)/bin/kraft chaos demo
 
 # Celery's and kombu's own integration tests, with this broker. Needs redis-server. ARGS="--suite kombu" runs one.
 SOURCE_PACKAGES := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kraft-node/source-packages

@@ -25,6 +25,7 @@ from benchmarks.profiles import Profiles
 MEASURED = (
     "throughput",
     "small_requests",
+    "compiled",
     "processes",
     "acls",
     "validation",

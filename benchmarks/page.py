@@ -22,6 +22,7 @@ SUBJECTS = {
     "large_restarts": "Restarts with many partitions",
     "queues": "Queues",
     "celery_tasks": "Celery beside Redis",
+    "compiled": "The compiled build",
     "transactions": "Transactions",
     "validation": "Validation of schema ids",
     "registry": "Schema registry",

@@ -71,11 +71,12 @@ class Rival:
 
 @contextlib.asynccontextmanager
 async def running(
-    directory: Path, nodes: int, authority: Path | None, jars: Path | None
+    directory: Path, nodes: int, authority: Path | None, jars: Path | None, python: str = sys.executable
 ) -> AsyncIterator[Rival]:
-    """Run nodes with both roles: Apache Kafka from `jars`, else kraft-node. Raises StartError.
+    """Run nodes with both roles: Apache Kafka from `jars`, else the kraft-node of `python`.
 
-    `authority` is the file that `write_certificates` has returned. None leaves out the TLS listener.
+    `authority` is the file that `write_certificates` has returned. None leaves out the TLS listener. Raises
+    StartError.
     """
     listeners = ("PLAINTEXT", "CONTROLLER", "SSL") if authority else ("PLAINTEXT", "CONTROLLER")
     ports = {1 + index: {name: reserve_port() for name in listeners} for index in range(nodes)}
@@ -93,7 +94,7 @@ async def running(
             file = apache_kafka.write_properties(
                 home, settings | {"cluster.secret": "only for this benchmark"}
             )
-            commands[node_id] = [sys.executable, "-P", "-m", "kraft", "run", "--config", str(file)]
+            commands[node_id] = [python, "-P", "-m", "kraft", "run", "--config", str(file)]
         else:
             file = apache_kafka.write_properties(home, settings)
             await apache_kafka.format_storage(jars, file, cluster_id)

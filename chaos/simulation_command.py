@@ -29,6 +29,7 @@ from chaos.simulation.layers import (
     run_seeds,
 )
 from kraft.process.complaints import MISUSE, complain
+from kraft.version import is_compiled
 
 LayerName = Annotated[
     str, typer.Option(help=" | ".join(f"{name}: {layer.what}" for name, layer in LAYERS.items()))
@@ -223,6 +224,8 @@ def mutants(
     markdown: Annotated[bool, typer.Option(help="Print a table in Markdown")] = False,
 ) -> None:
     """Plant each known bug and search for a history that exposes it; exit status 1 if a bug is missed."""
+    if is_compiled():
+        raise typer.BadParameter("bugs cannot be planted in the compiled build; use the plain build")
     console = Console(emoji=False, highlight=False, soft_wrap=True, markup=False)
     chosen = [
         (layer, name)

@@ -15,7 +15,7 @@ from cli.frame.changes import ChangeMode, DryRun, Execute, ExecuteAfterPreview, 
 from cli.frame.help import HelpedCommand
 from cli.frame.root import RootGroup
 from cli.terminal.streams import current_terminal
-from kraft.version import __version__
+from kraft.version import __version__, is_compiled
 
 app = typer.Typer(
     name="kraft-node",
@@ -28,7 +28,7 @@ app = typer.Typer(
 
 def _show_version(asked: bool) -> None:
     if asked:
-        current_terminal().show([__version__])
+        current_terminal().show([f"{__version__} (compiled)" if is_compiled() else __version__])
         raise typer.Exit
 
 

@@ -8,29 +8,30 @@ from __future__ import annotations
 
 import mmap
 from struct import Struct
+from typing import Final
 
-_SIZE = Struct(">i")
-_SIZE_BYTES = 4
-_TLS_HANDSHAKE = 0x1603
+_SIZE: Final = Struct(">i")
+_SIZE_BYTES: Final = 4
+_TLS_HANDSHAKE: Final = 0x1603
 
 # From this size on, reads stop at the frame's end. The next frame then starts at the front of the buffer and
 # need not be moved there.
-_READ_EXACTLY = 65_536
+_READ_EXACTLY: Final = 65_536
 
 # Less room than this is not worth a read.
-_LEAST_ROOM = 4_096
+_LEAST_ROOM: Final = 4_096
 
 # The initial buffer size. Many connections only send small requests, and never need more.
-_FIRST_CAPACITY = 16_384
+_FIRST_CAPACITY: Final = 16_384
 
 # A buffer up to this multiple of the usual capacity is kept while large frames arrive. A larger buffer is
 # released as soon as it is empty.
-_KEPT_MULTIPLE = 8
-_SMALL_ROUNDS = 32
+_KEPT_MULTIPLE: Final = 8
+_SMALL_ROUNDS: Final = 32
 
 # Clearing and copying a larger buffer would hold the event loop. Such a buffer is mapped instead, and the
 # kernel provides its pages as bytes arrive.
-_MAPPED_ABOVE = 4 * 1024 * 1024
+_MAPPED_ABOVE: Final = 4 * 1024 * 1024
 
 
 class FrameError(Exception):

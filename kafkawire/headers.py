@@ -8,23 +8,23 @@ version (KIP-511).
 from __future__ import annotations
 
 from struct import Struct
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from kafkawire.apis import DECLARED_APIS
 from kafkawire.codec.primitives import invalid, plain_nullable, skip_tags
 
-_FIXED = Struct(">hhih")
+_FIXED: Final = Struct(">hhih")
 """API key, version, correlation id, and the length of the client id."""
-_FIXED_SIZE = _FIXED.size
-_UP_TO_CLIENT_ID = Struct(">hhi")
-_NO_CLIENT_ID = -1
+_FIXED_SIZE: Final = _FIXED.size
+_UP_TO_CLIENT_ID: Final = Struct(">hhi")
+_NO_CLIENT_ID: Final = -1
 
 # The first flexible version by API key. APIs without flexible versions get a value above int16.
-_NEVER = 32_768
-_FLEXIBLE_FROM = {
+_NEVER: Final = 32_768
+_FLEXIBLE_FROM: Final = {
     key: _NEVER if api.flexible_from is None else api.flexible_from for key, api in DECLARED_APIS.items()
 }
-_MAX_VERSION = {key: api.max_version for key, api in DECLARED_APIS.items()}
+_MAX_VERSION: Final = {key: api.max_version for key, api in DECLARED_APIS.items()}
 
 
 class RequestHeader(NamedTuple):

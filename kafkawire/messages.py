@@ -10,7 +10,7 @@ from collections.abc import Generator
 from functools import cache
 from importlib import import_module
 from struct import Struct
-from typing import Any
+from typing import Any, Final
 
 from kafkawire.aliases import Buffer
 from kafkawire.apis import DECLARED_APIS, SERVED_APIS, ApiKey
@@ -28,7 +28,7 @@ MAX_REQUEST_ITEMS = 100_000
 MAX_RESPONSE_ITEMS = 5_000_000
 """Limit of the items in a response. The Metadata response of a large cluster has that many replica ids."""
 
-LONG_REQUEST = 8192
+LONG_REQUEST: Final = 8192
 """Size in bytes from which a request's body is decoded in steps."""
 
 _PIECE = 1024 * 1024

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import cached_property
+from typing import Final
 
 import msgspec
 
@@ -14,8 +15,8 @@ UNLIMITED = -1
 AS_PRODUCED = "producer"
 """The `compression_type` that keeps the producer's compression."""
 
-LOG_APPEND_TIME = "LogAppendTime"
-CREATE_TIME = "CreateTime"
+LOG_APPEND_TIME: Final = "LogAppendTime"
+CREATE_TIME: Final = "CreateTime"
 
 _HOUR_MS = 3_600_000
 _DAY_MS = 24 * _HOUR_MS

@@ -242,9 +242,7 @@ class LogContent:
         self._batches_since_snapshot += batches
         segment = self.segments.active
         try:
-            # Write to the open descriptor directly. A call of `SegmentFile.write_at` would cost every append.
-            held = segment.file.held or segment.file.descriptor()
-            held.file.write_at(segment.size, data)
+            segment.file.append_at(segment.size, data)
         except StorageError as error:
             try:
                 segment.undo_write()

@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Sequence
 from functools import partial
+from typing import Final
 
 import msgspec
 
@@ -62,9 +63,10 @@ __all__ = [
     "TimestampOffset",
 ]
 
-_CLIENT, _SAMPLED = Origin.CLIENT, Origin.SAMPLED  # looking up an enum member would cost every append
-_FROM_CLIENTS = (Origin.CLIENT, Origin.SAMPLED, Origin.PREPARED)
-_WRONG_CHECKSUM = "the checksum is wrong"
+_CLIENT: Final = Origin.CLIENT  # looking up an enum member would cost every append
+_SAMPLED: Final = Origin.SAMPLED
+_FROM_CLIENTS: Final = (Origin.CLIENT, Origin.SAMPLED, Origin.PREPARED)
+_WRONG_CHECKSUM: Final = "the checksum is wrong"
 
 
 class LogAppendInfo(msgspec.Struct, frozen=True, gc=False):

@@ -8,6 +8,7 @@ counting them takes 0.22 µs each, more than all other work on a record of 100 b
 from __future__ import annotations
 
 from enum import Enum, auto
+from typing import Final
 
 import msgspec
 
@@ -28,9 +29,9 @@ from kafkawire.records import (
 from logstore.config import CREATE_TIME, LogConfig
 from logstore.producers.replay import control_of
 
-_PLAUSIBLE_RECORDS_PER_BYTE = 4
+_PLAUSIBLE_RECORDS_PER_BYTE: Final = 4
 
-_REFUSED = LOG_APPEND_TIME | CONTROL
+_REFUSED: Final = LOG_APPEND_TIME | CONTROL
 
 
 class Origin(Enum):
@@ -164,10 +165,8 @@ def check_leader_batches(
             if not begins_before and not (gaps and base > expected):
                 raise OffsetsOutOfOrder(expected, base)
         control = control_of(records, position, header) if header.producer_id >= 0 else None
-        expected = header.next_offset
-        batches.append(
-            StampedBatch(position, header, control, header.size, expected, header.largest_timestamp)
-        )
+        size, expected = LOG_OVERHEAD + header.batch_length, base + header.last_offset_delta + 1
+        batches.append(StampedBatch(position, header, control, size, expected, header.largest_timestamp))
     return batches
 
 

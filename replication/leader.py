@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from math import inf
 
-import msgspec
-
 from replication.follower import FollowerRole, OfflineRole
 from replication.isr import CommittedIsr, IsrState, PendingExpand, PendingShrink
 
@@ -20,7 +18,7 @@ BARRED_JOIN_WAIT = 0.5
 """Seconds for which the high watermark waits for a barred follower, from when that was last caught up."""
 
 
-class FollowerProgress(msgspec.Struct):
+class FollowerProgress:
     """The progress of one follower in the current leader epoch.
 
     `end_offset` is the last fetch offset, which acknowledges all records below it. `log_start` is the
@@ -28,24 +26,25 @@ class FollowerProgress(msgspec.Struct):
     `caught_up_at` is -inf until a follower outside the ISR first catches up.
     """
 
-    caught_up_at: float
-    end_offset: int = -1
-    broker_epoch: int = -1
-    fetched_at: float = 0.0
-    leader_end_when_fetched: int = -1
-    log_start: int = -1
-    keeps_pace: bool = False
-    """The last fetch was caught up, and copying has not paused since."""
-    purges: int = -1
-    """The log's purge count at the last fetch (see `missed_purges`)."""
-    has_consumers: bool = False
-    """The leader has sent a consumer to this follower."""
-    sent_offset: int = -1
-    """The end of the records that a stream has sent. They count for nothing until they are acknowledged."""
-    leader_end_at: float = 0.0
-    """The time of the fetch that set `leader_end_when_fetched`."""
-    is_barred: bool = False
-    """The controller has kept the running follower out of the ISR, as for a hanging disk."""
+    def __init__(self, caught_up_at: float) -> None:
+        self.caught_up_at = caught_up_at
+        self.end_offset = -1
+        self.broker_epoch = -1
+        self.fetched_at = 0.0
+        self.leader_end_when_fetched = -1
+        self.log_start = -1
+        self.keeps_pace = False
+        """The last fetch was caught up, and copying has not paused since."""
+        self.purges = -1
+        """The log's purge count at the last fetch (see `missed_purges`)."""
+        self.has_consumers = False
+        """The leader has sent a consumer to this follower."""
+        self.sent_offset = -1
+        """The end of the records that a stream has sent. They count only once they are acknowledged."""
+        self.leader_end_at = 0.0
+        """The time of the fetch that set `leader_end_when_fetched`."""
+        self.is_barred = False
+        """The controller has kept the running follower out of the ISR, as for a hanging disk."""
 
     def fetched(self, offset: int, broker_epoch: int, leader_end: int, now: float) -> None:
         """Record a fetch at `offset`.
@@ -135,7 +134,7 @@ class LeaderRole:
         self.in_sync = len(isr.committed.members)
         self.is_isr_settled = self.is_proposal_sent = False
         self.maximal = isr.maximal
-        for broker in isr.committed.members & self.followers.keys():
+        for broker in isr.committed.members.intersection(self.followers):
             self.followers[broker].is_barred = False
 
     def adopt_isr(self, isr: CommittedIsr, now: float) -> None:
@@ -154,7 +153,7 @@ class LeaderRole:
 
     def drop_refused_change(self, now: float) -> None:
         """Return to the committed ISR, because the controller has found a member ineligible."""
-        for broker in (self.maximal - self._isr.committed.members) & self.followers.keys():
+        for broker in (self.maximal - self._isr.committed.members).intersection(self.followers):
             self.followers[broker].is_barred = True
         self.isr = self._isr.committed
         self.retry_isr_at = now + RETRY_ISR_AFTER

@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
+from mypy_extensions import mypyc_attr
 
 from kafkawire.errors import ErrorCode, KafkaError
 from logstore.epochs import EpochStart
@@ -50,6 +51,7 @@ class ClientRead(NamedTuple):
     """The end of the last epoch that the log shares with a consumer that has read truncated records."""
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)  # the simulations watch replicas through a subclass
 class LocalReplica:
     """A replica on this broker. `key` is (topic id, partition index)."""
 

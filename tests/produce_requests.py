@@ -112,7 +112,7 @@ class OwnHandler:
         header = parse_request_header(view)
         connection = connection or RecordingConnection()
         connection.expect()
-        response = self._handler(Request(cast(Any, connection), header, view[header.body :]))
+        response = self._handler.handle(Request(cast(Any, connection), header, view[header.body :]))
         if response is not None:
             connection.send(cast(Any, response))
         return connection

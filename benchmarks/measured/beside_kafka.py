@@ -1,7 +1,7 @@
 """kraft-node and Apache Kafka in turns, with default settings: start, memory, failover and loads.
 
 One node of each product runs, and then three. docs/benchmarks.md describes the loads. Apache Kafka needs
-Java 17 and Maven.
+Java 17 and Maven. The loads run on the compiled build, which needs a C compiler.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from confluent_kafka.cimpl import NewTopic
 from benchmarks import clients, loads, rivals
 from benchmarks.bench import CACHE, Bench
 from benchmarks.clients import Load
+from benchmarks.compiled_build import compiled_python
 from benchmarks.figures import Figure, Other, compared, percentile
 from benchmarks.loads import Client
 from benchmarks.machine import memory_of
@@ -40,7 +41,8 @@ WARM_UP = {1: 60, 3: 90}
 """Seconds of single records before Kafka is measured, by the number of nodes."""
 LATER_WARM_UP = 8
 """Seconds for which Kafka takes each later load of single records before that load is measured."""
-BOUNDS = {"3 replicas, single records: CPU": 0.5, "3 replicas, single records: p50": 0.8}
+CPU_BOUND = 0.5
+BOUNDS = {"3 replicas, single records: p50": 0.8}
 """Bounds of ratios."""
 BACKLOG_AGE = 2.0
 """Seconds after which kraft-node verifies batches at each read. A full round of bulk pays for that."""
@@ -109,7 +111,8 @@ async def measure(bench: Bench) -> Sequence[Figure]:
                 figures += [start, memory, replace(median, bound=0.5), replace(longest, bound=1)]
         with bench.attempt(f"{size}: loads"), bench.directory() as directory:
             run = partial(rivals.running, directory, nodes, write_certificates(directory))
-            async with run(None) as first, run(jars) as second:
+            python = await asyncio.to_thread(compiled_python)
+            async with run(None, python) as first, run(jars) as second:
                 figures += await asyncio.to_thread(_loads, bench, size, (first, second), kafka)
     return figures
 
@@ -180,7 +183,8 @@ def medians(title: str, kafka: str, own: Sequence[Outcome], theirs: Sequence[Out
     has_kept_up = 2 * sum(each.has_kept_up for each in theirs) > len(theirs)
     for name, unit in own[0].values:
         ours, other = (statistics.median(each.values[name, unit] for each in side) for side in (own, theirs))
-        beside = Other(kafka, other if has_kept_up else None, BOUNDS.get(f"{title}: {name}"))
+        bound = CPU_BOUND if name.startswith("CPU") else BOUNDS.get(f"{title}: {name}")
+        beside = Other(kafka, other if has_kept_up else None, bound)
         yield Figure(f"{title}: {name}", ours, unit, beside=(beside,))
 
 

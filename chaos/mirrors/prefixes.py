@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.checks.known_logs import KnownBatch
+from chaos.cluster.checks.watching import WATCHABLE_REPLICAS
 from chaos.mirrors.ledger import Branch, batches_of
 from chaos.mirrors.sides import Side
 from chaos.simulation.planting import replaced
@@ -48,9 +49,8 @@ class PrefixWatch:
             "notify_watchers": self._changed,
             "replicate": self._changed,
         }
-        return replaced(
-            [(LocalReplica, name, self._observed(name, each)) for name, each in observers.items()]
-        )
+        wrapped = [(LocalReplica, name, self._observed(name, each)) for name, each in observers.items()]
+        return replaced([WATCHABLE_REPLICAS, *wrapped])
 
     def _observed(self, name: str, observe: Callable[..., object]) -> Callable[..., None]:
         method = getattr(LocalReplica, name)

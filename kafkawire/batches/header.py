@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from struct import Struct
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from crc32c import crc32c
 
@@ -15,40 +15,40 @@ from kafkawire.aliases import Buffer
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
 
-BATCH_OVERHEAD = 61
+BATCH_OVERHEAD: Final = 61
 """Bytes of a batch's header."""
 
-LOG_OVERHEAD = 12
+LOG_OVERHEAD: Final = 12
 """Bytes that `batch_length` does not count: base offset and the length itself."""
-SMALLEST_RECORD = 7
+SMALLEST_RECORD: Final = 7
 """Bytes: length, attributes, timestamp delta, offset delta, key length, value length, header count."""
 
-MAGIC = 2
-NO_PRODUCER_ID = -1
-NO_SEQUENCE = -1
+MAGIC: Final = 2
+NO_PRODUCER_ID: Final = -1
+NO_SEQUENCE: Final = -1
 
-_HEADER = Struct(">qiibIhiqqqhii")
-_BASE_OFFSET = Struct(">q")
-_LENGTH = Struct(">8xI")
-_LEADER_EPOCH = Struct(">i")
-_LEADER_EPOCH_AT = 12
-_CRC_AT = 17
-_CRC = Struct(">I")
-_AFTER_CRC_AT = 21
-_ATTRIBUTES = Struct(">h")
-_BASE_TIMESTAMP_AT = 27
-_MAX_TIMESTAMP_AT = 35
-_TIMESTAMP = Struct(">q")
+_HEADER: Final = Struct(">qiibIhiqqqhii")
+_BASE_OFFSET: Final = Struct(">q")
+_LENGTH: Final = Struct(">8xI")
+_LEADER_EPOCH: Final = Struct(">i")
+_LEADER_EPOCH_AT: Final = 12
+_CRC_AT: Final = 17
+_CRC: Final = Struct(">I")
+_AFTER_CRC_AT: Final = 21
+_ATTRIBUTES: Final = Struct(">h")
+_BASE_TIMESTAMP_AT: Final = 27
+_MAX_TIMESTAMP_AT: Final = 35
+_TIMESTAMP: Final = Struct(">q")
 
-FLAGS_AT = 22
+FLAGS_AT: Final = 22
 """Position of the low byte of the attributes, which holds all of the following bits."""
-COMPRESSION_MASK = 0x07
-LOG_APPEND_TIME = 0x08
-TRANSACTIONAL = 0x10
-CONTROL = 0x20
-DELETE_HORIZON = 0x40
+COMPRESSION_MASK: Final = 0x07
+LOG_APPEND_TIME: Final = 0x08
+TRANSACTIONAL: Final = 0x10
+CONTROL: Final = 0x20
+DELETE_HORIZON: Final = 0x40
 
-_MAX_INT32 = 2**31 - 1
+_MAX_INT32: Final = 2**31 - 1
 
 
 class BatchHeader(NamedTuple):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Generator
 from struct import Struct
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.codec.primitives import MALFORMED, TopicRef, invalid, malformed, read_unsigned, skip_tags
@@ -13,34 +13,34 @@ from kafkawire.codec.values import read_string
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.headers import parse_request_header
 
-MAX_PARTITIONS = 100_000
+MAX_PARTITIONS: Final = 100_000
 """Limit of the partitions in one request. Each takes far more memory than wire bytes."""
 
-_VERSIONS = range(APIS[ApiKey.PRODUCE].min_version, APIS[ApiKey.PRODUCE].max_version + 1)
-_ZSTD = 7
-_FLEXIBLE = 9
-_TOPIC_IDS = 13
-_FLEXIBLE_VERSIONS = frozenset(range(_FLEXIBLE, _VERSIONS.stop))
+_VERSIONS: Final = range(APIS[ApiKey.PRODUCE].min_version, APIS[ApiKey.PRODUCE].max_version + 1)
+_ZSTD: Final = 7
+_FLEXIBLE: Final = 9
+_TOPIC_IDS: Final = 13
+_FLEXIBLE_VERSIONS: Final = frozenset(range(_FLEXIBLE, _VERSIONS.stop))
 
-_INT32 = Struct(">i")
-_ACKS_TIMEOUT = Struct(">hi")
-_INDEX_LENGTH = Struct(">ii")
+_INT32: Final = Struct(">i")
+_ACKS_TIMEOUT: Final = Struct(">hi")
+_INDEX_LENGTH: Final = Struct(">ii")
 
 # A compact count or size is a varint of the number plus one. 0 stands for null.
-_COMPACT_NULL = 0
-_COMPACT_ONE = 2
+_COMPACT_NULL: Final = 0
+_COMPACT_ONE: Final = 2
 # Each byte of a varint has seven bits of the number, low bits first. A larger byte says that more follow.
-_SEVEN_BITS = 0x7F
+_SEVEN_BITS: Final = 0x7F
 
 # The layout of a request with a single batch.
-_SINGLE_HEAD = Struct(">BhiBB")
+_SINGLE_HEAD: Final = Struct(">BhiBB")
 """Size of the transactional id, acks, timeout, count of topics, and the topic's first byte."""
-_TOPIC_AT = _SINGLE_HEAD.size - 1
-_TOPIC_ID_END = _TOPIC_AT + 16
-_NAME_AT = _TOPIC_AT + 1
-_SINGLE_PARTITION = Struct(">BiBB")
+_TOPIC_AT: Final = _SINGLE_HEAD.size - 1
+_TOPIC_ID_END: Final = _TOPIC_AT + 16
+_NAME_AT: Final = _TOPIC_AT + 1
+_SINGLE_PARTITION: Final = Struct(">BiBB")
 """Count of partitions, partition index, and the first two bytes from the batch's size on."""
-_COUNT_AND_INDEX_SIZE = _SINGLE_PARTITION.size - 2
+_COUNT_AND_INDEX_SIZE: Final = _SINGLE_PARTITION.size - 2
 
 
 class ProducePartition(NamedTuple):
@@ -212,7 +212,7 @@ def _read_plain(
     return position
 
 
-_TOPICS = {
+_TOPICS: Final = {
     version: TopicsReader(
         _read_flexible if version >= _FLEXIBLE else _read_plain,
         MAX_PARTITIONS,

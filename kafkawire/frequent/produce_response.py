@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Generator, Iterator, Sequence
 from functools import partial
 from struct import Struct
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from kafkawire.codec.primitives import (
     TopicRef,
@@ -18,25 +18,29 @@ from kafkawire.codec.topic_arrays import write_topics
 from kafkawire.codec.varints import unsigned
 from kafkawire.frequent.endpoints import NodeEndpoint, encode_endpoints
 
-_FLEXIBLE = 9
+_FLEXIBLE: Final = 9
 
-_INT32 = Struct(">i")
-_SIZE_AND_CORRELATION = Struct(">ii")
-_HEAD_PLAIN = Struct(">iii")  # frame size, correlation id, topics
-_HEAD_FLEXIBLE = Struct(">iiBB")  # frame size, correlation id, no tags, topics + 1
-_PARTITION_3 = Struct(">ihqq")
-_PARTITION_5 = Struct(">ihqqq")
-_PARTITION_8 = Struct(">ihqqqi")  # ends in the number of record errors
+_INT32: Final = Struct(">i")
+_SIZE_AND_CORRELATION: Final = Struct(">ii")
+_HEAD_PLAIN: Final = Struct(">iii")  # frame size, correlation id, topics
+_HEAD_FLEXIBLE: Final = Struct(">iiBB")  # frame size, correlation id, no tags, topics + 1
+_PARTITION_3: Final = Struct(">ihqq")
+_PARTITION_5: Final = Struct(">ihqqq")
+_PARTITION_8: Final = Struct(">ihqqqi")  # ends in the number of record errors
 # One topic, one partition, no error message: everything after the topic's name.
-_SINGLE_3 = Struct(">iihqqi")
-_SINGLE_5 = Struct(">iihqqqi")
-_SINGLE_8 = Struct(">iihqqqihi")
-_SINGLE_9 = Struct(">BihqqqBBBBiB")
-_REST_OF_SINGLE_9 = _HEAD_FLEXIBLE.size - 4 + _SINGLE_9.size  # the frame's size without the topic's name
-_LEADER = Struct(">BBBiiB")  # one tag, number 0, 9 bytes: leader id, epoch, no tags
+_SINGLE_3: Final = Struct(">iihqqi")
+_SINGLE_5: Final = Struct(">iihqqqi")
+_SINGLE_8: Final = Struct(">iihqqqihi")
+_SINGLE_9: Final = Struct(">BihqqqBBBBiB")
+_REST_OF_SINGLE_9: Final = (
+    _HEAD_FLEXIBLE.size - 4 + _SINGLE_9.size
+)  # the frame's size without the topic's name
+_LEADER: Final = Struct(">BBBiiB")  # one tag, number 0, 9 bytes: leader id, epoch, no tags
 # A compact count or size is stored plus one, and 0 stands for null.
-_NULL, _NO_ENTRIES, _ONE_ENTRY = 0, 1, 2
-_NO_TAGS = 0
+_NULL: Final = 0
+_NO_ENTRIES: Final = 1
+_ONE_ENTRY: Final = 2
+_NO_TAGS: Final = 0
 
 
 class ProduceResult(NamedTuple):

@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from itertools import pairwise
 from struct import Struct
+from typing import Final
 
 from crc32c import crc32c
 
@@ -29,7 +30,7 @@ from logstore.disk.storage import Storage
 from logstore.producers.producers import ProducerState, ProducerStates, RememberedBatch, ReplayGap
 from logstore.steps import LogSteps, in_thread
 
-BATCHES_PER_SNAPSHOT = 2000
+BATCHES_PER_SNAPSHOT: Final = 2000
 """Batches between snapshots within a segment. A truncation replays them, at 9 µs each."""
 _KEPT_EXTRA = 3
 """Number of recent snapshots that are kept although no segment begins at their offset."""

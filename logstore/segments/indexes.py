@@ -4,18 +4,19 @@ from __future__ import annotations
 
 import contextlib
 from struct import Struct
+from typing import Final
 
 from logstore.disk.files import OFFSET_INDEX, TIME_INDEX, path_of, read_whole, write_whole
 from logstore.disk.storage import File, Storage
 from logstore.segments.index import OFFSET_ENTRY, TIME_ENTRY, CorruptIndexError, OffsetIndex, TimeIndex
 from logstore.segments.scan import in_order, scan_headers
 
-NO_TIMESTAMP = -1
-MAX_TIMESTAMP = 2**63 - 1
+NO_TIMESTAMP: Final = -1
+MAX_TIMESTAMP: Final = 2**63 - 1
 
-_REBUILD_CHUNK = 64 * 1024
-_SMALL_INDEX = 64 * 1024
-_LAST_TIME = Struct(">qi")
+_REBUILD_CHUNK: Final = 64 * 1024
+_SMALL_INDEX: Final = 64 * 1024
+_LAST_TIME: Final = Struct(">qi")
 
 
 class Indexes:

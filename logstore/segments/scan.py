@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from struct import Struct
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from crc32c import crc32c
 
@@ -18,7 +18,7 @@ _CHUNK = 1024 * 1024
 _AFTER_CRC_AT = 21
 _CHECKED = Struct(">qiibI2xi")
 """Base offset, length, leader epoch, magic, checksum and last offset delta."""
-MAX_SPAN = 2**31
+MAX_SPAN: Final = 2**31
 """Limit of a segment's offset range: relative offsets are int32."""
 MAX_VERIFIED_BATCHES = 480
 """Limit of the batches that a read verifies and returns."""

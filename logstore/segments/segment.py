@@ -11,7 +11,7 @@ import contextlib
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, read_header
@@ -26,13 +26,13 @@ from logstore.segments.segment_files import SegmentFile, SegmentFiles
 from logstore.segments.slices import EMPTY_SLICE, LogSlice
 from logstore.steps import LogSteps
 
-RECENT_BATCHES = 4096
+RECENT_BATCHES: Final = 4096
 """Limit of the newest batches whose positions are cached. Half of the cache is evicted at a time."""
 
-_RESUME_POINTS = 32
-_LOOKED_PAST = 16 * 1024
+_RESUME_POINTS: Final = 32
+_LOOKED_PAST: Final = 16 * 1024
 """Bytes after a read's limit in which the read may look at headers."""
-_NO_LIMIT = 2**63 - 1
+_NO_LIMIT: Final = 2**63 - 1
 
 _Found = TypeVar("_Found")
 

@@ -145,6 +145,11 @@ class SegmentFile:
         """Have the file verified, because a read or a checksum has failed. Any thread may call."""
         self._files.suspects[self] = None
 
+    def append_at(self, end: int, data: Buffer) -> None:
+        """As `write_at`, behind the last batch. An append does not count as an edit."""
+        held = self.held or self.descriptor()
+        held.file.write_at(end, data)
+
     def write_at(self, position: int, data: Buffer) -> None:
         held = self.held or self.descriptor()
         self.edits += 1

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
+from typing import Final
 from zlib import crc32
 
 from kafkawire.errors import KafkaError
@@ -18,7 +19,7 @@ from logstore.segments.segment import Segment
 from logstore.segments.segment_files import SegmentFiles
 from logstore.segments.slices import EMPTY_SLICE, LogSlice
 
-_WARM_SEGMENTS = 4
+_WARM_SEGMENTS: Final = 4
 """Limit of the closed segments whose indexes stay in memory."""
 
 

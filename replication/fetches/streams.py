@@ -21,7 +21,7 @@ from logstore.log import LogSlice
 from replication.fetches.fetch_messages import MAX_REPLIES, NEW_SESSION, ReplicaFetchReply, StreamFetch
 from replication.fetches.sessions import Lookup, ReplicaSession, ReplicaSessions
 
-REPLY_BYTES: Final = 1 << 20
+REPLY_BYTES = 1 << 20  # not Final: a simulation lowers it, also in the compiled build
 """Bytes of records in one reply. Larger replies cost more CPU for each byte, and hold the event loop."""
 SPACING: Final = 0.005
 """Seconds for which new records wait for the fetch that answers the last reply. On a short line that fetch

@@ -38,7 +38,7 @@ class Served:
         gate = PermissionGate(context, dict.fromkeys(ApiKey, EachItem(self._screen)))
         handlers: dict[ApiKey, Callable[..., Any]] = {api.key: self._handle for api in APIS.values()}
         dispatcher = Dispatcher({}, handlers, gate, turns, print)
-        self.listeners = Listeners(dispatcher, ConnectionLimits())
+        self.listeners = Listeners(dispatcher.dispatch, ConnectionLimits())
         quotas = ClientQuotas(BrokerConfiguration(1, {}), turns, self.now)
         stored = {(QuotaEntityPart("user", None),): {"request_percentage": 10.0}}
         quotas.update(stored, dispatcher, self.listeners.connections)

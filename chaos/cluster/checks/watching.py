@@ -12,7 +12,9 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from chaos.cluster.checks.invariants import ReplicationInvariants, ViolationError
+from chaos.simulation.planting import Replacement, replaced
 from kafkawire.errors import ErrorCode, KafkaError
+from replication import replicas
 from replication.leader import LeaderRole
 from replication.partition import ClientRead, LocalReplica
 from replication.waiting import DelayedProduce
@@ -31,6 +33,13 @@ CHANGING = (
 )
 """The methods of `LocalReplica` after which an invariant may be broken."""
 WATCHED = (*CHANGING, "_advance_high_watermark", "latest_offset", "read", "await_commit")
+
+
+class _WatchableReplica(LocalReplica):
+    """Compiled code calls the methods of a plain `LocalReplica` directly, and would bypass the wrappers."""
+
+
+WATCHABLE_REPLICAS: Replacement = (replicas, "LocalReplica", _WatchableReplica)
 
 
 class _CheckedWaiter(NamedTuple):
@@ -78,7 +87,8 @@ class Watch:
         for name, watch in others:
             setattr(LocalReplica, name, watch(getattr(LocalReplica, name)))
         try:
-            yield
+            with replaced([WATCHABLE_REPLICAS]):
+                yield
         finally:
             for name, method in originals.items():
                 setattr(LocalReplica, name, method)

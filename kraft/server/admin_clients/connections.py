@@ -26,7 +26,6 @@ from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.logins import Logins
 from kraft.server.broker.network.outgoing import ResponsePart
 from kraft.server.broker.network.request_memory import RequestMemory
-from kraft.server.broker.network.unread_responses import UnreadResponses
 from kraft.server.config import NodeConfig
 from kraft.server.controller.quorum_member import QuorumMember
 from kraft.server.security.access_control import AccessControl
@@ -92,10 +91,14 @@ class AdminClients:
         sasl = replace(config.sasl, listeners={} if logins is None else {self._listener: logins})
         self._authenticator = Authenticator(sasl, lambda: metadata.image, clock, config.cluster.secret)
         self._logins = Logins(
-            self._authenticator, self._requests.dispatcher, self._requests.api_versions, clock, parts.audit
+            self._authenticator,
+            self._requests.dispatcher.dispatch,
+            self._requests.api_versions,
+            clock,
+            parts.audit,
         )
         memory = RequestMemory(LIMITS.max_request_memory)
-        self._shared = SharedByConnections(clock.monotonic, UnreadResponses(), memory, {})
+        self._shared = SharedByConnections(clock.monotonic, memory)
         self._has_caught_up = False
         self._is_closed = False
         self._follow_metadata()
@@ -171,7 +174,7 @@ class AdminClients:
         if frame[:2] == _ALTER_CONFIGS and not self._admission.may_change_configs(self._metadata.image):
             reason = "anonymous clients change no configs before a broker has registered"
         if reason is None:
-            return self._requests.dispatcher(connection, frame)
+            return self._requests.dispatcher.dispatch(connection, frame)
         connection.refuse(KafkaError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, reason))
         return None
 

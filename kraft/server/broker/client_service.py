@@ -60,9 +60,9 @@ class ClientService(Part):
         logins = None
         if security.authenticator is not None:
             versions = partial(api_versions, context)
-            logins = Logins(security.authenticator, self.dispatcher, versions, clock, audit)
+            logins = Logins(security.authenticator, self.dispatcher.dispatch, versions, clock, audit)
         self.listeners = Listeners(
-            self.dispatcher,
+            self.dispatcher.dispatch,
             connection_limits(configuration),
             ConfiguredQuotas(configuration, lambda: context.metadata.image),
             clock.monotonic,

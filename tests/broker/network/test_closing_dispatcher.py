@@ -23,6 +23,6 @@ async def test_the_handler_of_a_new_request_is_ended() -> None:
     connection: Any = SimpleNamespace(defer=lambda **_: None)
     gate = PermissionGate(context, PERMISSIONS)
     dispatcher = Dispatcher({}, handlers, gate, Turns(float), print, advertised=())
-    dispatcher(connection, memoryview(LIST_GROUPS))
+    dispatcher.dispatch(connection, memoryview(LIST_GROUPS))
     await dispatcher.close()
     assert inspect.getcoroutinestate(handling) == inspect.CORO_CLOSED

@@ -10,9 +10,7 @@ import socket
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Protocol, cast
-
-import msgspec
+from typing import Final, Protocol, cast
 
 from kafkawire.errors import KafkaError
 from kafkawire.frames import FrameError
@@ -29,11 +27,12 @@ from kraft.server.broker.network.session import ClientSession
 from kraft.server.broker.network.unread_responses import UnreadResponses
 from kraft.server.stepping.budgets import PASS_BUDGET, REQUEST_BYTES_PER_TURN
 
-FLUSH_FROM = 64 * 1024
+FLUSH_FROM: Final = 64 * 1024
 """Bytes up to which the responses of pipelined requests are collected into one write."""
-_CLOCK_CHECK_EVERY = 8
+_CLOCK_CHECK_EVERY: Final = 8
 """Requests between two readings of the clock."""
-_IDLE, _RUNNING = Turn.IDLE, Turn.RUNNING  # looking up an enum member would cost every request
+_IDLE: Final = Turn.IDLE  # looking up an enum member would cost every request
+_RUNNING: Final = Turn.RUNNING
 
 _EVENTS = Events("listener")
 
@@ -59,17 +58,18 @@ class RefusalLog:
             _EVENTS.info("connection.refused", peer=peer, reason=reason, **more)
 
 
-class SharedByConnections(msgspec.Struct, frozen=True):
+class SharedByConnections:
     """Keeps the connections of one broker from harming each other. `now` gives monotonic seconds."""
 
-    now: Callable[[], float]
-    unread: UnreadResponses
-    memory: RequestMemory
-    open: dict[ClientConnection, None]
-    """Open connections, oldest first."""
-    backlogged: set[ClientConnection] = set()
-    """Connections with requests left after their turn. They share the time of one turn."""
-    refusals: RefusalLog = msgspec.field(default_factory=RefusalLog)
+    def __init__(self, now: Callable[[], float], memory: RequestMemory) -> None:
+        self.now = now
+        self.memory = memory
+        self.unread = UnreadResponses()
+        self.open: dict[ClientConnection, None] = {}
+        """Open connections, oldest first."""
+        self.backlogged: set[ClientConnection] = set()
+        """Connections with requests left after their turn. They share the time of one turn."""
+        self.refusals = RefusalLog()
 
 
 class Dispatch(Protocol):

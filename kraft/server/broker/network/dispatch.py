@@ -115,7 +115,7 @@ class Dispatcher:
         self._tasks = OwnedTasks()
         self._rebalances = RebalanceMemory()
 
-    def __call__(self, connection: ClientConnection, frame: memoryview) -> Sequence[ResponsePart] | None:
+    def dispatch(self, connection: ClientConnection, frame: memoryview) -> Sequence[ResponsePart] | None:
         """Handle one frame (see `Dispatch`). A malformed frame closes its connection, as in Kafka.
 
         Every request of every client passes here, before its handler sees the request.
@@ -207,7 +207,7 @@ class Dispatcher:
         header, size = request.header, len(request.body)
         try:
             messages = await self._respond_to_long(api, request) if response is None else [await response]
-            del response  # a future keeps its result alive
+            response = None  # a future keeps its result alive
             steps = encode_response_in_pieces(
                 api.key, header.api_version, header.correlation_id, messages[-1]
             )
@@ -215,7 +215,7 @@ class Dispatcher:
             if size + len(pieces[0]) >= FREED_IN_STEPS_FROM:
                 await self._turns.finish(_free_in_steps(messages))
             slot.send(pieces)
-        except Exception as error:  # noqa: BLE001 - as in `__call__`
+        except Exception as error:  # noqa: BLE001 - as in `dispatch`
             self._failed(request.connection, error)
 
     async def close(self) -> None:

@@ -22,7 +22,6 @@ from kraft.server.broker.network.connection_quota import UNLIMITED, ConnectionCo
 from kraft.server.broker.network.logins import Logins
 from kraft.server.broker.network.request_memory import RequestMemory
 from kraft.server.broker.network.tls_handshakes import Handshake, Handshakes, NewConnection
-from kraft.server.broker.network.unread_responses import UnreadResponses
 from kraft.server.config.values import SecurityProtocol
 from kraft.server.security.audit import AuditLog
 from kraft.server.security.tls.node_tls import NodeTls
@@ -87,9 +86,7 @@ class Listeners:
         self._quota = quota
         self._within_rate = within_rate
         self._files = FilesForClients(now)
-        self._shared = SharedByConnections(
-            now, UnreadResponses(), RequestMemory(limits.max_request_memory), {}
-        )
+        self._shared = SharedByConnections(now, RequestMemory(limits.max_request_memory))
         self._bound: list[_Bound] = []
         self._counts = ConnectionCounts()
         self._disconnected = asyncio.Event()

@@ -25,21 +25,18 @@ class ResponseSlot:
     An observer adds itself with `+=`. Most slots have no observer, and an empty tuple costs nothing.
     """
 
-    __slots__ = ("_connection", "_parts", "before_sending", "holds", "on_lost")
+    __slots__ = ("_connection", "before_sending", "holds", "on_lost", "parts")
 
     def __init__(
         self, connection: ResponseOrder, before_sending: tuple[Amend, ...] = (), *, holds: bool
     ) -> None:
         self._connection = connection
-        self._parts: Sequence[ResponsePart] | None = None
+        self.parts: Sequence[ResponsePart] | None = None
+        """The response, after `send`."""
         self.before_sending = before_sending
         self.holds = holds
         self.on_lost: tuple[Callable[[], object], ...] = ()
         """Called if the connection closes before the response, so that the handler can stop."""
-
-    @property
-    def parts(self) -> Sequence[ResponsePart] | None:
-        return self._parts
 
     def end_hold(self) -> None:
         """Let later requests start while this response is still pending."""
@@ -49,10 +46,10 @@ class ResponseSlot:
 
     def send(self, parts: Sequence[ResponsePart]) -> None:
         """Set the response. It is written after all earlier responses."""
-        assert self._parts is None, "a request is answered once"
+        assert self.parts is None, "a request is answered once"
         for amend in self.before_sending:
             parts = amend(parts)
-        self._parts, self.on_lost = parts, ()
+        self.parts, self.on_lost = parts, ()
         self._connection.response_ready(self)
 
     def lose(self) -> None:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-import msgspec
-
 from kafkawire.access.acls import ANONYMOUS
 from kafkawire.batches.header import COMPRESSION_MASK
 from kafkawire.errors import ErrorCode
@@ -19,29 +17,36 @@ MAX_LISTED_PARTITIONS: Final = 10_000
 NO_FETCH_LIMIT: Final = 2**31 - 1
 
 
-class ClientSession(msgspec.Struct, eq=False):
+class ClientSession:
     """Who the client is, and what handlers remember about the client. A session ends with its connection."""
 
-    listener: str
-    """The name of the client's listener, which selects the advertised addresses."""
-    address: tuple[str, int] = ("", 0)
-    software: tuple[str, str] = ("unknown", "unknown")
-    """The name and version of the client's library (KIP-511)."""
-    principal: str = ANONYMOUS
-    has_delegation_token: bool = False
-    """Whether the client has logged in with a delegation token."""
-    protocol: SecurityProtocol = SecurityProtocol.PLAINTEXT
+    def __init__(
+        self,
+        listener: str,
+        address: tuple[str, int] = ("", 0),
+        software: tuple[str, str] = ("unknown", "unknown"),
+        principal: str = ANONYMOUS,
+    ) -> None:
+        self.listener = listener
+        """The name of the client's listener, which selects the advertised addresses."""
+        self.address = address
+        self.software = software
+        """The name and version of the client's library (KIP-511)."""
+        self.principal = principal
+        self.has_delegation_token = False
+        """Whether the client has logged in with a delegation token."""
+        self.protocol = SecurityProtocol.PLAINTEXT
 
-    grants: Grants = msgspec.field(default_factory=Grants)
-    quota_account: QuotaAccount | None = None
-    fetch_limit: int = NO_FETCH_LIMIT
-    """The bytes that quotas leave to the current fetch, beside its first batch. 0 throttles the fetch."""
-    accepted_batches: list[int] = msgspec.field(default_factory=lambda: [0] * (COMPRESSION_MASK + 1))
-    """Produced batches by codec, for sampling. Negative after an invalid record."""
-    listed_partitions: set[tuple[bytes, int]] = set()
-    """Partitions whose offsets the client has listed since its last waiting fetch."""
-    lost_leaders: dict[int, float] = {}
-    """The lost brokers that the client has been told of, with the times at which their links broke."""
+        self.grants = Grants()
+        self.quota_account: QuotaAccount | None = None
+        self.fetch_limit = NO_FETCH_LIMIT
+        """The bytes that quotas leave to the current fetch, beside its first batch. 0 throttles the fetch."""
+        self.accepted_batches = [0] * (COMPRESSION_MASK + 1)
+        """Produced batches by codec, for sampling. Negative after an invalid record."""
+        self.listed_partitions: set[tuple[bytes, int]] = set()
+        """Partitions whose offsets the client has listed since its last waiting fetch."""
+        self.lost_leaders: dict[int, float] = {}
+        """The lost brokers that the client has been told of, with the times at which their links broke."""
 
     @property
     def peer(self) -> str:

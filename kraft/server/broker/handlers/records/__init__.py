@@ -17,7 +17,7 @@ from kraft.server.broker.network.dispatch import FrameHandler, MessageHandler
 def frame_handlers(context: BrokerContext, fetch: FetchHandler) -> Mapping[ApiKey, FrameHandler]:
     """Frequent requests: their handlers read and write the bytes themselves."""
     return {
-        ApiKey.PRODUCE: ProduceHandler(context).__call__,  # a method is cheaper to call than an object
+        ApiKey.PRODUCE: ProduceHandler(context).handle,  # a method is cheaper to call than an object
         ApiKey.FETCH: fetch,
     }
 

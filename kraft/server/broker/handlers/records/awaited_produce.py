@@ -60,7 +60,7 @@ class AwaitedProduce:
     ) -> None:
         self._responses = responses
         self._connection = request.connection
-        self._version = request.version
+        self._version = request.header.api_version
         self._correlation_id = request.header.correlation_id
         self._deadline = deadline
         self._outstanding = 0

@@ -59,6 +59,7 @@ class BatchAppender:
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
+        self._wall_ms = context.clock.wall_ms
         self._replicas = context.replicas
         self._traffic = context.traffic
         self._rights = context.rights if context.rights.enabled else None
@@ -100,7 +101,7 @@ class BatchAppender:
                 and (rest := self._schemas().begin(replica, records, produce.acks, now))
             ):
                 return rest
-            appended = replica.append(records, produce.acks, now, self._context.clock.wall_ms(), origin)
+            appended = replica.append(records, produce.acks, now, self._wall_ms(), origin)
         except KafkaError as error:
             return self._refuse(request, produce, part, error)
         except StorageError as error:

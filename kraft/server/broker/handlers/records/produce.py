@@ -6,7 +6,7 @@ in-sync replica has the records; later requests proceed meanwhile. Responses kee
 A transaction's first batch in a partition is verified with the transaction coordinator. From version 12 the
 coordinator also adds the partition to the transaction (KIP-890).
 
-Every request enters `ProduceHandler.__call__`, which appends one plain batch itself: the fast path. It passes
+Every request enters `ProduceHandler.handle`, which appends one plain batch itself: the fast path. It passes
 any other request to the general path, `_begin`, which usually responds before it returns. A task finishes the
 general path if the request needs the coordinator, has many partitions, or has a large batch that must be
 decoded. The connection's next request waits for that task, so a producer's batches stay in order. On both
@@ -95,7 +95,7 @@ class ProduceHandler:
         self._one_at_a_time = asyncio.Lock()
         self._tasks = OwnedTasks()
 
-    def __call__(self, request: Request) -> Sequence[ResponsePart] | None:
+    def handle(self, request: Request) -> Sequence[ResponsePart] | None:
         """Decode a request. Append a single plain batch here, and pass all else to the general path.
 
         Returns the response, or None if the response comes later or never.
@@ -295,8 +295,9 @@ class ProduceHandler:
         """Take turns until each partition has a result. All tasks together take one turn in each pass."""
         request, produce, results = progress.request, progress.produce, progress.results
         while len(results) < len(produce.partitions) and is_wanted(request, produce):
-            if progress.unprepared is not None:
-                part, batch, progress.unprepared = produce.partitions[len(results)], progress.unprepared, None
+            batch = progress.unprepared
+            if batch is not None:
+                part, progress.unprepared = produce.partitions[len(results)], None
                 results.append(
                     await self._appender.append_prepared(request, produce, part, batch, progress.uncommitted)
                 )

@@ -1,0 +1,74 @@
+"""The modules of the compiled build avoid code that mypyc runs differently. CONTRIBUTING.md has the rules."""
+
+from __future__ import annotations
+
+import ast
+import re
+import tomllib
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from packaging.requirements import Requirement
+
+ROOT = Path(__file__).resolve().parents[2]
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
+HOOK = PROJECT["tool"]["hatch"]["build"]["targets"]["wheel"]["hooks"]["custom"]
+
+
+def breaches(source: str) -> Iterator[str]:
+    for node in ast.walk(ast.parse(source)):
+        match node:
+            case ast.Attribute(attr="held" | "descriptor" | "pinned"):
+                yield f"line {node.lineno} holds a descriptor"
+            case ast.Attribute(ast.Name("msgspec"), "field"):
+                yield f"line {node.lineno} uses msgspec.field"
+            case ast.BinOp(right=ast.Call(ast.Attribute(attr="keys" | "items"))):
+                yield f"line {node.lineno} combines a set with a view"
+            case ast.FunctionDef() | ast.AsyncFunctionDef():
+                for name, count in Counter(narrowed_attributes(node)).items():
+                    if count > 1:
+                        yield f"{node.name} tests {name} twice"
+                is_context = any("contextmanager" in ast.unparse(each) for each in node.decorator_list)
+                if not is_context and any(map(yields_before_cleaning_up, ast.walk(node))):
+                    yield f"{node.name} cleans up after a yield"
+
+
+def narrowed_attributes(function: ast.AST) -> Iterator[str]:
+    for node in ast.walk(function):
+        match node:
+            case ast.Compare(ast.Attribute() as tested, [ast.Is() | ast.IsNot()], [ast.Constant(None)]):
+                yield ast.unparse(tested)
+            case ast.Call(ast.Name("isinstance"), [ast.Attribute() as tested, _]):
+                yield ast.unparse(tested)
+
+
+def yields_before_cleaning_up(node: ast.AST) -> bool:
+    cleans_up = isinstance(node, ast.With) or (isinstance(node, ast.Try) and bool(node.finalbody))
+    return cleans_up and any(isinstance(each, ast.Yield | ast.YieldFrom) for each in ast.walk(node))
+
+
+@pytest.mark.parametrize("module", HOOK["modules"])
+def test_a_compiled_module_keeps_the_rules(module: str) -> None:
+    assert list(breaches((ROOT / module).read_text(encoding="utf-8"))) == []
+
+
+@pytest.mark.parametrize(
+    ("source", "breach"),
+    [
+        ("held = file.descriptor()", "line 1 holds a descriptor"),
+        ("a: list[int] = msgspec.field(default_factory=list)", "line 1 uses msgspec.field"),
+        ("def f(a):\n if a.b is None:\n  a.fill()\n  return a.b is None", "f tests a.b twice"),
+        ("a = frozenset() & b.keys()", "line 1 combines a set with a view"),
+        ("def f(a):\n with a:\n  yield", "f cleans up after a yield"),
+    ],
+)
+def test_a_breach_is_recognised(source: str, breach: str) -> None:
+    assert list(breaches(source)) == [breach]
+
+
+def test_users_compile_with_the_versions_that_are_tested() -> None:
+    locked = dict(re.findall(r"(?m)^([\w-]+)==(\S+)", (ROOT / "requirements.lock").read_text()))
+    for wanted in map(Requirement, HOOK["dependencies"]):
+        assert locked[wanted.name] in wanted.specifier
