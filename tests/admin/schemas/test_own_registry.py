@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import runpy
 from dataclasses import dataclass
 from pathlib import Path
 from uuid import UUID
@@ -15,6 +16,7 @@ from kraft.sdk.schemas.api import SchemaReference, StoredSchema
 from kraft.sdk.schemas.prefix import prefix_of
 from tests.admin.records.registry import avro_record
 from tests.admin.schemas.samples import ODD, PRICED, money
+from tests.docs.snippets import SNIPPETS
 from tests.waiting import PATIENCE
 
 pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("own-registry"), pytest.mark.kafka(brokers=1)]
@@ -43,6 +45,12 @@ def test_the_sdk_and_the_commands_read_each_others_records(kafka, cli):
     cli("produce orders --format order.avsc", '{"id":3}')
     assert kafka.values(topic) == [Order(1), Order(2), Order(3)]
     assert cli("consume orders --exit").stdout.split() == ['{"id":1}', '{"id":2}', '{"id":3}']
+
+
+def test_the_snippet_of_the_manual_runs(kafka, tmp_path, capsys):
+    (snippet,) = (each for each in SNIPPETS if each.page.stem == "schemas")
+    runpy.run_path(str(snippet.write(tmp_path, kafka.bootstrap_servers)))
+    assert capsys.readouterr().out == "1250\n"
 
 
 async def test_the_sdk_shows_refusals_and_warnings(kafka, caplog):
@@ -152,3 +160,13 @@ def test_each_login_has_its_own_rights(kafka, cli):
     assert "WRITE on TOPIC money" in register(cli, "money", money(), *reader, status=5).stderr
     with SchemaRegistryClient({**kafka.registry_settings("reader"), "timeout": PATIENCE}) as other:
         assert other.get_subjects() == ["orders-value"]
+
+
+@pytest.mark.kafka(brokers=3)
+def test_the_sdk_registers_after_the_loss_of_the_registrys_broker(kafka):
+    with kraft.sync.connect(kafka.settings(), request_timeout_ms=PATIENCE * 1000) as k:
+        first, second = (k.topic(kafka.topic(), value=ORDERS) for _ in range(2))
+        first.send(Order(1))
+        kafka.leader("__kraft_schemas").kill()
+        second.send(Order(2))
+        assert second.values() == [Order(2)]

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from kraft.admin.console.login.brokers import BrokerLogin
 from kraft.admin.console.state import ConsoleOptions
-from kraft.admin.operations.target import Target
+from kraft.admin.operations.target import REGISTRY_URL, Target
 from tests.admin.console.calling import console_of
+from tests.admin.console.test_login import browser_of
 from tests.admin.console.test_permissions import Security
 from tests.admin.schemas.samples import ODD, PRICED, money
 from tests.waiting import PATIENCE
@@ -32,6 +34,19 @@ async def test_a_registration_needs_the_callers_rights(kafka):
         assert (await api.apply(preview))["version"] == 1
         assert (await api.get("subjects/money"))["referenced_by"] == []
         await api.get("subjects/orders-value/difference", 403)
+
+
+@pytest.mark.kafka(secure=True)
+@pytest.mark.parametrize("has_url", [False, True])
+async def test_nobody_registers_with_the_login_of_the_console(kafka, has_url):
+    own = {key.replace("_", "."): value for key, value in kafka.settings().items()}
+    login = BrokerLogin(own | ({REGISTRY_URL: kafka.registry_url} if has_url else {}), PATIENCE)
+    async with console_of(login.nobody, writable=True, login=login) as console:
+        for user, status in (("reader", 403), ("writer", 200)):
+            async with browser_of(console.url, user, kafka.settings(user)["sasl_password"]) as api:
+                preview = await api.post("subjects/money/register", 403 if has_url else 200, schema=money())
+                if not has_url:
+                    await api.apply(preview, status)
 
 
 @pytest.mark.tools

@@ -27,7 +27,12 @@ def test_files_and_comparisons_are_limited(tmp_path, monkeypatch):
     assert "".join(each.sign for each in lines) == "…    ---+++"
 
 
-@given(st.text("abc", max_size=4), st.text("abc", max_size=4))
+def test_an_added_field_has_its_own_brackets():
+    old, new = map(texts.indented, ('[{"a": 1, "c": 0}]', '[{"a": 2, "c": 0}, {"b": 3}]'))
+    assert [each.text.strip() for each in texts.difference(old, new) if each.sign == "+"][-1] == "}"
+
+
+@given(st.text("ab}", max_size=4), st.text("ab}", max_size=4))
 def test_a_difference_has_both_texts(old, new):
     lines = texts.difference("\n".join(old), "\n".join(new))
     sides = ["".join(each.text for each in lines if each.sign != other) for other in "+-"]

@@ -59,6 +59,7 @@ def indented(text: str) -> str:
 def difference(before: str, after: str) -> tuple[DifferenceLine, ...]:
     """The changed lines with their surroundings; none for equal texts."""
     lines = list(_all_lines(*(each.split("\n") if each else [] for each in (before, after))))
+    _align_with_brackets(lines)
     shown: list[DifferenceLine] = []
     for index, line in enumerate(lines):
         if any(
@@ -68,6 +69,19 @@ def difference(before: str, after: str) -> tuple[DifferenceLine, ...]:
         elif not shown or shown[-1].sign != "…":
             shown.append(DifferenceLine("…"))
     return tuple(shown) if any(each.sign in "+-" for each in shown) else ()
+
+
+def _align_with_brackets(lines: list[DifferenceLine]) -> None:
+    """Let an added or removed field end with its own bracket, and not begin with that of its neighbour."""
+    start = 0
+    for end, line in enumerate(lines):
+        if (first := lines[start]).sign == line.sign:
+            continue
+        if line.sign == " " and "}" in line.text and first.text.rstrip(",") == line.text.rstrip(","):
+            lines[start], lines[end] = DifferenceLine(" ", first.text), DifferenceLine(first.sign, line.text)
+            start += 1
+        else:
+            start = end
 
 
 def _equal_lines(left: list[str], right: list[str]) -> int:

@@ -26,7 +26,7 @@ export function openRegistration({ name = "", format = "avro", schema = "", refe
       ),
       field(
         "Schema",
-        textarea("schema", { required: true, rows: 12, value: schema, autofocus: Boolean(name) }),
+        textarea("schema", { required: true, rows: 10, value: schema, autofocus: Boolean(name) }),
       ),
       field(
         "References",
