@@ -16,7 +16,6 @@ from kraft.sdk.outgoing import (
     HeadersLike,
     RecordMetadata,
     checked_partition,
-    encode_headers,
     epoch_ms,
 )
 from kraft.sdk.runs import in_runs
@@ -114,7 +113,7 @@ class AsyncTopic(TypedTopic[K, V]):
         # `encode_prepared` is spelled out: its calls and its result would cost a third of the time.
         data: Any = value if self._is_raw and type(value) is bytes else self.encode_value(value)
         key_data = None if key is None else self.encode_key(key)
-        pairs = None if headers is None else encode_headers(headers)
+        pairs = None if headers is None else self._encode_headers(headers)
         partition = None if partition is None else checked_partition(partition)
         timestamp = None if timestamp is None else epoch_ms(timestamp)
         is_plain = after is None and on_failure is None and priority == 0

@@ -51,6 +51,8 @@ class TypedTopic(Generic[K, V]):
         self.value_serializer = value._for_client(runtime).bind(name, is_key=False)
         self.is_prepared = False
         self._is_raw = self.value_serializer is BYTES
+        parts = ((KEY_ID_HEADER, self.key_serializer), (VALUE_ID_HEADER, self.value_serializer))
+        self._stale_headers = {name for name, serializer in parts if serializer._reads_id_header}
 
     def __repr__(self) -> str:
         return f"<Topic {self.name}>"
@@ -81,7 +83,7 @@ class TypedTopic(Generic[K, V]):
             self.name,
             self.encode_value(value),
             self.encode_key(key),
-            None if headers is None else encode_headers(headers),
+            None if headers is None else self._encode_headers(headers),
             checked_partition(partition),
             None if timestamp is None else epoch_ms(timestamp),
         )
@@ -109,7 +111,7 @@ class TypedTopic(Generic[K, V]):
             raise UsageError(f"send_many got a single {type(values).__name__}. Pass a list, or call send.")
         if key is not None and not callable(key):
             raise UsageError("The key of send_many is a function of the value: key=lambda order: order.id.")
-        encoded_headers = None if headers is None else encode_headers(headers)
+        encoded_headers = None if headers is None else self._encode_headers(headers)
         partition = checked_partition(partition)
         remaining, wanted = iter(values), _FIRST_CHUNK_RECORDS
         while True:
@@ -128,6 +130,13 @@ class TypedTopic(Generic[K, V]):
                 return
             size = sum(map(len, filter(None, encoded)))
             wanted = min(_CHUNK_RECORDS, wanted * _CHUNK_BYTES // (size + 1) + 1)
+
+    def _encode_headers(self, headers: HeadersLike) -> list[tuple[str, bytes | None]]:
+        """A forwarded header with a schema's GUID would override the id that the serializer writes."""
+        pairs = encode_headers(headers)
+        return (
+            [each for each in pairs if each[0] not in self._stale_headers] if self._stale_headers else pairs
+        )
 
     def encode_key(self, key: K | None) -> bytes | None:
         """Serialize a key; raises SerializationError."""

@@ -10,6 +10,7 @@ from cli.frame.invocation import Invocation
 from kraft.admin.operations.records.encoders import ValueEncoder
 from kraft.admin.operations.records.producing import RecordDraft, TopicWriter
 from kraft.admin.operations.records.write_checks import WriteCheck
+from kraft.sdk.schemas.prefix import KEY_ID_HEADER, VALUE_ID_HEADER
 
 _MAX_WARNINGS: Final = 20
 
@@ -72,7 +73,11 @@ class RecordSink:
             self.allow_tombstones(f"keys of {self.writer.topic.name}")
         if self._is_plain:
             return draft
-        return replace(draft, key=self._keys.encode(draft.key, "key"), value=self._values.encode(draft.value))
+        # The schema in an exported header is not that of newly encoded bytes.
+        is_stale = {KEY_ID_HEADER: self._keys.has_prefix, VALUE_ID_HEADER: self._values.has_prefix}
+        headers = tuple(each for each in draft.headers if not is_stale.get(each[0]))
+        key, value = self._keys.encode(draft.key, "key"), self._values.encode(draft.value)
+        return replace(draft, key=key, value=value, headers=headers)
 
     async def _register(self) -> None:
         for encoder in (self._keys, self._values):

@@ -100,6 +100,11 @@ async def test_a_header_names_the_schema(kafka, cli):
         assert (record.key, record.value, record.raw_value) == (Order(2), Order(7), b"\0\x0e")
         assert (await topic.values(), await raw.values()) == ([Order(7)], [b"\0\x0e"])
         assert (await topic.to_arrow())["id"].to_pylist() == [7]
+        forwarded = target.client.topic(kafka.topic("forwarded"), value=ORDERS)
+        await forwarded.send(record.value, headers=record.headers)
+        exported = (await cli.run("consume orders --exit -o json")).stdout
+        await cli.run("produce forwarded --format avro --subject any", input=exported)
+        assert await forwarded.values() == [Order(7)] * 2
     found = await cli.run("consume orders --exit --field id=7 --key '*:2}'")
     assert json.loads(found.stdout) == {"other": 0, "id": 7}
     assert (await cli.run("consume orders --exit --format hex")).stdout.strip().removeprefix("0x") == "000e"

@@ -147,6 +147,11 @@ class ValueEncoder:
         return self.checks and self.format is not ValueFormat.JSON
 
     @property
+    def has_prefix(self) -> bool:
+        """Whether each value begins with its schema's id."""
+        return bool(self._prefix)
+
+    @property
     def is_registered(self) -> bool:
         """Whether `encode` gives the final bytes."""
         return self._register is None
