@@ -6,9 +6,9 @@ import re
 from collections.abc import AsyncIterable, Callable, Iterable, Iterator, Mapping
 from datetime import datetime
 from itertools import islice
-from typing import Any, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
-from kafkawire.batches.columns import RecordHeaders
+from kraft.schemas.prefix import KEY_ID_HEADER, VALUE_ID_HEADER, with_header_prefix
 from kraft.sdk.errors import DeserializationError, SerializationError, UsageError
 from kraft.sdk.outgoing import (
     EncodedChunk,
@@ -19,14 +19,16 @@ from kraft.sdk.outgoing import (
     epoch_ms,
 )
 from kraft.sdk.runtime import ClientRuntime
-from kraft.sdk.schemas.prefix import KEY_ID_HEADER, VALUE_ID_HEADER, with_header_prefix
 from kraft.sdk.serializers import BYTES, Serializer
+
+if TYPE_CHECKING:
+    from kafkawire.batches.columns import RecordHeaders
 
 K = TypeVar("K")
 V = TypeVar("V")
 T = TypeVar("T")
 
-StoredParts = tuple[bytes | None, bytes | None, RecordHeaders]
+StoredParts = tuple[bytes | None, bytes | None, "RecordHeaders"]
 """The key, the value and the headers of a record."""
 
 _CHUNK_RECORDS = 2000

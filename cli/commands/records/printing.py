@@ -12,7 +12,7 @@ from kraft.admin.operations.records.csv_rows import csv_header, csv_row
 from kraft.admin.operations.records.decoding.values import DecodedValue
 from kraft.admin.operations.records.scanning.several import ReadRecord
 from kraft.admin.operations.target import REGISTRY_URL
-from kraft.sdk.schemas.prefix import schema_id_of
+from kraft.schemas.prefix import schema_id_of
 
 MAX_PROBLEMS: Final = 10
 """Undecodable records that get a warning each."""

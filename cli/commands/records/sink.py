@@ -10,7 +10,7 @@ from cli.frame.invocation import Invocation
 from kraft.admin.operations.records.encoders import ValueEncoder
 from kraft.admin.operations.records.producing import RecordDraft, TopicWriter
 from kraft.admin.operations.records.write_checks import WriteCheck
-from kraft.sdk.schemas.prefix import KEY_ID_HEADER, VALUE_ID_HEADER
+from kraft.schemas.prefix import KEY_ID_HEADER, VALUE_ID_HEADER
 
 _MAX_WARNINGS: Final = 20
 

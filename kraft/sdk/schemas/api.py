@@ -16,8 +16,8 @@ from weakref import WeakValueDictionary
 import msgspec
 from msgspec.structs import replace
 
+from kraft.schemas.prefix import SchemaKey
 from kraft.sdk.schemas.errors import IncompatibleSchemaError, RegistryError
-from kraft.sdk.schemas.prefix import SchemaKey
 from kraft.sdk.schemas.transport import RegistryTransport, refusal_in
 
 T = TypeVar("T")

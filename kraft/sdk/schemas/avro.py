@@ -19,6 +19,7 @@ from fastavro.validation import ValidationError, validate
 from kafkawire.codec.varints import zigzag
 from kraft.schemas.avro.codec import ParsedAvro
 from kraft.schemas.avro.types import AvroTypes, branch_name, short_name
+from kraft.schemas.prefix import SchemaKey, schema_key_of
 from kraft.sdk.aliases import StoredNames
 from kraft.sdk.frame_values import native_value
 from kraft.sdk.json_types import pydantic_mistake, uses_pydantic
@@ -28,7 +29,6 @@ from kraft.sdk.schemas.api import RegistryApi, SchemaReference, StoredSchema
 from kraft.sdk.schemas.avro_resolution import branch_decoder, resolving_decoder
 from kraft.sdk.schemas.avro_schema import avro_schema
 from kraft.sdk.schemas.framing import SchemaFormat, SchemaText, WriterCache
-from kraft.sdk.schemas.prefix import SchemaKey, schema_key_of
 
 T = TypeVar("T")
 

@@ -9,10 +9,10 @@ from copy import copy
 from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, Self, TypedDict, TypeVar, get_args
 from weakref import WeakKeyDictionary
 
+from kraft.schemas.prefix import SchemaKey, prefix_length, prefix_of, schema_key_of
 from kraft.sdk.errors import UsageError
 from kraft.sdk.schemas.api import RegistryApi, SchemaReference, StoredSchema, in_context_of
 from kraft.sdk.schemas.cluster_transport import ClusterTransport
-from kraft.sdk.schemas.prefix import SchemaKey, prefix_length, prefix_of, schema_key_of
 from kraft.sdk.serializers import Serializer
 
 if TYPE_CHECKING:

@@ -8,10 +8,10 @@ from typing import Any, TypeVar, cast
 import msgspec
 
 from kraft.schemas.json_schema.validation import schema_checker
+from kraft.schemas.prefix import SchemaKey
 from kraft.sdk.json_types import json_functions, tagged_classes, uses_pydantic
 from kraft.sdk.schemas.defaults import is_json
 from kraft.sdk.schemas.framing import SchemaFormat, SchemaText
-from kraft.sdk.schemas.prefix import SchemaKey
 from kraft.sdk.tagged_unions import EventTags
 
 T = TypeVar("T")

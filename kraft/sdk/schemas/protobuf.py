@@ -10,6 +10,7 @@ from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from google.protobuf.message import Message
 
 from kafkawire.codec.varints import read_varint, zigzag
+from kraft.schemas.prefix import SchemaKey, prefix_length, schema_key_of
 from kraft.schemas.protobuf.descriptors import message_indexes
 from kraft.schemas.protobuf.proto_text import proto_text
 from kraft.schemas.schema import InvalidSchemaError
@@ -17,7 +18,6 @@ from kraft.sdk.errors import UsageError
 from kraft.sdk.round_trip import wrong_type
 from kraft.sdk.schemas.api import RegistryApi
 from kraft.sdk.schemas.framing import SchemaFormat, SchemaText, WriterCache
-from kraft.sdk.schemas.prefix import SchemaKey, prefix_length, schema_key_of
 
 T = TypeVar("T")
 

@@ -26,7 +26,7 @@ from kraft.admin.operations.records.query import RecordFilter, RecordQuery
 from kraft.admin.operations.records.search import find_records
 from kraft.admin.operations.safe_text import printable
 from kraft.admin.operations.target import REGISTRY_URL, Target
-from kraft.sdk.schemas.prefix import prefix_of
+from kraft.schemas.prefix import prefix_of
 from tests.admin.records.stored import AWKWARD, fill
 from tests.admin.support import only_apache
 from tests.example_counts import scaled

@@ -12,7 +12,7 @@ from kraft.admin.operations.records.query import Decoding, ValueFormat
 from kraft.admin.operations.target import REGISTRY_URL, Target
 from kraft.schemas.avro.codec import ParsedAvro
 from kraft.schemas.avro.json_values import read_avro, write_avro
-from kraft.sdk.schemas.prefix import prefix_of
+from kraft.schemas.prefix import prefix_of
 from tests.admin.records.registry import avro_record
 from tests.admin.records.stored import fill, has_records, stored
 

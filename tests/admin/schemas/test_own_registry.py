@@ -12,8 +12,8 @@ import pytest
 
 import kraft
 from kraft.admin.operations.target import Target
+from kraft.schemas.prefix import prefix_of
 from kraft.sdk.schemas.api import SchemaReference, StoredSchema
-from kraft.sdk.schemas.prefix import prefix_of
 from tests.admin.records.registry import avro_record
 from tests.admin.schemas.samples import ODD, PRICED, money
 from tests.docs.snippets import SNIPPETS

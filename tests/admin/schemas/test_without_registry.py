@@ -11,7 +11,7 @@ from kafkawire.private.registry import ASK_REGISTRY
 from kafkawire.private.table import PRIVATE_CALLS
 from kraft.admin.operations.target import Target
 from kraft.launch.local_cluster import plan_cluster
-from kraft.sdk.schemas.prefix import prefix_of
+from kraft.schemas.prefix import prefix_of
 from tests.admin.console.calling import console_of
 from tests.own_nodes import OwnNodes
 from tests.waiting import PATIENCE

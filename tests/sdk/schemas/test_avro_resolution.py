@@ -16,8 +16,8 @@ import pydantic
 import pytest
 
 import kraft
+from kraft.schemas.prefix import prefix_of
 from kraft.sdk.schemas.avro_schema import avro_schema
-from kraft.sdk.schemas.prefix import prefix_of
 from tests.sdk.schemas.samples import Everything, Order, State, read, written
 
 MOMENT = datetime(2026, 1, 2, 3, 4, 5, 678000, UTC)

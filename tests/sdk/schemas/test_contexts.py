@@ -15,7 +15,7 @@ from kafkawire.records import DecodedRecord
 from kraft.admin.operations.records.decoding.decoders import RecordDecoder
 from kraft.admin.operations.records.query import RecordQuery
 from kraft.admin.operations.target import REGISTRY_URL, Target
-from kraft.sdk.schemas.prefix import prefix_of
+from kraft.schemas.prefix import prefix_of
 from tests.sdk.schemas.samples import message_class, read, written
 
 Payment = make_dataclass("Payment", [("payer", str), ("payee", str)])

@@ -13,9 +13,9 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 import kraft
+from kraft.schemas.prefix import prefix_of
 from kraft.sdk.schemas.avro_schema import avro_schema
 from kraft.sdk.schemas.json_schema import derived_schema
-from kraft.sdk.schemas.prefix import prefix_of
 from tests.sdk.schemas.samples import Model, Order, read, written
 
 

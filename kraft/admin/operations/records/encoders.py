@@ -15,7 +15,7 @@ from kraft.admin.operations.records.decoding.values import MALFORMED, json_text
 from kraft.admin.operations.records.query import Decoding, ValueFormat
 from kraft.admin.operations.safe_text import shortened
 from kraft.admin.operations.target import REGISTRY_URL, Target
-from kraft.sdk.schemas.prefix import prefix_of
+from kraft.schemas.prefix import prefix_of
 
 if TYPE_CHECKING:
     from kraft.admin.operations.records.decoding.schemas import SchemaCodec

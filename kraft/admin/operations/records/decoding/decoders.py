@@ -17,7 +17,7 @@ from kraft.admin.operations.records.query import Decoding, RecordQuery, ValueFor
 from kraft.admin.operations.safe_text import shortened
 from kraft.admin.operations.target import REGISTRY_URL, Target
 from kraft.admin.operations.topics.lookup import OFFSETS_TOPIC
-from kraft.sdk.schemas.prefix import (
+from kraft.schemas.prefix import (
     KEY_ID_HEADER,
     VALUE_ID_HEADER,
     HeaderFramed,

@@ -13,9 +13,9 @@ from kraft.admin.operations.records.decoding.values import MALFORMED, json_text
 from kraft.admin.operations.records.query import ValueFormat
 from kraft.admin.operations.schemas.texts import read_schema_file
 from kraft.schemas.json_schema.validation import text_checker
+from kraft.schemas.prefix import prefix_length, schema_key_of
 from kraft.sdk.schemas.api import RegistryApi, StoredSchema
 from kraft.sdk.schemas.framing import SchemaText
-from kraft.sdk.schemas.prefix import prefix_length, schema_key_of
 
 if TYPE_CHECKING:
     from kraft.admin.operations.records.decoding.protobuf import ProtobufMessages

@@ -23,7 +23,7 @@ from kraft.admin.operations.records.decoding.group_records import translated_rec
 from kraft.admin.operations.records.decoding.values import MALFORMED, plain_value
 from kraft.admin.operations.records.scanning.fields import FieldExpression, field_paths, parse_document
 from kraft.client.consuming.lazy_records import LazyRecords
-from kraft.sdk.schemas.prefix import KEY_ID_HEADER
+from kraft.schemas.prefix import KEY_ID_HEADER
 
 _BACKSLASH: Final = ord("\\")
 _LIKE_CONDITION: Final = re.compile(r"[\w.\[\]]+ ?([=!<>]=|[=<>]) ?\S")

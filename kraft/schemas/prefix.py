@@ -5,9 +5,12 @@ A header may have the prefix instead, usually as the byte 1 and the schema's GUI
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
 from uuid import UUID
 
-from kafkawire.batches.columns import RecordHeaders
+if TYPE_CHECKING:
+    from kafkawire.batches.columns import RecordHeaders
+
 
 SchemaKey = int | UUID
 """The id or the GUID of a schema."""
