@@ -509,6 +509,11 @@ class MirrorRecord(msgspec.Struct, frozen=True):
     def is_running(self) -> bool:
         return not self.is_stopped and not self.settings.is_paused
 
+    @property
+    def holds_registry(self) -> bool:
+        """Whether only this mirror may add versions to the schema registry. A pause changes nothing."""
+        return self.settings.schemas and not self.is_stopped
+
 
 class RemoveMirrorRecord(msgspec.Struct, frozen=True):
     """Deletes a mirror. Its topics keep their MirroredTopicRecords."""

@@ -9,8 +9,10 @@ from typing import Annotated, Final
 import typer
 from msgspec.structs import asdict
 
+from cli.commands.mirrors.options import other_cluster
 from cli.commands.records.options import decoding_of
 from cli.frame.changes import Impact
+from cli.frame.connection import ConnectionOptions
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.frame.patterns import NameKind
@@ -18,9 +20,11 @@ from cli.terminal.differences import difference_view
 from cli.terminal.tables import Block, Fields, Remark, Table, ids
 from kraft.admin.operations.errors import invalid
 from kraft.admin.operations.safe_text import counted
-from kraft.admin.operations.schemas import changes, subjects
+from kraft.admin.operations.schemas import changes, importing, subjects
+from kraft.admin.operations.schemas.other_registry import read_registry
 from kraft.admin.operations.schemas.settings import CHOICES, describe_settings
 from kraft.admin.operations.schemas.subjects import SubjectDetail
+from kraft.admin.operations.target import REGISTRY_KEYS, REGISTRY_URL, Target
 from kraft.sdk.schemas.api import DEFAULT_CONTEXT
 
 noun = Noun()
@@ -265,6 +269,74 @@ async def delete(
         await changes.apply_subject_deletion(session.target, plan)
         session.done(f"deleted {what}")
     session.show(plan, lambda: [f"{'would delete' if session.is_preview else 'deleted'} {what}"], [subject])
+
+
+@noun.command(
+    "import",
+    task="import the schemas",
+    changes=True,
+    previews=True,
+    connect=False,
+    examples=["kraft schemas import --source http://localhost:8081 --execute  # needs a registry"],
+)
+async def import_registry(
+    session: Invocation,
+    source: Annotated[
+        str | None,
+        typer.Option(
+            "--source", metavar="SOURCE", help="A registry's URL, or its cluster: a context or HOST:PORT"
+        ),
+    ] = None,
+    source_config: Annotated[
+        Path | None,
+        typer.Option(
+            "--source-config", metavar="FILE", help="A client's properties, with the source's login"
+        ),
+    ] = None,
+    topic: Annotated[
+        str | None,
+        typer.Option("--topic", metavar="TOPIC", help="Read this topic of the cluster, such as _schemas"),
+    ] = None,
+) -> None:
+    """Take over another registry with its ids, versions and configs. Shows a preview without --execute.
+
+    A further run adds what is new. After a conflict with this registry, nothing is imported.
+    """
+    other = await _import_source(session, source, source_config, topic)
+    await connect_registry(session)
+    with session.progress("reading", unit="subjects") as bar:
+        snapshot = await read_registry(other, topic, bar.update)
+    report, due = await importing.plan_import(session.target, snapshot)
+    news = f"{counted(report.changed_versions, 'version')} and {counted(report.changed_configs, 'config')}"
+    line = f"would import {news}" if due else "nothing is new"
+    if due and session.proceeds(f"import {news}"):
+        with session.progress("importing", len(due), "changes") as bar:
+            report = await importing.apply_import(session.target, report, due, bar.update)
+        session.done(line := f"imported {news}")
+    session.warn(*report.warnings)
+    found = (
+        f"the source has {counted(report.versions, 'version')} in {counted(len(report.subjects), 'subject')}"
+    )
+    session.show(report, lambda: [found, line], report.subjects)
+
+
+async def _import_source(
+    session: Invocation, source: str | None, config: Path | None, topic: str | None
+) -> Target:
+    """The source never gets the logins of this command's own cluster."""
+    given = ConnectionOptions(command_config=config).given_settings()
+    settings: dict[str, object] = {key: given[key] for key in REGISTRY_KEYS if key in given}
+    if source is None and config is None:
+        raise invalid("the source is not named", "Pass --source with a URL, HOST:PORT or a context.")
+    if source and source.lower().startswith(("http://", "https://")):
+        if topic:
+            raise invalid("--topic needs a cluster, and no URL", "Pass --source HOST:PORT.")
+        settings[REGISTRY_URL] = source
+    elif source or topic or REGISTRY_URL not in settings:
+        other = other_cluster(session, "--source", source, config)
+        await (other.connect() if topic else connect_registry(other))
+        return other.target
+    return Target({"bootstrap.servers": session.target.address, **settings}, timeout=session.target.timeout)
 
 
 def _description(found: SubjectDetail) -> Iterator[Block]:

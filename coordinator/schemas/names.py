@@ -10,6 +10,9 @@ import re
 from typing import Final
 
 from coordinator.schemas.errors import Code, RegistryError
+from kafkawire.private.registry_values import bare, context_of, qualified
+
+__all__ = ["ANY_CONTEXT", "GLOBAL", "bare", "checked_scope", "checked_subject", "context_of", "qualified"]
 
 GLOBAL: Final = ":.__GLOBAL:"
 """The context whose settings all others inherit. It has no subjects."""
@@ -17,25 +20,6 @@ ANY_CONTEXT: Final = ":*:"
 MAX_LENGTH: Final = 512
 
 _CONTROLS: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
-
-
-def context_of(scope: str) -> str:
-    """The context of a checked name."""
-    return scope[: scope.find(":", 1) + 1] if scope.startswith(":.") else ""
-
-
-def bare(scope: str) -> str:
-    """A checked name without its context. Empty for a context."""
-    return scope[len(context_of(scope)) :]
-
-
-def qualified(name: str, context: str = "") -> str:
-    """The one spelling of a name. A name without a context of its own is in `context`."""
-    if not name.startswith(":."):
-        return context + name
-    while name == ":." or name.startswith(":.:"):
-        name = name[3:]
-    return f"{name}:" if name.startswith(":.") and not context_of(name) else name
 
 
 def checked_scope(name: str, context: str = "") -> str:

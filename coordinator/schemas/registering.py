@@ -202,8 +202,7 @@ def put_version(shard: RegistryShard, version: Version, schema: StoredSchema) ->
     elif not _is_same(context, known, schema):
         message = f"Overwrite new schema with id {number} is not permitted: another schema has this id."
         raise RegistryError(Code.NOT_PERMITTED, message)
-    if number > shard.counters.get(context, -1):
-        records.append(record_of(Kind.COUNTER, context, number))
+    records += reserve_ids(shard, context, number)
     present = shard.version(subject, version.number)
     if present is not None and present.schema_id != version.schema_id:
         message = f"Version {version.number} of '{subject}' has the id {present.schema_id.number} already."
@@ -211,6 +210,13 @@ def put_version(shard: RegistryShard, version: Version, schema: StoredSchema) ->
     if present is None or present.is_deleted != version.is_deleted:
         records.append(version_record(version))
     return records
+
+
+def reserve_ids(shard: RegistryShard, context: str, highest: int) -> list[LogRecord]:
+    """Keep registrations from the ids up to `highest`, for good."""
+    if context and context not in shard.counters and len(shard.counters) >= MAX_CONTEXTS:
+        raise RegistryError(Code.NOT_PERMITTED, f"The registry has at most {MAX_CONTEXTS} contexts.")
+    return [record_of(Kind.COUNTER, context, highest)] if highest > shard.counters.get(context, -1) else []
 
 
 def _is_same(context: str, one: StoredSchema, other: StoredSchema) -> bool:
@@ -230,6 +236,3 @@ def _check_limits(shard: RegistryShard, version: Version, content: Content) -> N
     if is_new and len(shard.versions.get(version.subject, ())) >= MAX_VERSIONS:
         message = f"A subject has at most {MAX_VERSIONS} versions. Delete some permanently."
         raise RegistryError(Code.NOT_PERMITTED, message)
-    context = version.schema_id.context
-    if context and context not in shard.counters and len(shard.counters) >= MAX_CONTEXTS:
-        raise RegistryError(Code.NOT_PERMITTED, f"The registry has at most {MAX_CONTEXTS} contexts.")

@@ -3,43 +3,29 @@
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from msgspec import Struct
 
+from kafkawire.private.registry_values import MAX_NUMBER, Config, Content, Metadata, Reference, RuleSet
+
+__all__ = [
+    "LATEST",
+    "MAX_NUMBER",
+    "Config",
+    "Content",
+    "Forms",
+    "Metadata",
+    "Mode",
+    "Reference",
+    "RuleSet",
+    "SchemaId",
+    "Source",
+    "StoredSchema",
+    "Version",
+]
+
 LATEST: Final = -1
-MAX_NUMBER: Final = 2**31 - 1
-"""The highest id and version."""
-
-Rule = dict[str, str | bool | list[str] | dict[str, str] | None]
-RuleSet = dict[str, list[Rule] | str | None]
-"""Lists of rules by their kind. Clients execute the rules."""
-
-
-class Metadata(Struct, frozen=True, omit_defaults=True):
-    """The annotations of a data contract."""
-
-    tags: dict[str, list[str]] | None = None
-    properties: dict[str, str] | None = None
-    sensitive: list[str] | None = None
-
-
-class Reference(Struct, frozen=True, order=True):
-    """A version that a schema uses under `name`. A subject without a context is in the schema's context."""
-
-    name: str
-    subject: str
-    version: int
-
-
-class Content(Struct, frozen=True, omit_defaults=True, rename="camel"):
-    """Everything that an id stands for. `schema` is the text."""
-
-    schema_type: str
-    schema: str
-    references: tuple[Reference, ...] = ()
-    metadata: Metadata | None = None
-    rule_set: RuleSet | None = None
 
 
 class Forms(Struct, frozen=True):
@@ -91,23 +77,3 @@ class Mode(StrEnum):
     READONLY_OVERRIDE = "READONLY_OVERRIDE"
     """Read-only, whatever the modes of narrower scopes are."""
     IMPORT = "IMPORT"
-
-
-class Config(Struct, frozen=True, omit_defaults=True, rename="camel"):
-    """The config of a scope. A field that is None is inherited, except for `alias`."""
-
-    compatibility_level: str | None = None
-    compatibility_policy: str | None = None
-    compatibility_group: str | None = None
-    normalize: bool | None = None
-    alias: str | None = None
-    default_metadata: Metadata | None = None
-    override_metadata: Metadata | None = None
-    default_rule_set: RuleSet | None = None
-    override_rule_set: RuleSet | None = None
-
-    def given(self) -> dict[str, Any]:
-        """The fields that are set."""
-        return {
-            name: value for name in Config.__struct_fields__ if (value := getattr(self, name)) is not None
-        }

@@ -57,6 +57,8 @@ class ProblemKind(Enum):
     OLD_FORMAT = "old-format"
     UNWRITABLE = "unwritable"
     """The copy lacks in-sync replicas or disk space."""
+    SCHEMAS = "schemas"
+    """The source's registry is not found or not understood, or this registry refuses a part of it."""
 
 
 class MirrorProblem(msgspec.Struct, frozen=True):
@@ -121,6 +123,9 @@ class MirrorSettings(msgspec.Struct, frozen=True):
     is_paused: bool = False
     refresh_ms: int = 5000
     """The pause between two comparisons of topics, configs, groups, ACLs and quotas."""
+    schemas: bool = False
+    schemas_topic: str = ""
+    """The log of the source's registry. The default is kraft-node's own topic, or else `_schemas`."""
 
     def covers_topic(self, name: str) -> bool:
         """No wildcard matches a leading `__`, which marks a cluster's own topics."""
@@ -258,6 +263,8 @@ class MirrorProgress(msgspec.Struct, frozen=True):
     groups: tuple[GroupProgress, ...] = ()
     problems: tuple[MirrorProblem, ...] = ()
     copied_bytes: int = 0
+    schema_versions: int | None = None
+    """The versions of the source's registry, if this broker is the coordinator and has copied them all."""
 
 
 class MirrorTopics(msgspec.Struct, frozen=True):

@@ -1,7 +1,7 @@
 """The part of a sample that format 9 has added: a cluster with a mirror, and the mirror's source.
 
 One topic is mirrored, and the other is promoted. A group has a copied offset. The mirror is paused, since its
-stored address belongs to somebody else by the time of a check.
+stored address belongs to somebody else by the time of a check. Format 10 adds the settings for schemas.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from kafkawire.private.mirrors import MirrorState
 from kafkawire.records import headers
 from kraft.admin.operations.topics.mirrored import visible_mirrors
 from logstore.producers.producers import RESET_PRODUCER_ID
+from metadata.image import SCHEMAS
 from tests.admin.mirror_views.scenes import Sites, committed, own_site, send, values
 from tests.waiting import until
 
@@ -32,10 +33,12 @@ async def make(directory: Path) -> None:
         await until(lambda: committed(sites.copy, "billing"), [1].__eq__)
         await sites.promote("promoted")
         await send(sites.copy, "promoted", "own")
-        await sites.put(is_paused=True)
+        await sites.put(is_paused=True, schemas=True, schemas_topic=SCHEMAS)
 
 
-async def check(directory: Path, settings: Mapping[str, str], wall_ahead_ms: int) -> None:
+async def check(
+    directory: Path, settings: Mapping[str, str], wall_ahead_ms: int, *, has_schemas: bool
+) -> None:
     """The mirror goes on from a new address, and still takes the group's offset for its own."""
     logs = (directory / FOLDERS[1]).glob("*/promoted-0/*.log")
     assert RESET_PRODUCER_ID in {each.producer_id for log in logs for _, each in headers(log.read_bytes())}
@@ -43,6 +46,8 @@ async def check(directory: Path, settings: Mapping[str, str], wall_ahead_ms: int
         sites = Sites(*[await own_site(stack, directory / each, settings, wall_ahead_ms) for each in FOLDERS])
         listing = await visible_mirrors(sites.copy)
         assert [(each.name, each.settings.is_paused) for each in listing.mirrors] == [("old", True)]
+        stored = listing.mirrors[0].settings
+        assert (stored.schemas, stored.schemas_topic) == (has_schemas, SCHEMAS * has_schemas)
         assert {each.name: (each.state, each.stop_offsets) for each in listing.topics} == {
             "running": (MirrorState.MIRRORING, {}),
             "promoted": (MirrorState.STOPPED, {0: 3}),

@@ -18,4 +18,6 @@ async def test_a_mirror_opens_whole(number: int, tmp_path: Path) -> None:
     """The nodes' clocks are set to the sample's time, so no offset has expired."""
     unpack(number, tmp_path)
     ahead = json.loads((tmp_path / "expected.json").read_text())["mirrored at"] - SystemClock().wall_ms()
-    await mirror_sample.check(tmp_path, {"log.message.timestamp.after.max.ms": str(2**63 - 1)}, ahead)
+    await mirror_sample.check(
+        tmp_path, {"log.message.timestamp.after.max.ms": str(2**63 - 1)}, ahead, has_schemas=number >= 10
+    )

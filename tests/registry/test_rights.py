@@ -49,6 +49,7 @@ def check_writes(writer: Rest, reader: Rest) -> None:
         writer.delete("/subjects/orders-key/versions/1"),
         writer.put("/config", compatibility="NONE"),
         writer.delete("/mode"),
+        writer.call("POST", "/schemas/import", b'{"changes": [], "is_preview": true}'),
         writer.put("/mode/orders-key?force=true", mode="IMPORT"),
     } == {DENIED}
 

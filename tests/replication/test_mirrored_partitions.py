@@ -18,6 +18,9 @@ from metadata.controller.commands.mirror_commands import (
     SyncMirrorTopics,
     TruncateMirrorTopic,
 )
+from metadata.controller.mirrors.mirrors import saved_mirror
+from metadata.image import MetadataImage
+from metadata.levels import CLUSTER_VERSION, Level
 from metadata.snapshot import decode_snapshot, encode_snapshot
 from replication.mirrors.comparison import batch_before
 from replication.mirrors.partition_copy import FETCH_BYTES, RETRY_AFTER, PartitionCopy
@@ -211,7 +214,13 @@ def test_a_promotion_ends_transactions_and_producers_once():
 
 @pytest.mark.parametrize(
     "settings",
-    [{"throttle": 0}, {"replication_factor": 0}, {"refresh_ms": 1}, {"topics": ("t",) * 5001}],
+    [
+        {"throttle": 0},
+        {"replication_factor": 0},
+        {"refresh_ms": 1},
+        {"schemas_topic": "t" * 250},
+        {"topics": ("t",) * 5001},
+    ],
     ids=lambda each: next(iter(each)),
 )
 def test_settings_have_limits(settings):
@@ -230,3 +239,9 @@ def test_mirrors_are_limited_and_hide_their_passwords():
         bench.order(each)
     with pytest.raises(KafkaError, match="at most 100 mirrors"):
         bench.order(last)
+
+
+def test_a_mirror_of_schemas_needs_their_level():
+    command = SaveMirror("old", MirrorSettings(schemas=True), MirrorSource("a:1"), "a")
+    with pytest.raises(KafkaError, match="version 10"):
+        saved_mirror(MetadataImage(features={CLUSTER_VERSION: Level.MIRRORS}), "b", command)

@@ -43,6 +43,7 @@ apply: cluster.yaml --execute
 topics truncate: drafts
 topics delete: drafts
 schemas register: refunds-value refund.avsc {registry}  # needs a registry
+schemas import: --source {registry_url}
 schemas list: {registry}
 schemas describe: orders-value {registry}
 schemas get: orders-value {registry}
@@ -168,6 +169,7 @@ def staged_commands() -> Iterator[Iterator[tuple[str, list[str]]]]:
             bootstrap=stage.plan.bootstrap,
             source=stage.addresses["kafka-1:9092"],
             founded=stage.addresses["node-a:9092"],
+            registry_url=stage.addresses["http://localhost:8081"],
             registry=f"-X schema.registry.url={stage.addresses['http://localhost:8081']}",
         )
         for line in lines.splitlines():

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import asdict, replace
 
 from cli.commands.mirrors import options, views
-from cli.commands.mirrors.options import edited, other_cluster, tuned
+from cli.commands.mirrors.options import edited, other_cluster, tuned, with_schemas
 from cli.frame.changes import Impact
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
@@ -79,6 +79,8 @@ async def create(
     no_groups: options.NoGroups = False,
     acls: options.Acls = None,
     quotas: options.Quotas = None,
+    schemas: options.Schemas = None,
+    schemas_topic: options.SchemasTopic = None,
     throttle: options.Throttle = None,
     replicas: options.Replicas = None,
     refresh: options.Refresh = None,
@@ -94,7 +96,7 @@ async def create(
     chosen = MirrorSettings(
         edited((), topics or ["*"]), edited((), excluded), () if no_groups else edited((), groups or ["*"])
     )
-    settings = tuned(chosen, acls, quotas, throttle, replicas, refresh)
+    settings = tuned(with_schemas(chosen, schemas, schemas_topic), acls, quotas, throttle, replicas, refresh)
     cluster = other_cluster(session, "--source", source, source_config).target
     login = await mirror_source(cluster)
     plan = await plan_mirror(session.target, name, settings, login, cluster)
@@ -125,6 +127,8 @@ async def alter(
     source_config: options.SourceConfig = None,
     acls: options.Acls = None,
     quotas: options.Quotas = None,
+    schemas: options.Schemas = None,
+    schemas_topic: options.SchemasTopic = None,
     throttle: options.Throttle = None,
     replicas: options.Replicas = None,
     refresh: options.Refresh = None,
@@ -133,7 +137,9 @@ async def alter(
     listing = await read_listing(session.target)
     mirror, login = find_mirror(listing, name), None
     settings = replace(
-        tuned(mirror.settings, acls, quotas, throttle, replicas, refresh),
+        tuned(
+            with_schemas(mirror.settings, schemas, schemas_topic), acls, quotas, throttle, replicas, refresh
+        ),
         topics=edited(mirror.settings.topics, topics, fewer_topics),
         excluded=edited(mirror.settings.excluded, excluded, fewer_excluded),
         groups=edited(mirror.settings.groups, groups, fewer_groups),

@@ -83,6 +83,13 @@ FewerExcluded = Annotated[list[str] | None, _patterns("--remove-exclude", "Forge
 FewerGroups = Annotated[list[str] | None, _patterns("--remove-group", "Forget this pattern of groups")]
 Acls = Annotated[bool | None, typer.Option("--acls/--no-acls", help="Copy the source's ACLs")]
 Quotas = Annotated[bool | None, typer.Option("--quotas/--no-quotas", help="Copy the source's quotas")]
+Schemas = Annotated[
+    bool | None, typer.Option("--schemas/--no-schemas", help="Copy the source's schema registry")
+]
+SchemasTopic = Annotated[
+    str | None,
+    typer.Option("--schemas-topic", metavar="TOPIC", help="As --schemas, if its topic is not _schemas"),
+]
 Throttle = Annotated[
     str | None,
     typer.Option("--throttle", metavar="RATE", help="Bytes a second for each broker, such as 50MB, or none"),
@@ -147,3 +154,12 @@ def tuned(
         replication_factor=replicas or settings.replication_factor,
         refresh_ms=settings.refresh_ms if refresh is None else parse_duration_ms(refresh),
     )
+
+
+def with_schemas(settings: MirrorSettings, schemas: bool | None, topic: str | None) -> MirrorSettings:
+    """Like `tuned`, for the registry."""
+    if topic and schemas is False:
+        raise invalid("--schemas-topic and --no-schemas contradict each other", "Pass one of them.")
+    if schemas is None and topic is None:
+        return settings
+    return replace(settings, schemas=schemas is not False, schemas_topic=topic or "")

@@ -43,6 +43,7 @@ def settings_fields(settings: MirrorSettings) -> dict[str, Cell]:
         "groups": ", ".join(settings.groups) or None,
         "ACLs": settings.acls,
         "quotas": settings.quotas,
+        "schemas": settings.schemas and (settings.schemas_topic or True),
         "throttle": settings.throttle and f"{format_size(settings.throttle)}/s",
         "replicas": settings.replication_factor,
         "refresh": format_duration(settings.refresh_ms),
@@ -56,7 +57,8 @@ def description(
     login = ", ".join(filter(None, ("TLS" * status.uses_tls, status.mechanism, status.username)))
     source = f"{status.source} (cluster {status.source_cluster_id})"
     own = {"mirror": status.name, "state": status.state, "source": source, "login": login or None}
-    yield from (Fields({**own, **settings_fields(status.settings)}), "", _topics(status.topics))
+    copied = {"schema versions": status.schema_versions} if status.settings.schemas else {}
+    yield from (Fields({**own, **settings_fields(status.settings), **copied}), "", _topics(status.topics))
     if has_partitions:
         yield from _partitions(status.topics)
     if status.groups:

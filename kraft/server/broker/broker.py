@@ -348,6 +348,9 @@ def _context(
     access = AccessControl(configuration.value, lambda: base.metadata.image, base.clock.monotonic)
     traffic = BrokerTraffic(lambda: base.replicas.topics)
     shares = _shares(base, coordination, maintenance.durability, access, traffic)
+    registry = Registry(
+        RegistryContext(base, access, topics, coordination.lease.has_lapsed, network.run_schema_job)
+    )
     return BrokerContext(
         node_id=base.identity.node_id,
         cluster_id=base.identity.cluster_id,
@@ -370,10 +373,10 @@ def _context(
         unsupported_clients=UnsupportedClients(base.clock.monotonic),
         on_storage_failure=base.on_failure,
         shares=shares,
-        mirrors=Mirrors(MirrorContext(base, coordination.groups, shares.groups, topics, network.dial)),
-        registry=Registry(
-            RegistryContext(base, access, topics, coordination.lease.has_lapsed, network.run_schema_job)
+        mirrors=Mirrors(
+            MirrorContext(base, coordination.groups, shares.groups, topics, registry, network.dial)
         ),
+        registry=registry,
     )
 
 

@@ -72,6 +72,10 @@ def saved_mirror(image: MetadataImage, cluster_id: str, command: SaveMirror) -> 
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}", name):
         raise refusal("A mirror's name has up to 100 letters, digits, dots, dashes and underscores.")
     _check_settings(command.settings)
+    if command.settings.schemas or command.settings.schemas_topic:
+        require(image, Level.SCHEMAS, "A mirror of schemas")
+    if known is None or not known.is_stopped:
+        topic_states.check_registry_free(image, name, command.settings)
     if command.source is None:
         return replace(find_mirror(image, name), settings=command.settings)
     if command.source_cluster_id == cluster_id:
@@ -92,6 +96,8 @@ def _check_settings(settings: MirrorSettings) -> None:
         raise refusal("A throttle is at least one byte a second. To copy nothing, pause the mirror.")
     if settings.replication_factor is not None and not 0 < settings.replication_factor < 2**15:
         raise refusal("A replication factor is from 1 to 32767.")
+    if not re.fullmatch(r"[A-Za-z0-9._-]{0,249}", settings.schemas_topic):
+        raise refusal("The registry's topic needs the name of one topic, such as _schemas.")
     if settings.refresh_ms not in REFRESH_MS:
         raise refusal(f"The refresh interval is from {REFRESH_MS[0]} to {REFRESH_MS[-1]} ms.")
 

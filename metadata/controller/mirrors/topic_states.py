@@ -18,7 +18,7 @@ from uuid import UUID
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.private.mirrors import MirrorState
+from kafkawire.private.mirrors import MirrorSettings, MirrorState
 from metadata.controller.brokers import MAX_EPOCH_FLOOR
 from metadata.controller.commands.mirror_commands import (
     AttachMirrorTopics,
@@ -62,6 +62,15 @@ def find_topic(image: MetadataImage, mirror: str, name: str) -> tuple[TopicImage
     return topic, topic.mirrored
 
 
+def check_registry_free(image: MetadataImage, name: str, settings: MirrorSettings) -> None:
+    """Raise KafkaError(INVALID_REQUEST) if two mirrors would copy schemas, whose ids would collide."""
+    for other in image.mirrors.values():
+        if settings.schemas and other.holds_registry and other.name != name:
+            raise refusal(
+                f"The registry follows mirror {other.name!r} already. Pass --no-schemas to one mirror."
+            )
+
+
 def raised_floor(image: MetadataImage, source_epoch: int, at_least: int = 0) -> LeaderEpochFloorRecord:
     """A floor that keeps the margin above the source's epoch. Round numbers make most raises needless."""
     above_source = min((source_epoch // EPOCH_MARGIN + 2) * EPOCH_MARGIN, MAX_EPOCH_FLOOR)
@@ -77,7 +86,9 @@ def prepared(topic_id: UUID, mirror: str, source: SourceTopic, now_ms: int) -> M
 
 def attach(image: MetadataImage, command: AttachMirrorTopics, now_ms: int) -> list[MetadataRecord]:
     """Make all of the topics read-only, or none."""
-    records: list[MetadataRecord] = [replace(find_mirror(image, command.mirror), is_stopped=False)]
+    mirror = find_mirror(image, command.mirror)
+    check_registry_free(image, mirror.name, mirror.settings)
+    records: list[MetadataRecord] = [replace(mirror, is_stopped=False)]
     for source in command.topics:
         topic = image.topics.get(source.name)
         if topic is None or topic.internal:

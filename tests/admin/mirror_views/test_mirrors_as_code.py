@@ -19,7 +19,7 @@ from tests.waiting import until
 
 
 async def test_an_export_keeps_each_setting_and_names_a_file_for_the_login(tmp_path):
-    settings = MirrorSettings(("*", "no"), ("010",), ("a, b",), True, True, 1025, 2, True, 1500)
+    settings = MirrorSettings(("*", "no"), ("010",), ("a, b",), True, True, 1025, 2, True, 1500, True, "_old")
     source = MirrorSource("a:1,[::1]:2", mechanism="PLAIN", username="ann", password="s3cret")
     for each in (settings, replace(settings, groups=(), throttle=1 << 20, refresh_ms=60_000)):
         present = mirror_resource(ListedMirror("old", source, "id", each))

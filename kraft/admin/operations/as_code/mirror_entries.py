@@ -26,10 +26,11 @@ from kraft.admin.operations.units import format_config_value, parse_duration_ms,
 SOURCE: Final = "source"
 _LOGIN: Final = "source_config"
 _LISTS: Final = ("topics", "excluded", "groups")
-_SWITCHES: Final = ("acls", "quotas")
-_FIELDS: Final = {key: key for key in (*_LISTS, *_SWITCHES, REPLICATION_FACTOR, "throttle")} | {
-    "refresh": "refresh_ms"
-}
+_SWITCHES: Final = ("acls", "quotas", "schemas")
+_SCHEMAS_TOPIC: Final = "schemas_topic"
+_FIELDS: Final = {
+    key: key for key in (*_LISTS, *_SWITCHES, _SCHEMAS_TOPIC, REPLICATION_FACTOR, "throttle")
+} | {"refresh": "refresh_ms"}
 """The field of MirrorSettings for each key. A pause is passing, and has no key."""
 _UNITS: Final = {"throttle": parse_size, "refresh": parse_duration_ms}
 _ADDRESSES: Final = re.compile(r"[\w.:%\[\]-]+(, *[\w.:%\[\]-]+)*")
@@ -59,6 +60,8 @@ def _setting(key: str, node: Node) -> Any:
     if key == REPLICATION_FACTOR:
         return whole_number(node, key, range(1, MAX_REPLICATION_FACTOR + 1))
     text = node.text(key)
+    if key == _SCHEMAS_TOPIC:
+        return text
     if key in _UNITS:
         with at(node.place):
             return _UNITS[key](text)

@@ -17,7 +17,11 @@ def without_mirrored(steps: Iterable[Step], listing: MirrorListing) -> tuple[lis
     copiers = {
         kind: each.name
         for each in listing.mirrors
-        for kind, copies in ((Kind.ACL, each.settings.acls), (Kind.QUOTA, each.settings.quotas))
+        for kind, copies in (
+            (Kind.ACL, each.settings.acls),
+            (Kind.QUOTA, each.settings.quotas),
+            (Kind.SUBJECT, each.settings.schemas),
+        )
         if copies and not each.is_stopped
     }
     for step in steps:
@@ -30,6 +34,8 @@ def without_mirrored(steps: Iterable[Step], listing: MirrorListing) -> tuple[lis
                     f"{resource.place}: {resource.label} gets its {', '.join(copied)} "
                     f"from mirror {topics[resource.name].mirror} until the promotion"
                 )
+        elif resource.kind is Kind.SUBJECT and resource.kind in copiers:
+            warnings.append(f"no subjects are changed while mirror {copiers[resource.kind]} copies schemas")
         elif step.action is Action.DELETE and resource.kind in copiers:
             noun = "ACLs" if resource.kind is Kind.ACL else "quotas"
             warnings.append(f"no {noun} are deleted while mirror {copiers[resource.kind]} copies {noun}")

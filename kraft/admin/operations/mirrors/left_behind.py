@@ -22,8 +22,10 @@ from kraft.admin.operations.errors import FailureKind, OperationError, check
 from kraft.admin.operations.groups.listing import list_groups
 from kraft.admin.operations.requests import api_version, ask_any
 from kraft.admin.operations.target import Target
+from kraft.admin.operations.topics.lookup import fetch_topics
 from kraft.admin.operations.transactions.listing import list_transactions
 from kraft.admin.operations.visibility import hidden_groups, hidden_topics, hidden_transactions
+from kraft.schemas.moving.schemas_topic import USUAL_TOPIC
 
 _WITHOUT_TOKENS: Final = (
     ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED,
@@ -83,6 +85,8 @@ class _Survey:
             await self._attempt("ACLs", self._acls)
         if not self._settings.quotas:
             await self._attempt("quotas", self._quotas)
+        if not self._settings.schemas:
+            await self._attempt("schemas", self._schemas)
 
     async def _attempt(self, kind: str, look: Callable[[], Awaitable[None]]) -> None:
         try:
@@ -90,6 +94,10 @@ class _Survey:
         except OperationError as error:
             if error.kind is not FailureKind.UNSUPPORTED:
                 self.gaps.append(f"{kind} are not listed: {error.reason}")
+
+    async def _schemas(self) -> None:
+        topics = {each.name for each in await fetch_topics(self._source)}
+        self.add("schemas", topics & {USUAL_TOPIC, "__kraft_schemas"}, "--schemas copies the registry.")
 
     async def _users(self) -> None:
         users = (each.user for each in await list_credentials(self._source))

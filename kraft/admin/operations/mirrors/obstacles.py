@@ -43,6 +43,8 @@ def find_obstacles(status: MirrorStatus, names: Sequence[str] = ()) -> tuple[Obs
         found.append(Obstacle("the mirror is paused", f"Run `kraft mirrors resume {status.name}`."))
     found += (Obstacle(gap, "See `kraft doctor`.") for gap in status.gaps)
     found += _of_partitions(topics)
+    if status.settings.schemas and status.schema_versions is None:
+        found.append(Obstacle("the schemas are not all copied yet", "Wait, and see `kraft doctor`."))
     if behind := [
         each.group_id for each in status.groups if each.state is GroupState.BEHIND and chosen & {*each.topics}
     ]:

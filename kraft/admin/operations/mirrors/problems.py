@@ -31,6 +31,10 @@ REMEDIES: Final = {
     ProblemKind.DAMAGED: "Let a sound replica lead the partition at the source.",
     ProblemKind.OLD_FORMAT: "Delete those records at the source, or move the topic with `kraft copy`.",
     ProblemKind.UNWRITABLE: "Start the missing brokers, or free disk space. See `kraft doctor`.",
+    ProblemKind.SCHEMAS: (
+        "See docs/registry/moving.md#problems, or leave the registry out: "
+        "`kraft mirrors alter {mirror} --no-schemas`."
+    ),
 }
 
 

@@ -76,7 +76,12 @@ class Promotion:
         if self._words:  # a pattern must not take a topic that appears after the checks
             self._words = [each.name for each in chosen]
         topics = tuple(each for each in chosen if each.name not in self._earlier)
-        warnings = forced_losses(topics) if self._is_forced else self._activity(status, topics)
+        warnings = list(forced_losses(topics) if self._is_forced else self._activity(status, topics))
+        if status.settings.schemas and status.state != "stopped":
+            if self._words:
+                warnings.append("the registry takes new schemas only after the whole mirror is promoted")
+            elif self._is_forced:
+                warnings.append("schemas since the last contact with the source may be missing")
         self.report = PromotionReport(
             self._name, topics, find_obstacles(status, self._words), tuple(warnings)
         )

@@ -129,6 +129,7 @@ class Reversal:
             excluded=tuple(dict.fromkeys((*mirror.settings.excluded, f"*{SUFFIX}"))),
             replication_factor=known.settings.replication_factor if known else None,
             is_paused=False,
+            schemas_topic="",
         )
 
     async def _pending(self) -> dict[str, _Pair]:
@@ -196,6 +197,8 @@ class Reversal:
 
     async def _wait_for(self, names: Collection[str], *states: MirrorState) -> None:
         def shows(listing: MirrorListing) -> bool:
+            if any(each.is_stopped for each in listing.mirrors if each.name == self._name):
+                return False  # the registry is still open
             return {each.name for each in listing.topics if each.state in states}.issuperset(names)
 
         await wait_until_listed(self._old, shows, f"the change at {self._old.address}")

@@ -80,6 +80,8 @@ class MirrorStatus(msgspec.Struct, frozen=True):
     groups: tuple[GroupProgress, ...]
     problems: tuple[Problem, ...]
     gaps: tuple[str, ...]
+    schema_versions: int | None = None
+    """The versions of the source's registry, if all of them are copied."""
 
     def select(self, words: Sequence[str]) -> tuple[MirroredTopic, ...]:
         """The topics with these names or patterns; all topics without a word. Raises OperationError."""
@@ -147,6 +149,7 @@ def merge_progress(
     own = sorted((each for each in listed if each.mirror == mirror.name), key=lambda each: each.name)
     topics = tuple(_topic(each, reported.get(each.name, {})) for each in own)
     groups = {each.group_id: each for share in shares.values() for each in share.groups}
+    counts = (share.schema_versions for share in shares.values())
     return MirrorStatus(
         name=mirror.name,
         state="stopped" if mirror.is_stopped else "paused" if mirror.settings.is_paused else "mirroring",
@@ -163,6 +166,7 @@ def merge_progress(
         groups=tuple(groups[each] for each in sorted(groups)),
         problems=with_remedies(mirror.name, (each for share in shares.values() for each in share.problems)),
         gaps=gaps,
+        schema_versions=max((each for each in counts if each is not None), default=None),
     )
 
 

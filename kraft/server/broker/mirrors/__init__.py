@@ -9,5 +9,6 @@ for a partition, and `metadata.controller.mirrors` those for a topic.
 - `source`, `login`: the client of the source
 - `copies`, `source_fetcher`: the records
 - `reports`: promotions and lasting problems, for the controller
+- `schema_sync`, `schema_source`: the schema registry, which its coordinator copies
 - `topic_sync`, `topic_configs`, `group_sync`, `access_sync`: everything else that follows
 """

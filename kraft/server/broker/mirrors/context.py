@@ -13,6 +13,7 @@ from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.coordination.internal_topics import InternalTopics
 from kraft.server.broker.groups.coordinator import GroupCoordinator
 from kraft.server.broker.monitoring.high_watermarks import HighWatermarks, OffsetRange
+from kraft.server.broker.registry.registry import Registry
 from kraft.server.broker.shares.groups.service import ShareGroupService
 from metadata.controller.commands.mirror_commands import MirrorCommand, MirrorReply
 from metadata.image import MetadataImage, TopicImage
@@ -32,6 +33,7 @@ class MirrorContext(msgspec.Struct, frozen=True):
     groups: GroupCoordinator
     share_groups: ShareGroupService
     internal_topics: InternalTopics
+    registry: Registry
     dial: Dial | None = None
 
     @property

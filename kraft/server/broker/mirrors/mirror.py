@@ -29,6 +29,8 @@ from kraft.server.broker.mirrors.context import MirrorContext
 from kraft.server.broker.mirrors.copies import Copies
 from kraft.server.broker.mirrors.group_sync import GroupSurvey, KnownGroups
 from kraft.server.broker.mirrors.reports import Reports
+from kraft.server.broker.mirrors.schema_source import find_registry_log
+from kraft.server.broker.mirrors.schema_sync import SchemaSync
 from kraft.server.broker.mirrors.source import (
     EARLIEST,
     LATEST,
@@ -60,6 +62,7 @@ class Mirror:
         self._record = record
         self._copies = Copies(context, self.source)
         self._reports = Reports(context, record.name, self._copies)
+        self._schemas = SchemaSync(context, self.source, record.name)
         self._groups: Sequence[GroupProgress] = ()
         self._known_groups: KnownGroups = {}
         self._sync_problems: Sequence[MirrorProblem] = ()
@@ -75,6 +78,7 @@ class Mirror:
         """Follow the published metadata."""
         if (record.settings, record.is_stopped) != (self._record.settings, self._record.is_stopped):
             self._sync_due.set()
+            self._schemas.wake()
         self._record = record
         self._copies.update(record)
         self._reports.update()
@@ -86,6 +90,7 @@ class Mirror:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._copies.run())
                 tasks.create_task(self._reports.run())
+                tasks.create_task(self._schemas.run())
                 while True:
                     self._sync_due.clear()
                     await self._sync(is_final=False)
@@ -126,7 +131,7 @@ class Mirror:
             problems.append(error.problem)
 
     def _problems(self) -> tuple[MirrorProblem, ...]:
-        of_sync = self._sync_problems if self._record.is_running else ()
+        of_sync = (*self._schemas.problems, *self._sync_problems) if self._record.is_running else ()
         return tuple(dict.fromkeys((*of_sync, *self._reports.problems, *self._copies.problems())))[
             :MAX_PROBLEMS
         ]
@@ -143,7 +148,13 @@ class Mirror:
     def progress(self, ends: Mapping[SourcePartition, int] | None = None) -> MirrorProgress:
         """See `MirrorProgress`. `ends` are the source's ends of a refresh."""
         partitions = tuple(self._partitions(ends))
-        return MirrorProgress(partitions, tuple(self._groups), self._problems(), self._copies.copied.total)
+        return MirrorProgress(
+            partitions,
+            tuple(self._groups),
+            self._problems(),
+            self._copies.copied.total,
+            self._schemas.versions,
+        )
 
     def _partitions(self, ends: Mapping[SourcePartition, int] | None) -> Iterator[PartitionProgress]:
         now_ms = self._context.base.clock.wall_ms()
@@ -172,12 +183,16 @@ class Mirror:
             for _ in range(2 if led else 0):  # two brokers, since a deposed leader may name itself
                 await self.source.metadata(dict.fromkeys(name for name, _ in led))
             ends = await self.source.offsets(led, LATEST)
-        return self.progress(ends)
+        versions = await self._schemas.refresh()  # last, so that it covers the records up to `ends`
+        return replace(self.progress(ends), schema_versions=versions)
 
     async def plan(self) -> MirrorPlan:
         """The topics that the mirror would take."""
         survey = TopicSurvey(self._context, self.source, self._record)
         await survey.compare()
+        if self._record.settings.schemas:
+            with self._noted_in(survey.problems):
+                await find_registry_log(self.source, self._record.settings.schemas_topic)
         return MirrorPlan(
             self.source.cluster_id, tuple(survey.planned), tuple(survey.problems[:MAX_PROBLEMS])
         )

@@ -7,12 +7,15 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, Final, TypeVar
 
+import msgspec
+
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
 from kafkawire.frequent.fetch_client import FetchResponse, Received
 from kafkawire.frequent.metadata_client import MetadataRequest, MetadataResponse
 from kafkawire.private.mirrors import LIST_MIRRORS, MirrorProblem, MirrorSource, MirrorState, ProblemKind
+from kafkawire.private.registry import ASK_REGISTRY, RegistryRequest
 from kafkawire.protocol.cluster.private_call import PrivateCallRequest
 from kafkawire.protocol.groups.find_coordinator import FindCoordinatorRequest
 from kafkawire.protocol.records.list_offsets import ListOffsetsRequest
@@ -116,6 +119,7 @@ class SourceCluster:
         self._dial = dial or dial_tcp
         self._client: ClusterClient | None = None
         self._asked = 0
+        self._has_registry = False
         self._log_bug = BugLog(Events("broker", mirror=mirror))
 
     @contextmanager
@@ -237,3 +241,18 @@ class SourceCluster:
             topics = () if response.error_code else LIST_MIRRORS.decode_reply(bytes(response.reply)).topics
         copying = MirrorState.MIRRORING, MirrorState.STOPPING
         return {each.name: each.origins for each in topics if each.state in copying}
+
+    async def has_registry(self) -> bool:
+        """Whether the source is a kraft-node with a schema registry of its own. Needs no right."""
+        if not self._has_registry:
+            request = PrivateCallRequest(
+                ASK_REGISTRY.name, msgspec.json.encode(RegistryRequest("GET", "/")), 0
+            )
+            with source_errors():
+                try:
+                    response = await self.client.call_any(ApiKey.PRIVATE_CALL, request, REQUEST_TIMEOUT)
+                    self._has_registry = not response.error_code
+                except KafkaError as error:
+                    if error.code is not ErrorCode.UNSUPPORTED_VERSION:  # the answer for Apache Kafka
+                        raise
+        return self._has_registry

@@ -7,12 +7,15 @@ from typing import Final, NamedTuple
 
 from kafkawire.errors import KafkaError
 from metadata.configs.keys import TOPIC_KEYS, ConfigLayers, validate_topic_config, value_of
+from metadata.configs.validation_keys import VALIDATION
 from metadata.controller.settings.min_isr import MIN_ISR
 
 _OF_THE_SOURCE: Final = ("leader.replication.", "follower.replication.", "remote.", "local.retention.")
 """Keys on the source's brokers and tiered storage."""
 _OF_DURABILITY: Final = ("flush.messages", "flush.ms", "unclean.leader.election.enable")
 """Keys whose lower value is safer."""
+_OF_THE_REGISTRY: Final = frozenset(key.name for key in VALIDATION)
+"""Keys that would refuse every producer unless the mirror also copies the schemas."""
 _OLD_TIMESTAMP_LIMIT: Final = "message.timestamp.difference.max.ms"
 _TIMESTAMP_LIMITS: Final = ("message.timestamp.before.max.ms", "message.timestamp.after.max.ms")
 
@@ -33,7 +36,9 @@ class ConfigPlan(NamedTuple):
     min_isr: int
 
 
-def plan_configs(source: Iterable[SourceConfig], layers: ConfigLayers) -> ConfigPlan:
+def plan_configs(
+    source: Iterable[SourceConfig], layers: ConfigLayers, *, has_schemas: bool = False
+) -> ConfigPlan:
     """The changes for a copy with these layers. `min.insync.replicas` depends on the copy's replicas."""
     configs = {each.name: each for each in source}
     if old := configs.pop(_OLD_TIMESTAMP_LIMIT, None):  # Kafka before 4.0
@@ -43,7 +48,7 @@ def plan_configs(source: Iterable[SourceConfig], layers: ConfigLayers) -> Config
     changes: dict[str, str | None] = {}
     left_out, min_isr, defaults = [], 1, layers._replace(topic={})
     for name, text, is_own in configs.values():
-        if (value := _accepted(name, text)) is None:
+        if (value := _accepted(name, text)) is None or (name in _OF_THE_REGISTRY and not has_schemas):
             left_out += [name] if is_own else []
         elif name == MIN_ISR:
             min_isr = int(text)

@@ -130,7 +130,9 @@ class TopicSurvey:
 
     def _plan(self, topic: SourceTopic, configs: list[SourceConfig]) -> None:
         image, configuration = self._context.image, self._context.base.configuration
-        changes, left_out, min_isr = plan_configs(configs, configuration.layers(image, topic.name))
+        changes, left_out, min_isr = plan_configs(
+            configs, configuration.layers(image, topic.name), has_schemas=self._mirror.settings.schemas
+        )
         local = image.topics.get(topic.name)
         # A mirror never weakens its copy's durability. The autopilot may lower the value during its moves.
         if local is not None and not image.autopilot.moving(local.topic_id):

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Iterable
 from uuid import UUID
 
 from coordinator.decision import LogRecord
@@ -12,29 +10,78 @@ from coordinator.schemas.errors import Code, RegistryError
 from coordinator.schemas.formats import Kind, record_of
 from coordinator.schemas.names import checked_scope, checked_subject, context_of
 from coordinator.schemas.references import source_of
-from coordinator.schemas.registering import put_version
+from coordinator.schemas.registering import put_version, reserve_ids
 from coordinator.schemas.settings import checked_config
-from coordinator.schemas.shard import RegistryShard
 from coordinator.schemas.values import Content, Forms, SchemaId, StoredSchema, Version
+from kafkawire.private.registry_import import Change, Place, PutConfig, PutVersion, ReserveIds
 from kraft.schemas.schema import SchemaType
-from kraft.server.broker.registry.commands import Change, PutConfig, PutMode, PutVersion, RemoveVersion
 from kraft.server.broker.registry.jobs import digest
-from kraft.server.broker.registry.parser import Parser, guid_of
+from kraft.server.broker.registry.parser import MissingParserError, Parser, guid_of
 from kraft.server.broker.registry.visit import Visit
 
 
-async def adopt(visit: Visit, parser: Parser, changes: Iterable[Change]) -> list[str | None]:
-    """Make each change. Returns the reason of each refusal, or None."""
-    refusals: list[str | None] = []
-    for change in changes:
-        try:
-            visit.write(await _records(visit.shard, parser, change))
-        except RegistryError as error:
-            refusals.append(error.message)
-        else:
-            refusals.append(None)
-        await asyncio.sleep(0)
-    return refusals
+class Adoption:
+    """Turns changes into records, whatever the modes are. The caller writes the records at once."""
+
+    def __init__(self, visit: Visit, parser: Parser) -> None:
+        self.visit = visit
+        self._shard = visit.shard
+        self._parser = parser
+        self._refused: set[Place] = set()
+
+    def has(self, change: PutVersion) -> bool:
+        """Whether a version is in place, with the same text."""
+        present = self._stored(change)
+        return present is not None and present.is_deleted == change.is_deleted
+
+    def _stored(self, change: PutVersion) -> Version | None:
+        present = self._shard.version(*change.place)
+        if present is None or present.schema_id.number != change.id:
+            return None
+        return present if self._shard.schemas[present.schema_id].content == change.content else None
+
+    def removal(self, gone: PutVersion) -> list[LogRecord]:
+        """Delete a version permanently, unless it has another id or schema here. Raises RegistryError."""
+        present = self._stored(gone)
+        return [] if present is None else remove(self._shard, [present])
+
+    async def decide(self, change: Change, *, is_preview: bool = False) -> tuple[list[LogRecord], str]:
+        """The records of a change, and the reason if the parser refuses its schema. Raises RegistryError."""
+        shard = self._shard
+        match change:
+            case PutVersion():
+                try:
+                    return await self._put(change, is_preview=is_preview)
+                except RegistryError:
+                    self._refused.add(change.place)
+                    raise
+            case PutConfig():
+                scope, config = checked_scope(change.scope), change.config and checked_config(change.config)
+                return [] if shard.configs.get(scope) == config else [
+                    record_of(Kind.CONFIG, scope, config)
+                ], ""
+            case ReserveIds():
+                return reserve_ids(shard, context_of(checked_scope(change.context)), change.highest), ""
+
+    async def _put(self, change: PutVersion, *, is_preview: bool) -> tuple[list[LogRecord], str]:
+        """Records may use a schema that the parser refuses. Only its own text then finds the schema."""
+        shard, subject, content = self._shard, checked_subject(change.subject), change.content
+        checked_type(content.schema_type)
+        if not self._refused.isdisjoint(change.targets()):  # the reference would lead to another schema
+            raise RegistryError(Code.NOT_PERMITTED, "It refers to a version that was refused.")
+        schema_id = SchemaId(context_of(subject), change.id)
+        forms, flaw = Forms(digest(content.schema), digest(content.schema)), ""
+        if (known := shard.schemas.get(schema_id)) is not None and known.content == content:
+            forms = known.forms
+        elif known is not None or not is_preview:
+            try:
+                forms = (await self._parser.parse(source_of(shard, schema_id.context, content))).forms
+            except RegistryError as error:
+                if error.code is not Code.INVALID_SCHEMA or isinstance(error, MissingParserError):
+                    raise
+                flaw = error.message
+        version = Version(subject, change.version, schema_id, change.is_deleted)
+        return put_version(shard, version, adopted_schema(content, change.guid, forms)), flaw
 
 
 def checked_type(name: str) -> str:
@@ -55,35 +102,3 @@ def adopted_schema(content: Content, guid: str | None, forms: Forms) -> StoredSc
         ) from None
     except ValueError:
         raise RegistryError(Code.INVALID_SCHEMA, "Invalid schema: the GUID is no UUID.") from None
-
-
-async def _records(shard: RegistryShard, parser: Parser, change: Change) -> list[LogRecord]:
-    match change:
-        case PutVersion():
-            subject = checked_subject(change.subject)
-            schema_id = SchemaId(context_of(subject), change.id)
-            forms = await _forms(shard, parser, schema_id, change.content)
-            version = Version(subject, change.version, schema_id, change.is_deleted)
-            return put_version(shard, version, adopted_schema(change.content, change.guid, forms))
-        case RemoveVersion():
-            present = shard.version(checked_subject(change.subject), change.version)
-            return [] if present is None else remove(shard, [present])
-        case PutConfig():
-            scope, config = checked_scope(change.scope), change.config and checked_config(change.config)
-            return [] if shard.configs.get(scope) == config else [record_of(Kind.CONFIG, scope, config)]
-        case PutMode():
-            scope = checked_scope(change.scope)
-            return [] if shard.modes.get(scope) == change.mode else [record_of(Kind.MODE, scope, change.mode)]
-
-
-async def _forms(shard: RegistryShard, parser: Parser, schema_id: SchemaId, content: Content) -> Forms:
-    """Records may use a schema that this parser refuses. Only its own text then finds the schema."""
-    checked_type(content.schema_type)
-    if (known := shard.schemas.get(schema_id)) is not None and known.content == content:
-        return known.forms
-    try:
-        return (await parser.parse(source_of(shard, schema_id.context, content))).forms
-    except RegistryError as error:
-        if error.code is not Code.INVALID_SCHEMA:
-            raise
-        return Forms(digest(content.schema), digest(content.schema))

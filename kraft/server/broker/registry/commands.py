@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from coordinator.schemas.values import Config, Content, Mode, SchemaId, Source, StoredSchema
+from coordinator.schemas.values import SchemaId, Source, StoredSchema
 from kafkawire.private.registry import RegistryRequest
 from kraft.server.security.audit import AuditedCaller
 
@@ -32,45 +32,4 @@ class FoundSchema(Struct, frozen=True):
     subjects: tuple[str, ...]
 
 
-class PutVersion(Struct, frozen=True, tag=True):
-    """Store another registry's version as it is, or change `is_deleted`. Its references should come first."""
-
-    subject: str
-    version: int
-    id: int
-    content: Content
-    guid: str | None = None
-    is_deleted: bool = False
-
-
-class RemoveVersion(Struct, frozen=True, tag=True):
-    """Delete a version permanently, if it exists."""
-
-    subject: str
-    version: int
-
-
-class PutConfig(Struct, frozen=True, tag=True):
-    """Replace or remove the config of a subject or a context."""
-
-    scope: str
-    config: Config | None
-
-
-class PutMode(Struct, frozen=True, tag=True):
-    """Replace or remove the mode of a subject or a context."""
-
-    scope: str
-    mode: Mode | None
-
-
-Change = PutVersion | RemoveVersion | PutConfig | PutMode
-
-
-class Adopt(Struct, frozen=True, tag=True):
-    """Make changes in order, whatever the modes are. A change that is in place already writes nothing."""
-
-    changes: tuple[Change, ...]
-
-
-Command = Ask | Find | Adopt
+Command = Ask | Find

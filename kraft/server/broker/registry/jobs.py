@@ -26,6 +26,8 @@ from kraft.schemas.writing import MISFITS, ValueWriter, value_writer
 
 MAX_FINDINGS: Final = 50
 MAX_MESSAGE_LENGTH: Final = 1000
+NO_PARSER: Final = 0
+"""The result of a job whose format needs an extra that is not installed."""
 
 
 class Parse(Struct, frozen=True, tag=True):
@@ -87,6 +89,8 @@ def perform(job: bytes) -> bytes:
         return msgspec.msgpack.encode((_result(msgspec.msgpack.decode(job, type=Job)), ""))
     except (InvalidSchemaError, MissingExtraError, UnicodeError) as error:
         reason = str(error)[:MAX_MESSAGE_LENGTH].encode(errors="replace").decode()
+        if isinstance(error, MissingExtraError):
+            return msgspec.msgpack.encode((NO_PARSER, reason))
     except Exception as error:  # noqa: BLE001 - the root of every job; a worker has no log
         reason = f"the parser has failed with {error!a}"[:MAX_MESSAGE_LENGTH]
     return msgspec.msgpack.encode((None, reason))

@@ -17,6 +17,7 @@ from kraft.schemas import identity
 from kraft.server.broker.registry.context import RunJob
 from kraft.server.broker.registry.jobs import (
     MAX_FINDINGS,
+    NO_PARSER,
     Check,
     Findings,
     Job,
@@ -30,6 +31,10 @@ _R = TypeVar("_R")
 
 JOBS_AT_ONCE: Final = 2
 """More than one, so that one slow schema holds up no other."""
+
+
+class MissingParserError(RegistryError):
+    """The node lacks an extra, so the schema may well be valid."""
 
 
 def guid_of(content: Content) -> str:
@@ -74,6 +79,8 @@ class Parser:
     async def _run(self, job: Job, expected: type[_R]) -> _R:
         async with self._slots:
             result, problem = msgspec.msgpack.decode(await self._run_job(msgspec.msgpack.encode(job)))
+        if result == NO_PARSER:
+            raise MissingParserError(Code.INVALID_SCHEMA, f"Invalid schema: {problem}")
         if result is None:
             raise RegistryError(Code.INVALID_SCHEMA, f"Invalid schema: {problem}")
         return msgspec.convert(result, expected)

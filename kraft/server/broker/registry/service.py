@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Iterable
 from typing import Any, Final
 
 import msgspec
@@ -18,8 +17,8 @@ from coordinator.schemas.values import Source
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.registry import RegistryRequest, RegistryResponse
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime
-from kraft.server.broker.registry.adopting import adopt
-from kraft.server.broker.registry.commands import Adopt, Ask, Change, Command, Find, FoundSchema
+from kraft.server.broker.registry.adopting import Adoption
+from kraft.server.broker.registry.commands import Ask, Command, Find, FoundSchema
 from kraft.server.broker.registry.context import EXECUTE, RegistryContext
 from kraft.server.broker.registry.parser import Parser
 from kraft.server.broker.registry.rest.api import RestApi, answer_without_state, refusal
@@ -75,9 +74,9 @@ class RegistryService:
         found = await self._send(Find(id_or_guid, scope))
         return None if found is None else msgspec.convert(found, FoundSchema)
 
-    async def adopt(self, changes: Iterable[Change]) -> list[str | None]:
-        """See `Adopt`. Returns each change's refusal or None. Checks no ACL, and raises like `find`."""
-        return list(await self._send(Adopt(tuple(changes))))
+    def begin_adoption(self) -> Adoption:
+        """Checks no ACL. Raises KafkaError unless this broker is the coordinator."""
+        return Adoption(Visit(self._base, self._runtime), self._parser)
 
     async def close(self) -> None:
         """End the workers, and refuse further commands."""
@@ -153,8 +152,6 @@ class RegistryService:
                 reply = await self._api.answer(visit, caller, request)
             case Find():
                 reply = _find(visit.shard, command)
-            case Adopt(changes):
-                reply = await adopt(visit, self._parser, changes)
         try:
             await visit.settle()
         except KafkaError:

@@ -54,6 +54,16 @@ class Visit:
             )
         self.has_written = True
 
+    def check_unmirrored(self) -> None:
+        """Raise RegistryError while a mirror's source gives out the ids and versions."""
+        for mirror in self._base.metadata.image.mirrors.values():
+            if mirror.holds_registry:
+                raise RegistryError(
+                    Code.NOT_PERMITTED,
+                    f"The registry follows the mirror '{mirror.name}'. Register the schema at the source, "
+                    f"or run `kraft mirrors promote {mirror.name}`.",
+                )
+
     def rests_on(self, version: Version) -> None:
         """Note that the reply is the schema of this version's id. No successor could give another schema."""
         self._sole_basis = version

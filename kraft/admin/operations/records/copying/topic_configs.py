@@ -38,6 +38,8 @@ _LEFT_OUT: Final = {
     "message.timestamp.difference.max.ms": "it would refuse old records",
     "leader.replication.throttled.replicas": "it names the source's brokers",
     "follower.replication.throttled.replicas": "it names the source's brokers",
+    "confluent.key.schema.validation": "the destination's registry may lack the records' schemas",
+    "confluent.value.schema.validation": "the destination's registry may lack the records' schemas",
 }
 
 

@@ -15,7 +15,7 @@ from coordinator.schemas.errors import Code, RegistryError
 from kafkawire.private.registry import MAX_BODY_BYTES, RegistryRequest, RegistryResponse
 from kraft.schemas.schema import SchemaType
 from kraft.server.broker.registry.parser import Parser
-from kraft.server.broker.registry.rest import changes, proposals, reads
+from kraft.server.broker.registry.rest import changes, imports, proposals, reads
 from kraft.server.broker.registry.rest.call import Call, context_named
 from kraft.server.broker.registry.rest.rights import Rights
 from kraft.server.broker.registry.visit import Visit
@@ -44,6 +44,7 @@ ROUTES: Final[Mapping[str, Mapping[str, _Handler]]] = {
     "/schemas/ids/*/versions": {"GET": reads.versions_of_id},
     "/schemas/guids/*": {"GET": reads.by_guid},
     "/schemas/guids/*/ids": {"GET": reads.ids_of_guid},
+    "/schemas/import": {"POST": imports.take_over},
     "/schemas": {"GET": reads.schemas},
     "/subjects": {"GET": reads.subjects},
     "/subjects/*": {"POST": proposals.find, "DELETE": changes.delete_subject},

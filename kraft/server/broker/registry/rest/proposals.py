@@ -173,5 +173,6 @@ async def _import(call: Call, plan: Plan, wanted_id: int, guid: str | None) -> V
 
 
 def _write(call: Call, records: list[LogRecord], version: Version, verb: str) -> None:
+    call.visit.check_unmirrored()
     change = f"{verb} version {version.number} of {version.subject} with id {version.schema_id.number}"
     call.change(AclOperation.WRITE, version.subject, change, records)

@@ -162,6 +162,7 @@ function settingsPanel({ source, uses_tls, mechanism, username, settings }) {
     ["Excluded", names(settings.excluded)],
     ["Groups", names(settings.groups)],
     ["Access rules", names([settings.acls && "ACLs", settings.quotas && "quotas"])],
+    ["Schemas", settings.schemas ? "all" : "none"],
     ["Throttle", settings.throttle ? `${size(settings.throttle)}/s for each broker` : "none"],
   ]);
   return panel("Settings", null, h("div.padded", {}, content));

@@ -1,0 +1,1 @@
+"""The state of another registry, as an import and a mirror read it."""

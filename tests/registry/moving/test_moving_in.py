@@ -1,0 +1,171 @@
+"""Imports and mirrors between clusters of processes."""
+
+from __future__ import annotations
+
+import asyncio
+from base64 import b64encode
+from uuid import UUID
+
+import pytest
+
+from kraft.admin.operations.records.producing import RecordDraft, TopicWriter
+from kraft.admin.operations.target import Target
+from tests.mirrors.sides import running_side
+from tests.registry.moving.foreign_records import entry, schema, tombstone
+from tests.registry.rest_client import Refused, Rest, record, reference
+from tests.waiting import PATIENCE, until
+
+pytestmark = pytest.mark.cluster
+
+EVERYTHING = "/schemas?deleted=true&subjectPrefix=:*:"
+GUID = UUID(int=42)
+PATIENTLY = f"--timeout {PATIENCE}"
+TO_THE_END = f"--execute --wait {PATIENCE:.0f}s {PATIENTLY}"
+ORDER, ITEM = record(item="Item"), record(name="Item")
+LOG = (
+    schema("orders/%", 3, 20, ORDER, references=reference("Item", "item")),
+    schema("item", 1, 10, ITEM, md5=b64encode(GUID.bytes).decode()),
+    schema("broken", 1, 30, "{ nonsense"),
+    schema(":.eu:item", 1, 10, deleted=True),
+    schema("gone", 1, 5000),
+    tombstone("gone", 1),
+    entry("CONFIG", ":.eu:", {"compatibilityLevel": "FULL"}),
+    entry("MODE", None, {"mode": "READONLY"}),
+)
+
+
+@pytest.fixture
+async def old(tmp_path):
+    async with running_side(tmp_path / "old") as side:
+        yield side
+
+
+@pytest.fixture
+async def new(tmp_path):
+    async with running_side(tmp_path / "new") as side:
+        yield side
+
+
+def rest_of(side, but=None):
+    return Rest(
+        next(
+            each.node_port for each in side.nodes.plan.nodes if "broker" in each.roles and each.node_id != but
+        )
+    )
+
+
+async def write(side, *records):
+    await side.kraft(f"topics create _schemas -p 1 --if-not-exists {PATIENTLY}")
+    async with Target(side.bootstrap, timeout=PATIENCE) as target, TopicWriter(target, "_schemas") as writer:
+        for key, value in records:
+            await writer.send(RecordDraft(value, key))
+
+
+async def shows(rest, path, expected):
+    await until(lambda: asyncio.to_thread(rest.get, path), lambda seen: seen == expected)
+
+
+async def reports(side, words):
+    await until(lambda: side.json("mirrors describe old"), lambda seen: words in str(seen["problems"]))
+
+
+def check_log_arrived(rest):
+    found = {each["subject"]: (each["version"], each["id"], each["schema"]) for each in rest.get(EVERYTHING)}
+    assert found == {
+        "orders/%": (3, 20, ORDER),
+        "item": (1, 10, ITEM),
+        "broken": (1, 30, "{ nonsense"),
+        ":.eu:item": (1, 10, '"int"'),
+    }
+    assert rest.get("/subjects?deletedOnly=true") == [":.eu:item"]
+    assert rest.get(f"/schemas/guids/{GUID}")["id"] == 10
+    assert rest.get("/config/:.eu:") == {"compatibilityLevel": "FULL"}
+    assert rest.register("broken", "{ nonsense") == 30
+    assert rest.register("orders%2F%25", ORDER + " ", references=reference("Item", "item")) == 20
+
+
+async def test_an_import_from_a_topic_and_on_by_the_api(old, new):
+    await write(old, *LOG)
+    ours, theirs, line = rest_of(new), rest_of(old), f"schemas import --source {old.bootstrap} {PATIENTLY}"
+    assert "would import 4 versions and 1 config" in (await new.kraft(line)).stdout
+    assert ours.get(EVERYTHING) == []
+    assert "'broken' with id 30 is stored unparsed" in (await new.kraft(f"{line} --execute")).stderr
+    check_log_arrived(ours)
+    assert "nothing is new" in (await new.kraft(f"{line} --execute")).stdout
+
+    await old.kraft(f"schemas import --source http://127.0.0.1:{ours.port} --execute {PATIENTLY}")
+    check_log_arrived(theirs)
+    taken = ours.register("own", '"long"')
+    assert 5000 < taken < theirs.register("own", '"long"')
+
+    line, before = f"{line} --topic _schemas --execute", ours.get(EVERYTHING)
+    await write(old, schema("fine", 1, 40), schema("clash", 1, taken))
+    (complaint,) = (await new.kraft(line, status=1)).stderr.splitlines()
+    assert f"'clash' with id {taken}" in complaint
+    assert ours.get(EVERYTHING) == before
+
+    await write(old, tombstone("clash", 1), schema("twin", 1, 40, '"bytes"'))
+    assert "incomplete" in (await new.kraft(line, status=1)).stderr
+    assert ours.get("/schemas/ids/40")["schema"] == '"int"'
+
+
+async def test_a_mirror_follows_the_topic_through_a_failover_and_a_conflict(old, tmp_path):
+    async with running_side(tmp_path / "new", brokers=3) as new:
+        assert rest_of(new).register("own", '"long"') == 1
+        await new.kraft(
+            f"mirrors create old x --source {old.bootstrap} --schemas-topic odd --execute {PATIENTLY}"
+        )
+        await reports(new, "no topic odd")
+        await write(
+            old, *LOG, schema("clash", 1, 1), schema("user", 1, 2, references=reference("x", "clash"))
+        )
+        await new.kraft(f"mirrors alter old --schemas --refresh 200ms {PATIENTLY}")
+        await reports(new, "refers to a version that was refused")
+        refused = await new.kraft(f"mirrors promote old --execute --wait 0s {PATIENTLY}", status=1)
+        assert "Nothing was promoted" in refused.stderr
+
+        leader = (await new.client.leader("__kraft_schemas", 0)).node_id
+        await new.nodes.processes[leader].kill()
+        ours = rest_of(new, but=leader)
+        await write(old, schema("later", 1, 3, '"bytes"'))
+        await shows(ours, "/subjects/later/versions", [1])
+        assert ours.register("fresh", '"float"') == Refused(42205)
+        ours.purge("/subjects/own")
+        await shows(ours, "/subjects/user/versions", [1])
+
+        await write(old, *(tombstone(each, 1) for each in ("user", "clash", "later")))
+        await new.kraft(f"mirrors promote old {TO_THE_END}")
+        check_log_arrived(ours)
+        assert ours.register("fresh", '"float"') > 5000
+
+
+async def test_a_standby_has_the_schemas_and_gives_them_back(old, new):
+    theirs, ours = rest_of(old), rest_of(new)
+    creation = f"--source {old.bootstrap} --all --schemas --refresh 200ms --execute {PATIENTLY}"
+    await new.kraft(f"mirrors create old {creation}")
+    assert (
+        "follows mirror 'old'" in (await new.kraft(f"mirrors create second {creation}", status=None)).stderr
+    )
+    theirs.register("a", record())
+    await shows(ours, EVERYTHING, theirs.get(EVERYTHING))
+
+    await new.kraft(f"mirrors pause old {PATIENTLY}")
+    lost, kept = theirs.register("a", record("lost")), theirs.register("kept", '"int"')
+    assert ours.register("a", record("new")) == ours.call("POST", "/schemas/import", b"{}") == Refused(42205)
+    await new.kraft(f"mirrors promote old --force {TO_THE_END}")
+    assert ours.register("a", record("new")) > max(lost, kept)
+
+    await new.kraft(f"mirrors reverse old --to {old.bootstrap} {TO_THE_END}")
+    await reports(old, f"has the id {lost} already")
+    assert theirs.register("b", '"long"') == Refused(42205)
+    theirs.purge("/subjects/a/versions/2")
+    ours.delete("/subjects/a/versions/1")
+    ours.put("/config/a", compatibility="NONE")
+    await until(lambda: old.json("mirrors describe old"), lambda seen: seen["schema_versions"] == 2)
+    await shows(theirs, "/config/a", {"compatibilityLevel": "NONE"})
+
+    await old.kraft(f"mirrors reverse old --to {new.bootstrap} {TO_THE_END}")
+    assert theirs.get("/subjects/a/versions") == [2]
+    assert not isinstance(theirs.register("b", '"long"'), Refused)
+    theirs.purge("/subjects/a")
+    await shows(ours, "/subjects?deleted=true", ["b", "kept"])

@@ -1,0 +1,84 @@
+"""The replay of other registries' logs."""
+
+from __future__ import annotations
+
+import pytest
+
+from kafkawire.private.registry_values import MAX_NUMBER, Config
+from kraft.schemas.moving.schemas_topic import MAX_UNREADABLE, SchemasTopic
+from kraft.schemas.moving.snapshot import targets_first
+from tests.registry.moving.foreign_records import entry, schema, tombstone
+from tests.registry.rest_client import reference
+
+
+def replayed(*records):
+    reader = SchemasTopic()
+    for offset, each in enumerate(records):
+        reader.take(offset, *each)
+    return reader
+
+
+@pytest.mark.parametrize(
+    ("later", "ids"),
+    [
+        ([tombstone("a", 1)], [2]),
+        ([tombstone(":.:a", 1, seq=0), schema("a", 1, 3)], [2, 3]),
+        ([schema("a", 2, 2, deleted=True)], [1, -2]),
+        ([entry("DELETE_SUBJECT", "a", {"version": 1}), entry("DELETE_SUBJECT", "a", None)], [-1, 2]),
+        ([entry("DELETE_SUBJECT", "a", {"version": 2}), schema("a", 3, 1)], [-1, -2, 1]),
+        ([schema("a", 2, 2, deleted=True), entry("CLEAR_SUBJECT", None, {})], [1]),
+        ([schema("a", 2, 2, deleted=True), entry("CLEAR_SUBJECT", ":.eu:", {})], [1, -2]),
+        ([schema("a", 3, 3, seq=2), schema("b", 1, 3, seq=2)], [1, 2, 3]),
+        (
+            [
+                entry("NOOP", None, None),
+                entry("MODE", None, {"mode": "IMPORT"}),
+                (None, b"x"),
+                (b"\xff", b""),
+            ],
+            [1, 2],
+        ),
+        ([schema("a", 3, "three"), tombstone("a", 3)], [1, 2]),
+    ],
+)
+def test_the_versions_after_a_log(later, ids):
+    reader = replayed(schema("a", 1, 1), schema("a", 2, 2), *later)
+    assert [-each.id if each.is_deleted else each.id for each in reader.snapshot.versions.values()] == ids
+    assert not reader.problem()
+
+
+@pytest.mark.parametrize(
+    ("records", "words"),
+    [
+        ([(b"order-1", b"{}")], "no record"),
+        ([schema("a", 1, 1, seq=0), schema("a", 2, 2, seq=5)], "Redpanda"),
+        ([schema("a", 1, 1, md5="AA==")], "offset 0 is malformed"),
+        ([(schema("a", 1, 1)[0], b'{"x":' + b"[" * 100_000)], "malformed"),
+        (
+            [schema("a", each, None) for each in range(MAX_UNREADABLE + 1)]
+            + [tombstone("a", each) for each in range(MAX_UNREADABLE)],
+            "malformed",
+        ),
+    ],
+)
+def test_a_log_that_cannot_be_trusted_has_a_problem(records, words):
+    assert words in replayed(*records).problem()
+
+
+def test_configs_are_replaced_and_removed():
+    full = {"compatibilityLevel": "FULL", "validateFields": True}
+    reader = replayed(entry("CONFIG", None, full), entry("CONFIG", "a", full), entry("CONFIG", "a", None))
+    assert reader.snapshot.configs == {"": Config("FULL"), "a": None}
+
+
+def test_deleted_ids_stay_reserved_and_margins_do_not_add_up_forever():
+    snapshot = replayed(schema("a", 1, 7), tombstone("a", 1), schema(":.eu:a", 1, MAX_NUMBER - 1)).snapshot
+    assert {each.context: each.highest for each in snapshot.reservations()} == {"": 1007, ":.eu:": MAX_NUMBER}
+    for _ in range(2000):
+        snapshot.counters[""] = next(snapshot.reservations()).highest
+    assert snapshot.counters[""] == 1_000_007
+
+
+def test_a_long_circle_of_references_is_ordered_within_its_context():
+    chain = (schema(":.eu:a", n, n, references=reference("x", "a", n % 3000 + 1)) for n in range(1, 3001))
+    assert [each.id for each in targets_first(replayed(*chain).snapshot.versions)] == [*range(3000, 0, -1)]
