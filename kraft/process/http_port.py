@@ -208,6 +208,15 @@ class _Connection(web.RequestHandler):
         if self._strangers.admitted.pop(self, None):  # a connection in use gives way last
             self._strangers.unanswered[self] = self._strangers.unanswered.pop(self)
 
+    def pause_reading(self) -> None:
+        """Pause the socket, but not the parser, which would only help against compressed bodies.
+
+        In aiohttp 3.14, a body never ends if the parser was paused at the body's last piece.
+        """
+        self._reading_paused = True
+        if not self._socket.is_closing():
+            self._socket.pause_reading()
+
     def end_silence(self) -> None:
         if not self._parked:
             self._silence.cancel()
