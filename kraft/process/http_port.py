@@ -168,7 +168,8 @@ class _Connection(web.RequestHandler):
 
     def data_received(self, data: bytes) -> None:
         admission, size = self._strangers.admitted.get(self), self._strangers.unanswered.get(self)
-        if size is not None and (admission is None or admission.body.is_eof()):
+        # aiohttp passes no data to resume its paused parser.
+        if data and size is not None and (admission is None or admission.body.is_eof()):
             self._strangers.set(self, size + len(data))
             if not self._has_head:
                 head, blank_line, data = data.partition(b"\r\n\r\n")
