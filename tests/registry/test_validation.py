@@ -1,5 +1,6 @@
 """A topic that asks for validation takes only records with a schema of its subject."""
 
+import sys
 import time
 from contextlib import closing
 from itertools import count
@@ -11,18 +12,24 @@ from kafkawire.apis import ApiKey
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode
 from kafkawire.records import build_batch
-from kraft.launch.local_cluster import HOST, plan_cluster
+from kraft.launch.local_cluster import HOST, LocalCluster, plan_cluster
 from metadata.image import SCHEMAS
-from tests.forked_nodes import forked_cluster
+from tests.applied_metadata import applied_everywhere
 from tests.node.protocol.conftest import Wire
 from tests.node.shares.share_members import configure, create_topic
 from tests.registry.rest_client import Rest, record
-from tests.waiting import until
+from tests.waiting import PATIENCE, until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("validation")]
 
 NUMBERS = count()
 TOPIC_RESOURCE = 2
+FORGETFUL_NODE = """
+import runpy
+from kraft.server.broker.registry import validation
+validation.MEMORY_SECONDS, validation.LOOKUP_SECONDS = 0.0, 2.0
+runpy.run_module("kraft", run_name="__main__")
+"""
 
 
 def batch(*values, key=b"key", headers=(), **options):
@@ -121,8 +128,12 @@ def test_a_batch_that_was_damaged_on_its_way_may_be_sent_again(wire, root, topic
 
 async def test_producers_retry_while_the_registry_is_away(tmp_path):
     plan = plan_cluster(1, 2, tmp_path)
-    async with forked_cluster(plan, {"schema.registry.topic.replication.factor": "1"}) as cluster:
-        await cluster.start()
+    settings = {"schema.registry.topic.replication.factor": "1"}
+    async with LocalCluster(
+        plan, settings, lambda _: [sys.executable, "-P", "-c", FORGETFUL_NODE]
+    ) as cluster:
+        await cluster.start(PATIENCE)
+        await applied_everywhere(plan.nodes)
         known, new = (tag(Rest(plan.nodes[1].node_port), "orders-value") for _ in range(2))
         with closing(Wire((HOST, plan.nodes[1].kafka_port))) as wire:
             (stored,) = wire.call(ApiKey.METADATA, 13, topics=[{"name": SCHEMAS, "topic_id": None}]).topics

@@ -6,7 +6,7 @@ Only accepted tags are remembered, so a schema counts from the moment of its reg
 from __future__ import annotations
 
 import asyncio
-from collections import defaultdict
+from collections import OrderedDict, defaultdict
 from collections.abc import Container, Sequence
 from mmap import mmap
 from typing import Final
@@ -45,6 +45,8 @@ class SchemaValidation:
         self._work = work
         self._clock = clock
         self._accepted: defaultdict[tuple[str, SchemaRule], set[bytes]] = defaultdict(set)
+        self._last_accepted: OrderedDict[tuple[str, SchemaRule, bytes], None] = OrderedDict()
+        """Tags that the registry accepted when it last answered. They pass while the registry is away."""
         self._count = 0
         self._forget_at = 0.0
 
@@ -102,11 +104,19 @@ class SchemaValidation:
             async with asyncio.timeout(LOOKUP_SECONDS):
                 found = await self._registry.find(schema, scope)
         except (RegistryError, TimeoutError):
+            if (topic, rule, tag) in self._last_accepted:
+                return True
             # Every producer retries after this code.
             raise KafkaError(ErrorCode.NOT_ENOUGH_REPLICAS, "the schema registry does not answer") from None
+        self._last_accepted.pop((topic, rule, tag), None)
         if found is None:
             return False
-        return not rule.subjects(topic, found.schema.forms.record_names).isdisjoint(map(bare, found.subjects))
+        if rule.subjects(topic, found.schema.forms.record_names).isdisjoint(map(bare, found.subjects)):
+            return False
+        self._last_accepted[topic, rule, tag] = None
+        if len(self._last_accepted) > MAX_REMEMBERED:
+            self._last_accepted.popitem(last=False)
+        return True
 
 
 def _finds_nothing_at_once(steps: LogSteps[FoundTags]) -> bool:
