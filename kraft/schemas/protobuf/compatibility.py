@@ -122,7 +122,11 @@ def _type_rule(written: Field, read: Field) -> str | None:
         is_scalar = written.kind not in _NESTING and read.kind not in _NESTING
         return "FIELD_SCALAR_KIND_CHANGED" if is_scalar else "FIELD_KIND_CHANGED"
     # An entry is named after its field, and a field may be renamed.
-    if read.kind in _NESTING and written.type_name != read.type_name and {written.kind, read.kind} != {"map"}:
+    if (
+        read.kind in _NESTING
+        and written.local_type != read.local_type
+        and {written.kind, read.kind} != {"map"}
+    ):
         return "FIELD_NAMED_TYPE_CHANGED"
     return None
 
@@ -138,26 +142,29 @@ def _label_rule(written: Field, read: Field, old: Field) -> str | None:
 def _oneof_refusals(
     place: str, written: dict[int, Field], read: dict[int, Field], old: dict[int, Field]
 ) -> Iterator[Finding]:
-    shared = {each.oneof for each in written.values() if each.oneof} & {each.oneof for each in read.values()}
-    origins: dict[str, str | int] = {}
-    """For each oneof that only the reader has, the writer's oneof or number of its first field."""
+    """Oneofs count by their members, so a reader may rename or split a oneof."""
+    kept = {each.oneof for each in read.values()} | {written[each].oneof for each in written if each in read}
+    origins: dict[str, str | int] = {
+        field.oneof: field.oneof
+        for number, field in written.items()
+        if field.oneof and number in read and read[number].oneof == field.oneof
+    }
+    """For each oneof of the reader, the writer's oneof or the number that its fields come from."""
     for number, field in written.items():
         target = read[number].oneof if number in read else None
         origin = field.oneof or number
-        if target == field.oneof:
+        if number not in read and field.oneof and field.oneof in kept:
+            rule, problem = "ONEOF_FIELD_REMOVED", f"the reader lacks this field of the oneof {field.oneof}"
+        elif not target or origins.setdefault(target, origin) == origin:
             continue
-        if field.oneof in shared:
-            rule, problem = "ONEOF_FIELD_REMOVED", f"the reader's oneof {field.oneof} lacks the field"
-        elif target in shared:
+        elif origins[target] == target:
             rule = "FIELD_MOVED_TO_EXISTING_ONEOF"
             problem = f"only the reader has the field in the oneof {target}, which keeps one value"
-        elif target and origins.setdefault(target, origin) != origin:
+        else:
             rule = "MULTIPLE_FIELDS_MOVED_TO_ONEOF"
             problem = (
                 f"the writer can set several fields of the reader's oneof {target}, which keeps one value"
             )
-        else:
-            continue
         if number in old and old[number].oneof:
             remedy = f"Keep the fields of the oneof {old[number].oneof} in that oneof."
         else:

@@ -2,6 +2,7 @@
 
 - A map may be written out as a message with `option map_entry = true`, which protoc refuses.
 - `(confluent.field_meta)` and its siblings need no import, and keep their meaning in `package io.confluent`.
+- Their `tags` may get a list, where protoc wants one assignment for each tag.
 """
 
 from __future__ import annotations
@@ -21,10 +22,13 @@ MAX_DEPTH: Final = 64
 _META_FILE: Final = "confluent/meta.proto"
 META_OPTION: Final = r"confluent\.(?:file|message|field|enum|enum_value)_meta"
 
+_TAG: Final = r'"[^"\\\n]*+"'
 _TOKEN: Final = re.compile(
     rf"""//.*|/\*[\s\S]*?(?:\*/|\Z)|"(?:\\.|[^"\\\n])*+"?|'(?:\\.|[^'\\\n])*+'?
     |(?P<imported>\bimport\s*+(?:public\s*+)?["'](?:[\w./-]*/)?meta\.proto["'])
     |(?P<entry>\boption\s++map_entry\s*+=\s*+true\s*+;)
+    |(?P<statement>\boption\s*+)?\(\.?(?P<tagged>{META_OPTION})\)\.tags\s*+=\s*+
+        \[(?P<tags>\s*+{_TAG}(?:\s*+,\s*+{_TAG}){{0,99}}+)\s*+\]
     |\(\.?(?P<meta>{META_OPTION})\)
     |(?P<open>(?:\bmessage\s++(?P<message>\w++)\s*+)?\{{)
     |(?P<dot>\.)|(?P<name_end>[=;:,])
@@ -60,6 +64,12 @@ class Translation(Struct, frozen=True):
         return frozenset(restored)
 
 
+def _assigned_tags(token: re.Match[str]) -> str:
+    head, separator = ("option ", ";") if token["statement"] else ("", ",")
+    parts = (f"{head}(.{token['tagged']}).tags = {tag}" for tag in re.findall(_TAG, token["tags"]))
+    return separator.join(parts) + "\n" * token[0].count("\n")
+
+
 def translated(text: str) -> Translation:
     """Translate a file's text. Raises InvalidSchemaError for deep nesting and for lone surrogates."""
     scopes: list[str] = []
@@ -82,6 +92,8 @@ def translated(text: str) -> Translation:
             case "entry" if scopes and all(scopes):
                 entries.add(tuple(scopes))
                 return re.sub(r"\S", " ", token[0])
+            case "tags":
+                return _assigned_tags(token)
             case "meta":
                 return f"(.{token['meta']})"
         if max(len(scopes), dots) > MAX_DEPTH:
@@ -89,7 +101,7 @@ def translated(text: str) -> Translation:
         return token[0]
 
     text = _TOKEN.sub(replacement, text)
-    if adds_import := "meta" in seen and "imported" not in seen:
+    if adds_import := bool(seen & {"meta", "tags"}) and "imported" not in seen:
         text += f'\nimport "{_META_FILE}";'
     try:
         return Translation(text.encode(), frozenset(entries), adds_import)

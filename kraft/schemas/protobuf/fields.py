@@ -12,7 +12,7 @@ from google.protobuf.descriptor_pb2 import (
 )
 from msgspec import Struct
 
-from kraft.schemas.protobuf.descriptors import enums_of, messages_of, oneof_of, type_of
+from kraft.schemas.protobuf.descriptors import enums_of, messages_of, oneof_of, scope_of, type_of
 
 
 class Field(Struct, frozen=True):
@@ -24,6 +24,8 @@ class Field(Struct, frozen=True):
     """A scalar's keyword, `enum`, `message`, `group` or `map`."""
     type_name: str
     """The qualified name of the enum, message or entry; empty for a scalar."""
+    local_type: str
+    """A message's name within its package. An imported message may move to another package."""
     shown_type: str
     label: str
     """`singular`, `required` or `repeated`."""
@@ -53,8 +55,8 @@ class Types:
         features = field.options.features
         kind = FieldDescriptorProto.Type.Name(field.type).removeprefix("TYPE_").lower()
         shown = type_of(field).lstrip(".")
+        home, target = self._messages.get(field.type_name, (file, owner))
         if kind == "message":
-            _, target = self._messages[field.type_name]
             encoding = features.message_encoding or file.options.features.message_encoding
             if target.options.map_entry:
                 kind, shown = "map", f"map<{', '.join(type_of(each).lstrip('.') for each in target.field)}>"
@@ -68,6 +70,7 @@ class Types:
             number=field.number,
             kind=kind,
             type_name=field.type_name,
+            local_type=field.type_name.removeprefix(scope_of(home)),
             shown_type=f"{kind} {shown}" if kind in ("enum", "group") else shown,
             label="required" if features.field_presence == FeatureSet.LEGACY_REQUIRED else label,
             oneof=None if oneof_of(field) is None else owner.oneof_decl[field.oneof_index].name,

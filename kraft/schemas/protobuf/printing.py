@@ -118,8 +118,8 @@ class _Printer:
             fields,
             (self._oneof(*oneofs[index], lines) for index, lines in members.items()),
             self._extension_ranges(message, place),
-            [*nested, *self._enums(message, place)],
             self._extends(message, place),
+            [*nested, *self._enums(message, place)],
         )
 
     def _extension_ranges(self, message: DescriptorProto, place: Place) -> Iterator[str]:
@@ -149,7 +149,7 @@ class _Printer:
                 f"{value.name} = {value.number}{self._bracketed(value, value_at)};"
                 for value_at, value in (default, *self._sorted(others, lambda each: each[1].number))
             ]
-            body = _sections(self._reserved(enum, _MAX_ENUM_NUMBER), self._option_lines(enum, at) + values)
+            body = _sections(self._reserved(enum, _MAX_ENUM_NUMBER) + self._option_lines(enum, at) + values)
             yield _block(f"enum {enum.name}", body)
 
     def _extends(self, owner: FileDescriptorProto | DescriptorProto, place: Place) -> Iterator[str]:

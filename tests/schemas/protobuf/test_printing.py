@@ -62,7 +62,6 @@ message Order {
 message Empty {}
 enum Kind {
   reserved 5 to 7;
-
   option allow_alias = true;
   PLAIN = 0;
   USUAL = 0 [deprecated = true];
@@ -91,6 +90,10 @@ message Old {
 
   extensions 100 to max;
 
+  extend Old {
+    optional bool more = 100;
+  }
+
   repeated group Part = 4 {
     optional Old old = 1 [(.sample) = {
       text: "x",
@@ -102,10 +105,6 @@ message Old {
     }];
   }
   message Later {}
-
-  extend Old {
-    optional bool more = 100;
-  }
 }
 
 extend google.protobuf.FieldOptions {
@@ -186,6 +185,12 @@ def test_confluents_options_need_no_import_in_any_package():
     assert '[(confluent.field_meta) = {\n    doc: "x"\n  }]' in schema.printed()
     assert "import" not in schema.printed()
     assert served(schema).dependency == ["confluent/meta.proto"]
+
+
+def test_confluents_tags_may_be_a_list():
+    text = "option (confluent.file_meta)@; message A { optional int32 a = 1 [(confluent.field_meta)@]; }"
+    spellings = '.tags = [\n"PII", "a,b"\n]', ' = {tags: ["PII", "a,b"]}'
+    assert len({ProtobufSchema(text.replace("@", each), {}).printed() for each in spellings}) == 1
 
 
 def test_the_sdks_text_never_changes_and_is_the_same_schema_as_its_file():

@@ -40,6 +40,8 @@ def with_enum(values: str) -> str:
         (ONE, BOTH),
         (BOTH, BOTH.replace("x", "y")),
         (BOTH, ""),
+        (BOTH, ONE + B),
+        (BOTH, f"{ONE} oneof y {{ {B} }}"),
         ("E a = 1;", A),
         ("string a = 1;", "repeated bytes a = 1;"),
         ("map<string, P> a = 1;", ""),
@@ -107,6 +109,7 @@ REFUSED = [
     ("optional P a = 1;", "required P a = 1;", "a REQUIRED_FIELD_ADDED", "singular", "optional P a = 1;"),
     (f"required {A}", f"optional {B}", "a REQUIRED_FIELD_REMOVED", "Keep", f"required {A} optional {B}"),
     (BOTH, ONE, "b ONEOF_FIELD_REMOVED", "in that oneof", BOTH),
+    (BOTH, ONE.replace("x", "y"), "b ONEOF_FIELD_REMOVED", "in that oneof", BOTH),
     (A + B, BOTH, "b MULTIPLE_FIELDS_MOVED_TO_ONEOF", "outside", ONE + B),
     (ONE + B, BOTH, "b FIELD_MOVED_TO_EXISTING_ONEOF", "outside", ONE + B),
 ]
@@ -127,6 +130,16 @@ def test_a_refusal_names_a_change_that_passes(direction, old, new, expected, rem
     assert f"{finding.field} {finding.rule}" == f"M.{expected}"
     assert remedy in finding.remedy
     assert verdict(old, mended, direction) == Verdict()
+
+
+def test_an_imported_message_may_move_to_another_package():
+    def using(package: str, kind: str) -> Types:
+        imported = f"package {package}; message N {{ optional {kind} a = 1; }}"
+        main = f'import "n.proto"; message M {{ optional {package}.N n = 1; }}'
+        return Types(compiled({"n.proto": imported, "m.proto": main}))
+
+    assert compare(using("v2", "bool"), using("v1", "bool"), BACKWARD) == Verdict()
+    assert compare(using("v2", "float"), using("v1", "bool"), BACKWARD).refusals
 
 
 def test_findings_have_a_limit(monkeypatch):
