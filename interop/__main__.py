@@ -2,6 +2,7 @@
 
 Every client runs the same steps; see interop/README.md. The exit status is 1 if:
 - an outcome differs from Apache Kafka's and interop/known_differences.toml gives no reason,
+- a client of the schema registry fails a step,
 - Connect, Streams or MirrorMaker loses or repeats a record, or
 - no client could be run, or a named client could not be run.
 """
@@ -24,6 +25,7 @@ from interop.clients import CACHE, Client, InstallError, every_client, prepare
 from interop.execution import Report, run
 from interop.judgement import Difference, differences, known_differences
 from interop.recording import KAFKA, OURS, Recording
+from interop.registry import run as registry
 from interop.stack import programs
 from interop.stack.trials import PROGRAMS, RECORDS, run_trial
 from interop.steps import FAILED, MISSING
@@ -36,7 +38,8 @@ _CONSOLE = Console(highlight=False, soft_wrap=True)
 
 def arguments() -> argparse.Namespace:
     """The command line."""
-    clients = [*every_client(), *PROGRAMS]
+    only_ours = [registry.ALL, *registry.registry_clients()]
+    clients = [*every_client(), *only_ours, *PROGRAMS]
     parser = argparse.ArgumentParser(prog="python -m interop", description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("clients", nargs="*", metavar="CLIENT", help=", ".join(clients))
     parser.add_argument(
@@ -61,14 +64,16 @@ def arguments() -> argparse.Namespace:
         parser.error("--compare and --against cannot be combined")
     if chosen.against != "ours" and PROGRAMS.keys() & chosen.clients:
         parser.error(f"{', '.join(PROGRAMS)} kill a broker, and run only against ours")
+    if chosen.against != "ours" and set(only_ours) & set(chosen.clients):
+        parser.error("the registry's clients run only against ours")
     return chosen
 
 
 def runnable_clients(names: Sequence[str]) -> list[Client]:
     """Install and return the clients that this machine can run. Prints a reason for each skipped client."""
-    clients = every_client()
+    clients = every_client() | registry.registry_clients()
     found = []
-    for name in names or clients:
+    for name in names or every_client():
         try:
             prepare(clients[name])
         except Unavailable as reason:
@@ -143,9 +148,13 @@ def main() -> int:
     """Returns the exit status."""
     chosen = arguments()
     named = [each for each in chosen.clients if each in PROGRAMS]
-    stack = named if chosen.clients or chosen.against != "ours" else list(PROGRAMS)
-    chosen.clients = [each for each in chosen.clients if each not in PROGRAMS]
-    status = _run_clients(chosen) if chosen.clients or not named else 0
+    names = set(chosen.clients)
+    runs_all = not names and chosen.against == "ours"
+    stack = list(PROGRAMS) if runs_all else named
+    chosen.clients = [each for each in chosen.clients if each in every_client()]
+    status = _run_clients(chosen) if chosen.clients or not names else 0
+    if selected := [each for each in registry.registry_clients() if runs_all or names & {each, registry.ALL}]:
+        status |= _run_registry(chosen, selected, may_skip=runs_all)
     for name in () if chosen.list else stack:
         try:
             status |= _run_program(name)
@@ -153,6 +162,27 @@ def main() -> int:
             _CONSOLE.print(f"left out: {name}: {reason}", markup=False)
             status |= bool(named)
     return status
+
+
+def _run_registry(chosen: argparse.Namespace, names: Sequence[str], *, may_skip: bool) -> int:
+    try:
+        clients = runnable_clients(names)
+        if chosen.list:
+            return _list(clients)
+        reports = asyncio.run(registry.run_clients(clients))
+    except (InstallError, StartError) as error:
+        _CONSOLE.print(str(error), markup=False)
+        return 1
+    problems = [line for report in reports for line in registry.problems(report)]
+    _CONSOLE.print(registry.results(reports), *problems, sep="\n", markup=False)
+    if chosen.write_table and len(clients) == len(registry.registry_clients()):
+        registry.write_page(reports)
+    return int(bool(problems) or (len(clients) < len(names) and not may_skip))
+
+
+def _list(clients: Sequence[Client]) -> int:
+    _CONSOLE.print("\n".join(f"{each.name}: {each.title} ({each.language})" for each in clients))
+    return 0
 
 
 def _run_program(name: str) -> int:
@@ -177,8 +207,7 @@ def _run_clients(chosen: argparse.Namespace) -> int:
     try:
         clients = runnable_clients(chosen.clients)
         if chosen.list:
-            _CONSOLE.print("\n".join(f"{each.name}: {each.title} ({each.language})" for each in clients))
-            return 0
+            return _list(clients)
         if not clients:
             _CONSOLE.print("no client could be run")
             return 1

@@ -63,6 +63,15 @@ def find_id(shard: RegistryShard, number: int, scope: str = "") -> SchemaId:
     return own
 
 
+def in_any_context(shard: RegistryShard, subject: str) -> str:
+    """The subject, or its first namesake in another context if the default context lacks the subject."""
+    if context_of(subject) or subject in shard.versions:
+        return subject
+    return min(
+        (each + subject for each in shard.counters if each + subject in shard.versions), default=subject
+    )
+
+
 def find_guid(shard: RegistryShard, guid: str) -> list[SchemaId]:
     """The ids of a GUID in all contexts."""
     if guid.lower() not in shard.by_guid:

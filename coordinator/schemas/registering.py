@@ -10,7 +10,9 @@ The state can change while a parser works, so a registration has three steps:
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from functools import partial
+from itertools import product
 from typing import Final
 
 from msgspec import Struct
@@ -76,10 +78,11 @@ class Parsed(Struct, frozen=True):
     forms: Forms
     flaw: str = ""
 
-    def check_flawless(self) -> None:
+    def check_flawless(self, config: Config) -> None:
         """Raise RegistryError unless the text may become a new version. An import keeps its flaws."""
-        if self.flaw:
-            raise RegistryError(Code.INVALID_SCHEMA, f"Invalid schema: {self.flaw}")
+        if self.flaw and config.validate_new_schemas is not False:
+            remedy = "The config validateNewSchemas=false lets this pass."
+            raise RegistryError(Code.INVALID_SCHEMA, f"Invalid schema: {self.flaw}. {remedy}")
 
 
 def is_descriptor(content: Content) -> bool:
@@ -108,33 +111,48 @@ def plan_of(shard: RegistryShard, proposal: Proposal) -> Plan:
 def look_up(
     shard: RegistryShard, plan: Plan, forms: Forms | None, *, deleted: bool = False, loosely: bool = False
 ) -> Version | None:
-    """The newest version that has the plan's schema. Without `forms`, the texts must be equal.
+    """The version that fits the plan's schema best, or the newest of several. Without `forms`, by its text.
 
-    `loosely` also accepts an equal normalized form. That is for lookups only: records of two such Protobuf
-    schemas can have different message indexes.
+    `loosely` is for lookups, which also find what a registration would not make: a version without the
+    config's contract, or with only the normalized form in common. Records of two such Protobuf schemas can
+    have different message indexes.
     """
     proposal, content = plan.proposal, plan.content
-    tests: list[Callable[[StoredSchema], bool]] = [lambda each: each.content.schema == content.schema]
-    if forms is not None:
-        tests.append(lambda each: each.forms.printed == forms.printed)
-        if loosely or plan.normalize:
-            tests.append(lambda each: each.forms.normalized == forms.normalized)
     versions = versions_of(shard, proposal.subject, deleted=deleted)[::-1]
+    stated = contracts.properties_of(proposal.content).get(contracts.VERSION_PROPERTY)
+    if stated == str(next_number(shard, proposal.subject)):
+        return None
     if proposal.number == LATEST:
         del versions[1:]
     elif proposal.number:
         versions = [each for each in versions if each.number == proposal.number]
-    offered = content, proposal.content
-    for has_text in tests:
-        for version in versions:
-            stored = shard.schemas[version.schema_id]
-            if (
-                has_text(stored)
-                and _has_same_frame(version.schema_id.context, stored.content, content)
-                and any(contracts.has_same_contract(stored.content, each) for each in offered)
-            ):
+    given = proposal.content if loosely else contracts.inherited(proposal.content, None, plan.config)
+    for is_alike in _likenesses(plan, forms, loosely=loosely):
+        stored = ((each, shard.schemas[each.schema_id]) for each in versions)
+        alike = [(each, schema.content) for each, schema in stored if is_alike(schema)]
+        alike.sort(
+            key=lambda each: contracts.properties_of(each[1]).get(contracts.VERSION_PROPERTY) != stated
+        )
+        for offered, (version, found) in product((given, content), alike):
+            if contracts.has_same_contract(found, offered):
                 return version
     return None
+
+
+def _likenesses(
+    plan: Plan, forms: Forms | None, *, loosely: bool
+) -> Iterator[Callable[[StoredSchema], bool]]:
+    """The tests for the plan's text and references, strictest first."""
+    content = plan.content
+    has_frame = partial(_has_same_frame, context_of(plan.proposal.subject), content)
+    yield lambda each: each.content.schema == content.schema and has_frame(each.content)
+    if forms is None:
+        return
+    yield lambda each: each.forms.printed == forms.printed and has_frame(each.content)
+    if loosely or plan.normalize:
+        yield lambda each: each.forms.normalized == forms.normalized and has_frame(each.content)
+    if content.schema_type == "AVRO" and not content.references:  # as Java's generated classes send it
+        yield lambda each: each.forms.resolved == forms.normalized
 
 
 def _has_same_frame(context: str, one: Content, other: Content) -> bool:

@@ -28,12 +28,14 @@ __all__ = [
 LATEST: Final = -1
 
 
-class Forms(Struct, frozen=True):
+class Forms(Struct, frozen=True, omit_defaults=True):
     """Digests of a text's printed and normalized forms, by which lookups find other spellings."""
 
     printed: str
     normalized: str
     record_names: tuple[str, ...] = ()
+    resolved: str = ""
+    """For Avro with references: the normalized form with the referenced types written out."""
 
 
 class SchemaId(NamedTuple):

@@ -24,6 +24,7 @@ const { values } = parseArgs({
   options: {
     bootstrap: { type: 'string', default: '' },
     cases: { type: 'string' },
+    registry: { type: 'string' },
     prefix: { type: 'string' },
     'replication-factor': { type: 'string', default: '1' },
     member: { type: 'string' },
@@ -31,6 +32,8 @@ const { values } = parseArgs({
 })
 
 export const bootstrap = values.bootstrap.split(',')
+/** The URL of the schema registry. */
+export const registry = values.registry
 export const prefix = values.prefix
 export const replicationFactor = Number(values['replication-factor'])
 /** The group and topic that this process joins until it is killed; undefined if the process runs all steps. */

@@ -51,6 +51,7 @@ class Config(Struct, frozen=True, omit_defaults=True, rename="camel"):
     compatibility_group: str | None = None
     normalize: bool | None = None
     alias: str | None = None
+    validate_new_schemas: bool | None = None
     default_metadata: Metadata | None = None
     override_metadata: Metadata | None = None
     default_rule_set: RuleSet | None = None

@@ -37,6 +37,11 @@ class AvroSchema(Schema):
         """The text with sorted properties and aliases. Fields, symbols and branches keep their order."""
         return print_avro(self._types, self._referenced, sorts=True)
 
+    def resolved(self, *, normalize: bool = False) -> str:
+        """The text with the referenced types written out. Raises InvalidSchemaError beyond a limit."""
+        checked_size(text := print_avro(self._types, (), sorts=normalize))
+        return text
+
     def record_names(self) -> tuple[str, ...]:
         """The name of the type, or the names in a union."""
         root = self._types.root

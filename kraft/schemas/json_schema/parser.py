@@ -119,6 +119,9 @@ class Parser:
                 self._addressed[scope.uri] = given, scope
         if self._addressed[outer.uri][0] is given:
             self._addressed[outer.uri] = given, scope
+        if isinstance(old_id := given.get("id"), str) and old_id.startswith("#"):
+            # Kafka Connect's converter writes the anchors of draft 4, without naming that draft.
+            self._addressed.setdefault(scope.uri + old_id, (given, scope))
         for anchor in resource.anchors():
             self._addressed[f"{scope.uri}#{anchor.name}"] = given, scope
         return scope

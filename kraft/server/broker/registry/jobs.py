@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from coordinator.schemas.registering import Parsed
 from coordinator.schemas.values import Forms, Source
+from kraft.schemas.avro.schema import AvroSchema
 from kraft.schemas.limits import checked_size
 from kraft.schemas.parsing import parse
 from kraft.schemas.schema import (
@@ -48,7 +49,7 @@ class Check(Struct, frozen=True, tag=True):
 
 
 class Serialize(Struct, frozen=True, tag=True):
-    """Gives a Protobuf schema's descriptor in base64."""
+    """Gives a Protobuf schema's descriptor in base64, or an Avro schema that needs no references."""
 
     source: Source
 
@@ -105,18 +106,30 @@ def _result(job: Job) -> Parsed | Findings | WrittenValues | str:
             normalized = schema.normalized()
             text = normalized if job.normalize else schema.printed()
             checked_size(text)  # a later check must be able to parse the stored text
-            return Parsed(text, Forms(digest(text), digest(normalized), schema.record_names()), flaw)
+            resolved = _resolved_digest(schema) if job.source.referenced else ""
+            return Parsed(
+                text, Forms(digest(text), digest(normalized), schema.record_names(), resolved), flaw
+            )
         case Check():
             verdicts = _verdicts(schema, job)
             return Findings(
                 _lines(job, [each for verdict in verdicts for each in verdict.refusals]),
                 _lines(job, [each for verdict in verdicts for each in verdict.warnings]),
             )
+        case Serialize() if isinstance(schema, AvroSchema):
+            return schema.resolved()
         case Serialize():
             from kraft.schemas.protobuf.schema import ProtobufSchema
 
             assert isinstance(schema, ProtobufSchema)
             return schema.serialized()
+
+
+def _resolved_digest(schema: Schema) -> str:
+    try:
+        return digest(schema.resolved(normalize=True)) if isinstance(schema, AvroSchema) else ""
+    except InvalidSchemaError:  # so no client could send that text
+        return ""
 
 
 def _written(job: Write) -> WrittenValues:

@@ -38,7 +38,7 @@ class MissingParserError(RegistryError):
 
 
 def guid_of(content: Content) -> str:
-    """The GUID that Confluent's registry gives to the same content."""
+    """See `identity.guid_of`."""
     references = [(each.name, each.subject, each.version) for each in content.references]
     metadata = msgspec.to_builtins(content.metadata)
     return str(identity.guid_of(content.schema, references, metadata, content.rule_set))
@@ -56,7 +56,7 @@ class Parser:
         return await self._run(Parse(source, normalize), Parsed)
 
     async def serialize(self, source: Source) -> str:
-        """A Protobuf schema's descriptor in base64."""
+        """See `Serialize`."""
         return await self._run(Serialize(source), str)
 
     async def write(self, source: Source, documents: list[bytes | None], max_bytes: int) -> WrittenValues:

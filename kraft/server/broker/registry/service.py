@@ -62,7 +62,7 @@ class RegistryService:
     async def request(self, caller: AuditedCaller, request: RegistryRequest) -> RegistryResponse:
         """Answer a request of the REST API, under the caller's ACLs. Each failure is a response."""
         try:
-            if (response := answer_without_state(request)) is None:
+            if (response := answer_without_state(request, self._base.identity.cluster_id)) is None:
                 response = msgspec.convert(await self._send(Ask(caller, request)), RegistryResponse)
         except RegistryError as error:
             response = refusal(error.code, error.message)

@@ -21,6 +21,7 @@ from kraft.server.broker.registry.rest.rights import Rights
 from kraft.server.broker.registry.visit import Visit
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.audit import AuditedCaller
+from kraft.version import __version__
 
 MAX_TARGET_LENGTH: Final = 16 << 10
 
@@ -71,7 +72,7 @@ def refusal(code: int, message: str) -> RegistryResponse:
     return RegistryResponse(int(str(code)[:3]), msgspec.json.encode({"error_code": code, "message": message}))
 
 
-def answer_without_state(request: RegistryRequest) -> RegistryResponse | None:
+def answer_without_state(request: RegistryRequest, cluster_id: str) -> RegistryResponse | None:
     """The response to a request that need not reach the coordinator."""
     if len(request.body) > MAX_BODY_BYTES:
         return refusal(Code.TOO_LARGE, f"A body has at most {MAX_BODY_BYTES} bytes.")
@@ -82,9 +83,15 @@ def answer_without_state(request: RegistryRequest) -> RegistryResponse | None:
         return None
     if path.startswith("/associations/"):  # serializers then name the subject after the topic
         return RegistryResponse(200, b"[]")
-    if path == "/schemas/types":
-        return RegistryResponse(200, msgspec.json.encode(list(SchemaType)))
-    return None if path else RegistryResponse(200, b"{}")
+    clusters = {"kafka-cluster": cluster_id, "schema-registry-cluster": "schema-registry"}
+    constants = {
+        "": {},
+        "/schemas/types": list(SchemaType),
+        "/v1/metadata/id": {"id": "", "scope": {"path": [], "clusters": clusters}},
+        "/v1/metadata/version": {"version": __version__, "commitId": "unknown"},
+        "/v1/metadata/deployment": {"attributes": []},
+    }
+    return RegistryResponse(200, msgspec.json.encode(constants[path])) if path in constants else None
 
 
 class RestApi:

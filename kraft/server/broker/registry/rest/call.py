@@ -12,6 +12,7 @@ import msgspec
 
 from coordinator.decision import LogRecord
 from coordinator.schemas.errors import Code, RegistryError
+from coordinator.schemas.finding import in_any_context
 from coordinator.schemas.names import checked_scope, checked_subject, context_of
 from coordinator.schemas.references import source_of
 from coordinator.schemas.settings import unaliased
@@ -26,6 +27,7 @@ from kraft.server.stepping.steps import Steps
 _T = TypeVar("_T")
 
 MAX_LIST_BYTES: Final = 12 << 20
+_FORMATS: Final = {"PROTOBUF": "serialized", "AVRO": "resolved"}
 _INTEGER: Final = re.compile(r"-?[0-9]{1,18}")
 
 
@@ -93,6 +95,15 @@ class Call(msgspec.Struct):
             self.rights.require(needs, subject)
         return subject
 
+    def read_subject(self, name: str, needs: AclOperation | None = AclOperation.DESCRIBE) -> str:
+        """Like `subject`, but a deserializer finds a subject in any context, as it finds an id.
+
+        Deserializers ask with `deleted=true`. A tool that asks whether a subject exists must find no other.
+        """
+        subject = self.subject(name, needs)
+        searches = self.flag("deleted") and not name.startswith(":.")
+        return in_any_context(self.shard, subject) if searches else subject
+
     def change(self, needs: AclOperation, scope: str, description: str, records: list[LogRecord]) -> None:
         """Write records, and then the line of the audit log. An attempt that must be repeated has no line."""
         self.rights.require(needs, scope)
@@ -115,7 +126,7 @@ class Call(msgspec.Struct):
         """Like `described`, in the `format` of the query."""
         described = self.described(version)
         content = self.shard.schemas[version.schema_id].content
-        if content.schema_type == "PROTOBUF" and self.text("format").lower() == "serialized":
+        if _FORMATS.get(content.schema_type) == self.text("format").lower():
             source = source_of(self.shard, version.schema_id.context, content)
             described["schema"] = await self.parser.serialize(source)
         return described

@@ -18,6 +18,10 @@ from kafkawire.access.acls import AclOperation
 from kraft.server.broker.registry.rest.call import Call, context_named, version_number
 
 _ALTER_CONFIGS: Final = AclOperation.ALTER_CONFIGS
+_CONFIG_FIELDS: Final = {
+    "compatibility": "compatibility_level",
+    **{each.encode_name: each.name for each in msgspec.structs.fields(Config)},
+}
 
 
 class _ConfigBody(Config, frozen=True):
@@ -90,16 +94,20 @@ async def config(call: Call, name: str = "") -> Config:
 
 
 async def put_config(call: Call, name: str = "") -> dict[str, Any]:
-    """Change the given fields, and return them."""
+    """Change the given fields, and return them. A null removes its field."""
     check_writable(call.shard, scope := _scope(call, name, _ALTER_CONFIGS))
     body = call.decoded(_ConfigBody, Code.INVALID_LEVEL)
     level = body.compatibility_level if body.compatibility is None else body.compatibility
     given = checked_config(replace(Config(**body.given()), compatibility_level=level))
-    merged = checked_config(replace(call.shard.configs.get(scope, Config()), **given.given()))
-    words = (f"{key}={each}" if isinstance(each, str | bool) else key for key, each in given.given().items())
-    if given.given():
+    named = call.decoded(dict[str, msgspec.Raw], Code.INVALID_LEVEL)
+    changed = {field: getattr(given, field) for key, field in _CONFIG_FIELDS.items() if key in named}
+    merged = checked_config(replace(call.shard.configs.get(scope, Config()), **changed))
+    words = (f"{key}={each}" if isinstance(each, str | bool | None) else key for key, each in changed.items())
+    if changed:
         change = f"configure {_shown(scope)}: {', '.join(words)}"
-        call.change(_ALTER_CONFIGS, scope, change, [record_of(Kind.CONFIG, scope, merged)])
+        call.change(
+            _ALTER_CONFIGS, scope, change, [record_of(Kind.CONFIG, scope, merged if merged.given() else None)]
+        )
     return {key.removesuffix("Level"): each for key, each in msgspec.to_builtins(given).items()}
 
 

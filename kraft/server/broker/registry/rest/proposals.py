@@ -37,11 +37,17 @@ class _Body(msgspec.Struct, rename="camel"):
     version: int | None = None
     id: int | None = None
     guid: str | None = None
+    schema_tags_to_add: list[msgspec.Raw] | None = None
+    schema_tags_to_remove: list[msgspec.Raw] | None = None
+    propagate_schema_tags: bool | None = None
 
 
 async def _read(call: Call, subject: str) -> tuple[_Body, Proposal]:
     """A reference would disclose its target, so the caller must be allowed to read the target."""
     body = call.decoded(_Body, Code.INVALID_SCHEMA)
+    if body.schema_tags_to_add or body.schema_tags_to_remove or body.propagate_schema_tags:
+        message = "The registry does not edit tags. Write them into the schema, or into metadata.tags."
+        raise RegistryError(Code.INVALID_SCHEMA, message)
     schema_type = checked_type(body.schema_type or "AVRO")
     content = Content(schema_type, body.schema or "", body.references or (), body.metadata, body.rule_set)
     if len(content.schema.encode()) > MAX_SCHEMA_BYTES:
@@ -55,14 +61,13 @@ async def _read(call: Call, subject: str) -> tuple[_Body, Proposal]:
 
 async def find(call: Call, name: str) -> dict[str, Any]:
     """The version of a subject that has a schema."""
-    _, proposal = await _read(call, call.subject(name))
+    _, proposal = await _read(call, call.read_subject(name))
     deleted = call.flag("deleted")
     find_versions(call.shard, proposal.subject, deleted=deleted)
     plan = plan_of(call.shard, proposal)
-    if (found := look_up(call.shard, plan, None, deleted=deleted)) is None:
+    if (found := look_up(call.shard, plan, None, deleted=deleted, loosely=True)) is None:
         forms = (await call.parser.parse(plan.source, normalize=plan.normalize)).forms
-        may_be_from_descriptor = plan.content.schema_type == "PROTOBUF"
-        found = look_up(call.shard, plan, forms, deleted=deleted, loosely=may_be_from_descriptor)
+        found = look_up(call.shard, plan, forms, deleted=deleted, loosely=True)
     if found is None:
         raise RegistryError(Code.NO_SCHEMA, "Schema not found.")
     return await call.formatted(found)
@@ -80,7 +85,7 @@ async def check(call: Call, name: str, text: str | None = None) -> dict[str, Any
         versions = [find_version(call.shard, subject, number)]
     else:
         raise RegistryError(Code.NO_VERSION, f"Version {number} not found.")
-    (await call.parser.parse(plan.source)).check_flawless()
+    (await call.parser.parse(plan.source)).check_flawless(plan.config)
     found = await call.parser.check(call.shard, plan, versions)
     call.warnings = found.warnings
     return {
@@ -111,7 +116,7 @@ async def _find_or_add(call: Call, plan: Plan, wanted_id: int | None) -> Version
     if (found := look_up(call.shard, plan, None)) is None:
         parsed = await call.parser.parse(plan.source, normalize=plan.normalize)
         if (found := look_up(call.shard, plan, parsed.forms)) is None:
-            parsed.check_flawless()
+            parsed.check_flawless(plan.config)
             _check_mode(call, plan, wanted_id)
             return await _add(call, plan, parsed)
     if wanted_id not in (None, found.schema_id.number):

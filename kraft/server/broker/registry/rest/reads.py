@@ -11,7 +11,7 @@ from coordinator.schemas.contracts import properties_of
 from coordinator.schemas.errors import Code, RegistryError
 from coordinator.schemas.names import ANY_CONTEXT, bare, context_of
 from coordinator.schemas.references import referrers_of
-from coordinator.schemas.values import SchemaId, Version
+from coordinator.schemas.values import LATEST, SchemaId, Version
 from kraft.server.broker.registry.rest.call import Call, integer, version_number
 
 
@@ -69,11 +69,10 @@ async def versions(call: Call, name: str) -> bytes:
 
 async def version(call: Call, name: str, text: str) -> dict[str, Any]:
     """One version with its schema."""
-    subject, number = call.subject(name, needs=None), version_number(text)
+    subject, number = call.read_subject(name, needs=None), version_number(text)
     await call.visit.turns.finish(call.rights.require_version(subject, number))
-    return await call.formatted(
-        finding.find_version(call.shard, subject, number, deleted=call.flag("deleted"))
-    )
+    deleted = call.flag("deleted") and not (number == LATEST and finding.versions_of(call.shard, subject))
+    return await call.formatted(finding.find_version(call.shard, subject, number, deleted=deleted))
 
 
 async def text_of_version(call: Call, name: str, text: str) -> bytes:

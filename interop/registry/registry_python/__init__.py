@@ -1,0 +1,1 @@
+"""The registry client and the serializers of confluent-kafka."""
