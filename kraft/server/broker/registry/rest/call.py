@@ -40,8 +40,8 @@ def version_number(text: str) -> int:
     """The version in a path, or LATEST. Raises RegistryError."""
     number = LATEST if text.lower() == "latest" else integer(text)
     if number is None or not (number == LATEST or 0 < number <= MAX_NUMBER):
-        message = f"The version {text[:40]!a} is not valid. Use a number from 1 to {MAX_NUMBER}, or latest."
-        raise RegistryError(Code.INVALID_VERSION, message)
+        problem = f"The specified version {text[:40]!a} is not a valid version id."
+        raise RegistryError(Code.INVALID_VERSION, f"{problem} Use 1 to {MAX_NUMBER}, or latest.")
     return number
 
 
