@@ -1,6 +1,7 @@
 # Three nodes on one machine:
 #   docker compose -f deploy/compose.yaml up --build --wait
 # Clients on the host use 127.0.0.1:19092, and containers in this network use kraft-1:9092.
+# The schema registry is at http://127.0.0.1:8081, and in this network at http://kraft-1:8081.
 name: kraft
 
 x-node: &node
@@ -11,6 +12,7 @@ x-node: &node
       condition: service_completed_successfully
   environment:
     KRAFT_LISTENER_SECURITY_PROTOCOL_MAP: PLAINTEXT:PLAINTEXT,HOST:PLAINTEXT
+    KRAFT_SCHEMA_REGISTRY_LISTENER: ":8081"
   healthcheck:
     test:
       - CMD
@@ -62,7 +64,7 @@ services:
       - --host=kraft-1
       - --listeners=PLAINTEXT://:9092,HOST://:19092
       - --advertised-listeners=PLAINTEXT://kraft-1:9092,HOST://127.0.0.1:19092
-    ports: ["127.0.0.1:19092:19092"]
+    ports: ["127.0.0.1:19092:19092", "127.0.0.1:8081:8081"]
     volumes: ["kraft-1:/var/lib/kraft", "token:/run/kraft:ro"]
 
   kraft-2:

@@ -28,6 +28,7 @@ from kraft.server.joining.membership import ClusterSecrets, MembershipFile
 from kraft.server.joining.secure_files import SecureFiles
 from kraft.server.joining.settings import member_config
 from tests.deploy.probes import OWN, PATIENT, TIMEOUT, until_ready
+from tests.registry.rest_client import Rest
 from tests.waiting import until
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -172,7 +173,7 @@ def test_the_unit_tells_systemd(machine: Machine) -> None:
 @pytest.mark.cluster
 @pytest.mark.long
 async def test_the_compose_cluster_has_a_listener_for_the_host(machine: Machine) -> None:
-    inner, outer, ports = ({name: reserve_port() for name in NODES} for _ in range(3))
+    inner, outer, ports, registries = ({name: reserve_port() for name in NODES} for _ in range(4))
     paths = dict.fromkeys(("/var/lib/kraft", "/run/kraft"), machine.directory)
     addresses = {f"{name}:{DEFAULT_NODE_PORT}": f"127.0.0.1:{port}" for name, port in ports.items()}
     script = replaced(
@@ -189,9 +190,9 @@ async def test_the_compose_cluster_has_a_listener_for_the_host(machine: Machine)
         assert published == target
         own = {"://:": "://127.0.0.1:", name: "127.0.0.1", target: outer[name], "9092": inner[name]}
         arguments = [*replaced(service["command"], paths | own), f"--node-listener=127.0.0.1:{ports[name]}"]
-        machine.start(
-            name, arguments, {**service["environment"], "KRAFT_LOG_DIRS": f"{machine.directory}/{name}"}
-        )
+        registry = f"127.0.0.1:{registries[name]}"
+        environment = {key: text.replace(":8081", registry) for key, text in service["environment"].items()}
+        machine.start(name, arguments, {**environment, "KRAFT_LOG_DIRS": f"{machine.directory}/{name}"})
     for name in NODES:
         await until_ready(ports[name], OWN)
     for listener in (inner, outer):
@@ -201,6 +202,7 @@ async def test_the_compose_cluster_has_a_listener_for_the_host(machine: Machine)
         ):
             brokers = (await until(lambda: client.metadata([]), lambda seen: len(seen.brokers) >= 3)).brokers
         assert {each.port for each in brokers} == set(listener.values())
+    assert Rest(registries[NODES[0]]).get("/subjects") == []
     _, _, *check = replaced(SERVICES[NODES[0]]["healthcheck"]["test"], {"9093": ports[NODES[0]]})
     await until(
         lambda: asyncio.to_thread(subprocess.call, [sys.executable, *check]), lambda status: status == 0
