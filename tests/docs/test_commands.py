@@ -109,6 +109,7 @@ def kraft(arguments: list[str], terminal: Terminal) -> int:
         case [*_, "--help"]:
             return run(arguments, terminal)
         case ["dev", *flags]:
+            flags += [f"--registry-port={reserve_port()}"] if "--registry-port" in flags else []
             with dev_cluster(*flags, "--port", "0", temporary=Path.cwd()) as (process, _):
                 pass
             return process.returncode
