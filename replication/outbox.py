@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
+from logstore.log import LogSlice
 from logstore.segments.loads import StartLoad, load_at_once
 
 P = TypeVar("P")
 
 
 def _ignore(*arguments: object) -> None:
-    """Ignore a truncation; the default for logs without checkpoints."""
+    """Do nothing; also the default for logs without checkpoints."""
 
 
 class PendingWork(Generic[P]):
@@ -47,3 +48,8 @@ class PendingWork(Generic[P]):
     def want_sync(self, partition: P) -> None:
         self.unsynced[partition] = None
         self._wake()
+
+    def read_ahead(self, records: LogSlice) -> None:
+        """Have the records after these loaded while these are sent."""
+        if (load := records.load_ahead()) is not None:
+            self.start_load(load, _ignore)

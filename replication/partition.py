@@ -336,6 +336,8 @@ class LocalReplica:
         if offset >= limit:
             return ClientRead(EMPTY_SLICE, self.high_watermark, stable, start, [] if read_committed else None)
         records = log.read_at_hand(offset, max_bytes, limit, at_least_one)
+        if records.is_old:
+            self.outbox.read_ahead(records)
         aborted = log.aborted_transactions(offset, records.next_offset) if read_committed else None
         return ClientRead(records, self.high_watermark, stable, start, aborted)
 
@@ -465,7 +467,10 @@ class LocalReplica:
         end = self.log.end_offset
         if offset >= end:
             return EMPTY_SLICE
-        return self.log.read_at_hand(offset, max_bytes, end, at_least_one)
+        records = self.log.read_at_hand(offset, max_bytes, end, at_least_one)
+        if records.is_old:
+            self.outbox.read_ahead(records)
+        return records
 
     def fetched_by(
         self,

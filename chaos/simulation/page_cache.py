@@ -23,11 +23,13 @@ class ForgetfulCache(PageCache):
     def has(self, file: CachedFile, position: int, size: int) -> bool:
         return self.pages.get(file.path, set()).issuperset(_pages(position, size))
 
-    def prefetch(self, file: CachedFile, position: int, size: int) -> None:
+    def fill(self, file: CachedFile, position: int, size: int, *, is_sequential: bool) -> bytes:
+        data = super().fill(file, position, size, is_sequential=is_sequential)
         if self._rng.random() < self._forgetting:
             self.pages.clear()
         if self._rng.random() >= self._forgetting:
             self.pages.setdefault(file.path, set()).update(_pages(position, size))
+        return data
 
     def drop(self, file: CachedFile, position: int, size: int) -> None:
         self.pages.get(file.path, set()).difference_update(_pages(position, size))

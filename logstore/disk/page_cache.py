@@ -42,9 +42,11 @@ class CachedFile(Protocol):
 
     def fileno(self) -> int: ...
 
+    def read_at(self, position: int, size: int) -> bytes: ...
+
 
 class PageCache:
-    """A cache that has everything, as a storage in memory does. No method raises."""
+    """A cache that has everything, as a storage in memory does."""
 
     def has_name(self, path: str) -> bool:
         """Whether the file opens without the disk."""
@@ -56,8 +58,10 @@ class PageCache:
         del file, position, size
         return True
 
-    def prefetch(self, file: CachedFile, position: int, size: int) -> None:
-        """Begin to read a range, and no more. For a thread."""
+    def fill(self, file: CachedFile, position: int, size: int, *, is_sequential: bool) -> bytes:
+        """Read a range into the cache, more only if `is_sequential`. For a thread; raises StorageError."""
+        del is_sequential
+        return file.read_at(position, size)
 
     def drop(self, file: CachedFile, position: int, size: int) -> None:
         """Give up the clean pages of a range. For a thread."""
@@ -91,10 +95,11 @@ class SystemCache(PageCache):
         _libc.munmap(address, size)
         return not has_failed and 0 not in pages.raw.translate(_LOWEST_BIT)
 
-    def prefetch(self, file: CachedFile, position: int, size: int) -> None:
-        """See `PageCache`."""
-        for done in range(0, size, _ADVISED_AT_ONCE):
+    def fill(self, file: CachedFile, position: int, size: int, *, is_sequential: bool) -> bytes:
+        """See `PageCache`. Advice prevents the kernel's read-ahead, whose large folios cost less CPU."""
+        for done in () if is_sequential else range(0, size, _ADVISED_AT_ONCE):
             _advise(file, position + done, min(_ADVISED_AT_ONCE, size - done), "POSIX_FADV_WILLNEED")
+        return file.read_at(position, size)
 
     def drop(self, file: CachedFile, position: int, size: int) -> None:
         """See `PageCache`."""

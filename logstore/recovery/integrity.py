@@ -271,14 +271,14 @@ class Integrity:
         run, epochs = segment.file.take_run(found.position, size), self.content.epochs
         if (
             run is None
-            or run.base_offset < segment.base_offset
-            or run.epoch != epochs.epoch_at(run.base_offset)
+            or run.base_offsets[0] < segment.base_offset
+            or run.epoch != epochs.epoch_at(run.base_offsets[0])
         ):
             return None
         limit = min(segment.next_offset, epochs.end_offset_for(run.epoch, segment.next_offset).end_offset)
         for end, next_offset in reversed(run.ends):
             if end <= found.size and next_offset <= limit:
-                return end, next_offset, run.base_offset
+                return end, next_offset, run.base_offsets[0]
         return None
 
     def _valid_prefix(self, found: LogSlice, segment: Segment) -> tuple[int, int, int]:

@@ -22,9 +22,12 @@ from logstore.segments.loads import Load, Loads, WouldWait
 from logstore.segments.scan import VerifiedRun, verify_run
 
 SMALLEST_LOAD: Final = 128 << 10
-READ_AHEAD: Final = 2 << 20
+READ_AHEAD: Final = 4 << 20
+"""Bytes of a load on a trail."""
 KEPT_BEHIND: Final = 4 << 20
 """Bytes that stay cached behind a reader, for responses on their way and for a second reader."""
+_BEYOND_READ_AHEAD: Final = 32 << 20
+"""A distance that the kernel's own read-ahead does not reach."""
 MAX_TRAILS: Final = 8
 """Limit of the trails in one file."""
 
@@ -57,7 +60,6 @@ class _Range(NamedTuple):
     version: Hashable
     start: int
     end: int
-    verifies: bool
 
 
 class _Loaded(NamedTuple):
@@ -71,20 +73,18 @@ class _Loaded(NamedTuple):
 
 
 class _RangeLoad(Load):
-    """Reads a range. Each waiter may take the verified run once: a later read verifies again."""
+    """Reads a range. Its verification serves one read of each batch: those from `taken_to` on are left."""
 
     def __init__(self, ranges: ColdRanges, path: str, wanted: _Range, work: Callable[[], _Loaded]) -> None:
         super().__init__(ranges.loads, path, wanted, work)
         self._ranges = ranges
         self.wanted = wanted
-        self.runs_left = 0
+        self.taken_to = wanted.start
 
     def finish(self) -> None:
         if (loaded := self.outcome) is not None:
             self.kept_bytes = len(loaded.data or b"")
-            self.runs_left = max(1, len(self.waiters)) if self.wanted.verifies else 0
-            self._ranges.extend_trail(self.wanted.start, loaded.cold_to)
-            self._ranges.finished[self] = loaded
+            self._ranges.add_finished(self, loaded)
         super().finish()
 
     def discard(self) -> None:
@@ -95,11 +95,13 @@ class _RangeLoad(Load):
 class ColdRanges:
     """The loaded ranges and the trails of one segment file. `file` is always the open file of `source`."""
 
-    __slots__ = ("_cache", "_trails", "finished", "loads")
+    __slots__ = ("_cache", "_is_uncached", "_trails", "finished", "loads")
 
     def __init__(self, loads: Loads, cache: PageCache) -> None:
         self.loads = loads
         self._cache = cache
+        self._is_uncached = False
+        """Whether the last load had to keep its bytes. Reading ahead would then take memory."""
         self._trails: list[_Trail] = []
         self.finished: dict[_RangeLoad, _Loaded] = {}
 
@@ -120,33 +122,42 @@ class ColdRanges:
                 return loaded.data[position - start : end - start]
         if self.loads.read is None:
             return None
-        # After a failure, only the bytes that the read needs may decide about damage.
         if all(loaded.is_whole for _, loaded in earlier):
-            end = max(end, min(position + SMALLEST_LOAD, file.size()))
-        raise self._wait(source, _Range(source.version, position, end, verifies=False), keeps=bool(earlier))
+            wanted = self._widened(source, position, end - position)
+        else:  # only the bytes that the read needs may decide about damage
+            wanted = _Range(source.version, position, end)
+        raise WouldWait(self._new_load(source, wanted, keeps=bool(earlier)))
 
     def expect(self, source: _Source, file: File, position: int, size: int) -> None:
         """Raise WouldWait unless the batches from `position` on are at hand, and cheap to verify."""
-        is_for_thread = size >= SMALLEST_LOAD and self.trail_at(position) is not None
-        if not is_for_thread and self._cache.has(file, position, size):
-            return
+        load = self.ahead(source, position, size)
+        if load is not None and not self.loads.was_loaded(load.subject):
+            raise WouldWait(load)
         earlier = self._covering(source, position, position + size)
         if any(loaded.data is not None or not loaded.is_whole for _, loaded in earlier):
             return
-        wanted = _Range(source.version, position, position + max(size, SMALLEST_LOAD), size >= SMALLEST_LOAD)
         if not self._cache.has(file, position, size):
-            raise self._wait(source, wanted, keeps=bool(earlier))
-        if not earlier and not self.loads.was_loaded(wanted):
-            raise self._wait(source, wanted, keeps=False)
+            raise WouldWait(
+                self._new_load(source, self._widened(source, position, size), keeps=bool(earlier))
+            )
+
+    def ahead(self, source: _Source, position: int, size: int) -> Load | None:
+        """The load that a read on a trail needs, even if the kernel has read ahead by itself."""
+        trail, end = self.trail_at(position), position + size
+        if trail is None or self._is_uncached or (size < SMALLEST_LOAD and end <= trail.end):
+            return None
+        if self._covering(source, position, end):
+            return None
+        return self._new_load(source, self._widened(source, position, size), keeps=False)
 
     def take_run(self, source: _Source, position: int, size: int) -> VerifiedRun | None:
-        """The batches from `position` on that a load of at least `size` bytes has just verified."""
+        """The batches within a range that a load has just verified, with positions from the range's start."""
         for load, loaded in self._covering(source, position, position + size):
-            if load.runs_left and load.wanted.start == position:
-                load.runs_left -= 1
-                if not load.runs_left and loaded.data is None:
-                    load.discard()
-                return loaded.run
+            if loaded.run is not None and position >= load.taken_to:
+                run = loaded.run.within(position - load.wanted.start, size)
+                if run is not None:
+                    load.taken_to = position + run.ends[-1][0]
+                    return run
         return None
 
     def trail_at(self, position: int) -> _Trail | None:
@@ -156,8 +167,10 @@ class ColdRanges:
                 return trail
         return None
 
-    def extend_trail(self, start: int, cold_to: int) -> None:
-        """Note a finished load from `start`, which has also dropped the pages far behind."""
+    def add_finished(self, load: _RangeLoad, loaded: _Loaded) -> None:
+        """Note a finished load, which has also dropped the pages far behind."""
+        self.finished[load], self._is_uncached = loaded, loaded.data is not None
+        start, cold_to = load.wanted.start, loaded.cold_to
         if (trail := self.trail_at(start)) is not None:
             trail.start, trail.end = max(trail.start, start - KEPT_BEHIND), max(trail.end, cold_to)
         elif cold_to:
@@ -179,11 +192,17 @@ class ColdRanges:
             if load.wanted.start <= start and end <= load.wanted.end and load.wanted.version == source.version
         ]
 
-    def _wait(self, source: _Source, wanted: _Range, *, keeps: bool) -> WouldWait:
+    def _widened(self, source: _Source, position: int, size: int) -> _Range:
+        reads_ahead = not self._is_uncached and self.trail_at(position) is not None
+        return _Range(
+            source.version, position, position + max(size, READ_AHEAD if reads_ahead else SMALLEST_LOAD)
+        )
+
+    def _new_load(self, source: _Source, wanted: _Range, *, keeps: bool) -> Load:
         trail = self.trail_at(wanted.start)
         copied = None if trail is None else _Trail(trail.start, trail.end)
         work = partial(_load, self._cache, source, wanted, copied, keeps or self.loads.was_loaded(wanted))
-        return WouldWait(_RangeLoad(self, source.path, wanted, work))
+        return _RangeLoad(self, source.path, wanted, work)
 
 
 def _load(cache: PageCache, source: _Source, wanted: _Range, trail: _Trail | None, keeps: bool) -> _Loaded:
@@ -192,19 +211,18 @@ def _load(cache: PageCache, source: _Source, wanted: _Range, trail: _Trail | Non
     file, start = opened.file, wanted.start
     file_size = file.size()
     size = max(0, min(wanted.end, file_size) - start)
-    first, cold_to = start, start + size
+    is_cold = not cache.has(file, start, size)
     if trail is not None:
-        cache.drop(file, trail.start, start - KEPT_BEHIND - trail.start)
-        first, cold_to = trail.end, min(cold_to + READ_AHEAD, file_size)
-    if cache.has(file, first, cold_to - first):
-        cold_to = 0
-    else:
-        cache.prefetch(file, first, cold_to - first)
+        # The kernel drops only whole folios, so the ranges overlap.
+        if (behind := start - KEPT_BEHIND) > trail.start:
+            first = max(0, trail.start - KEPT_BEHIND)
+            cache.drop(file, first, behind - first)
+        is_cold = is_cold or not cache.has(file, max(0, min(start + _BEYOND_READ_AHEAD, file_size - 1)), 1)
     try:
-        data = file.read_at(start, size)
+        data = cache.fill(file, start, size, is_sequential=trail is not None)
     except StorageError as error:
         return _Loaded(None, is_whole=False, error=error)
     is_whole = len(data) == size
     keeps = keeps or not is_whole or not cache.has(file, start, size)
-    run = verify_run(data) if wanted.verifies and is_whole else None
-    return _Loaded(data if keeps else None, is_whole, run, cold_to)
+    run = verify_run(data) if is_whole and size >= SMALLEST_LOAD else None
+    return _Loaded(data if keeps else None, is_whole, run, start + size if is_cold else 0)

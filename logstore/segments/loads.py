@@ -37,7 +37,7 @@ class Load(BlockingCall[Any]):
         self._loads = loads
         self.path = path
         self.subject = subject
-        self.reads = {loads.read: None}
+        self.reads = {} if loads.read is None else {loads.read: None}
         """The names of the reads that need this load."""
         self.waiters: dict[Callable[[], None], None] = {}
         self.kept_bytes = 0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from struct import Struct
 from typing import Final, NamedTuple
@@ -113,11 +114,19 @@ def extend_run(ends: list[tuple[int, int]], data: memoryview, epoch: int, limit:
 
 
 class VerifiedRun(NamedTuple):
-    """Valid batches of one leader epoch: the first base offset, and each end position and end offset."""
+    """Valid batches of one leader epoch: the base offset, the end position and the end offset of each."""
 
-    base_offset: int
+    base_offsets: list[int]
     epoch: int
     ends: list[tuple[int, int]]
+
+    def within(self, start: int, size: int) -> VerifiedRun | None:
+        """The batches in a range that begins with one of them, with positions from `start`."""
+        first, stop = bisect_left(self.ends, (start + 1,)), bisect_left(self.ends, (start + size + 1,))
+        if first == stop or start != (self.ends[first - 1][0] if first else 0):
+            return None
+        ends = [(position - start, offset) for position, offset in self.ends[first:stop]]
+        return VerifiedRun(self.base_offsets[first:stop], self.epoch, ends)
 
 
 def verify_run(data: bytes) -> VerifiedRun | None:
@@ -130,7 +139,7 @@ def verify_run(data: bytes) -> VerifiedRun | None:
     position, offset = ends[-1]
     if len(data) - position >= BATCH_OVERHEAD and _CHECKED.unpack_from(data, position)[0] < offset:
         ends.pop()  # the last batch or its successor has a wrong offset
-    return VerifiedRun(base_offset, epoch, ends[1:])
+    return VerifiedRun([_CHECKED.unpack_from(data, at)[0] for at, _ in ends[:-1]], epoch, ends[1:])
 
 
 def _check_in_pieces(file: File, position: int, header: BatchHeader) -> bool:

@@ -171,8 +171,10 @@ class SegmentFile:
         cache = self._files.storage.cache
         if cache.has(held.file, position, size):
             return self._read(held, position, size)
-        cache.prefetch(held.file, position, size)
-        data = self._read(held, position, size)
+        try:
+            data = cache.fill(held.file, position, size, is_sequential=False)
+        except StorageError as error:
+            return self._failed_read(error)
         cache.drop(held.file, position, len(data))
         return data
 
@@ -219,6 +221,10 @@ class SegmentFile:
             self._cold = ColdRanges(self._files.loads, self._files.storage.cache)
         return self._cold
 
+    def is_cached(self, position: int, size: int) -> bool:
+        """Whether the file is open, and the page cache has the range."""
+        return self.held is not None and self._files.storage.cache.has(self.held.file, position, size)
+
     def kept(self, position: int, size: int) -> bytes | None:
         """See `ColdRanges.kept`. A failed load counts as a failed read."""
         held = self.open_at_hand()
@@ -232,6 +238,10 @@ class SegmentFile:
         if self._files.loads.read is not None and size > 0:
             held = self.open_at_hand()
             self._ranges().expect(self, held.file, position, size)
+
+    def ahead(self, position: int, size: int) -> Load | None:
+        """See `ColdRanges.ahead`."""
+        return None if self._cold is None else self._cold.ahead(self, position, size)
 
     def take_run(self, position: int, size: int) -> VerifiedRun | None:
         """See `ColdRanges.take_run`."""

@@ -32,6 +32,12 @@ class LogSlice(NamedTuple):
     awaited: Load | None = None
     """Set in the empty slice that stands for records that are not at hand."""
 
+    def is_cached(self, start: int) -> bool:
+        """Whether the page cache has the slice from its byte `start` on. False if the file is not open."""
+        return isinstance(self.file, SegmentFile) and self.file.is_cached(
+            self.position + start, self.size - start
+        )
+
     def kept(self, start: int, size: int) -> builtins.bytes | Load | None:
         """None if a part of the slice is in the page cache. Otherwise the part's bytes, or their load.
 
@@ -41,6 +47,12 @@ class LogSlice(NamedTuple):
         if not isinstance(file, SegmentFile):
             return None
         return file.loads.attempt((file, position), partial(file.kept, position, size))
+
+    def load_ahead(self) -> Load | None:
+        """The load that the next read will probably need."""
+        if not isinstance(self.file, SegmentFile):
+            return None
+        return self.file.ahead(self.position + self.size, self.size * 5 // 4)
 
     @property
     def is_from_disk(self) -> bool:

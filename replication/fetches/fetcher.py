@@ -27,7 +27,7 @@ from replication.fetches.fetch_messages import (
     ReplicaFetchReply,
     StreamFetch,
 )
-from replication.fetches.throttles import THROTTLE_PAUSE, ByteBudget
+from replication.fetches.throttles import ByteBudget
 from replication.follower import FollowerRole
 from replication.partition import LocalReplica
 
@@ -264,7 +264,7 @@ class ReplicaFetcher:
             return False
         if self._asked.pop(partition.key, None) is not None:
             self._dropped[partition.key] = None
-        self._retry_at[partition.key] = now + THROTTLE_PAUSE
+        self._retry_at[partition.key] = now + self._budget.pause()
         return True
 
     def _charge(self, partition: LocalReplica, size: int, leader_high_watermark: int, now: float) -> None:

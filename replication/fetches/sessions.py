@@ -28,7 +28,7 @@ from replication.fetches.fetch_messages import (
     StreamFetch,
     with_epoch_starts,
 )
-from replication.fetches.throttles import THROTTLE_PAUSE, ByteBudget
+from replication.fetches.throttles import ByteBudget
 from replication.leader import FollowerProgress, LeaderRole
 from replication.log_starts import record_log_start
 from replication.missed_purges import announced_purges
@@ -44,6 +44,8 @@ MAX_VERIFIED = 8 * MAX_VERIFIED_BATCHES
 """A reply counts as full after this many batches whose checksums the leader may have had to verify."""
 MAX_LOADING = 16
 """The backlog rests while this many partitions of a session wait for the disk."""
+TAIL_LASTS = 1.0
+"""Seconds after records for which producers wait, in which the backlog gives way on the link."""
 OFFSETS_EVERY = 0.05
 """Seconds between the replies whose records take along the new high watermarks of other partitions."""
 _NO_ERROR = int(ErrorCode.NONE)  # looking up and encoding an enum member would cost every reply
@@ -96,6 +98,11 @@ class ReplicaSession:
         """Partitions in which the follower lacks committed records. No producer waits for them, so they queue
         apart from `_changed`."""
         self._backlog_first = False
+        self.is_link_full = False
+        """Whether more backlog would queue on the link. The stream sets this."""
+        self.backlog_bytes = 0
+        """The bytes of backlog in all replies so far."""
+        self._tail_until = -inf
         self._loading: dict[TopicIdPartition, None] = {}
         """Partitions whose next records are not at hand. The end of their load queues them again."""
         self._quiet: dict[TopicIdPartition, None] = {}
@@ -111,7 +118,12 @@ class ReplicaSession:
     @property
     def has_news(self) -> bool:
         """Whether `collect` may have a reason to reply before the fetch's wait is over."""
-        return bool(self._changed or self._refusals or (self._backlog and len(self._loading) < MAX_LOADING))
+        return bool(self._changed or self._refusals or (self._backlog and not self._backlog_rests()))
+
+    def _backlog_rests(self) -> bool:
+        return len(self._loading) >= MAX_LOADING or (
+            self.is_link_full and self._received_at < self._tail_until
+        )
 
     def notify(self, partition: LocalReplica) -> None:
         """Queue a partition that may have new records or a new role, and wake the waiting fetch."""
@@ -263,7 +275,7 @@ class ReplicaSession:
 
     def _next_keys(self) -> tuple[TopicIdPartition, ...]:
         """The partitions to read for one reply. The two queues take turns at going first."""
-        if not self._backlog or len(self._loading) >= MAX_LOADING:
+        if not self._backlog or self._backlog_rests():
             return tuple(islice(self._changed, MAX_PARTITIONS))
         self._backlog_first = not self._backlog_first
         keys = (
@@ -349,6 +361,10 @@ class ReplicaSession:
             if records.size:
                 slices.append(records)
                 room -= records.size
+                if key in self._backlog:
+                    self.backlog_bytes += records.size
+                else:
+                    self._tail_until = self._received_at + TAIL_LASTS
                 if not fetching.partition.log.integrity.is_fresh(fetching.offset):
                     verified += min(records.next_offset - fetching.offset, MAX_VERIFIED_BATCHES)
             elif records.awaited is not None:
@@ -397,7 +413,7 @@ class ReplicaSession:
         if rate is None or not self._budget.is_overdrawn(rate, self._received_at):
             return False
         if not self._paused:
-            self._resume_at = self._received_at + THROTTLE_PAUSE
+            self._resume_at = self._received_at + self._budget.pause()
         self._paused[fetching.key] = None
         self._note_pause(fetching.partition)
         self._dequeue(fetching.key)

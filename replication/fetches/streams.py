@@ -18,6 +18,7 @@ from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError
 from logstore.log import LogSlice
+from replication.fetches.backlog_window import BacklogWindow
 from replication.fetches.fetch_messages import MAX_REPLIES, NEW_SESSION, ReplicaFetchReply, StreamFetch
 from replication.fetches.sessions import Lookup, ReplicaSession, ReplicaSessions
 
@@ -47,6 +48,8 @@ class ReplyStream:
         """Bytes of records in each reply in flight, oldest first."""
         self._bytes_in_flight = 0
         self._spaced_until = -inf
+        self._replies = 0
+        self._backlog = BacklogWindow()
 
     def receive(self, request: StreamFetch, now: float) -> ReplicaSession:
         """Take a fetch. Raises KafkaError, which ends the stream."""
@@ -61,6 +64,9 @@ class ReplyStream:
         reply_by = now + request.wait_ms / 1000
         self._reply_by = min(self._reply_by, reply_by)
         session = self.session = self._sessions.receive(request, self._lookup, now)
+        if self._backlog.in_flight:
+            self._backlog.note_applied(self._replies - len(in_flight), now)
+            session.is_link_full = self._backlog.is_full
         return session
 
     def next_reply(self, now: float) -> tuple[ReplicaFetchReply, list[LogSlice]] | None:
@@ -81,7 +87,7 @@ class ReplyStream:
             if may_wait and now < self._spaced_until:
                 self.wake_at = min(self._spaced_until, self._reply_by)
                 return None
-        room = min(request.max_bytes, REPLY_BYTES)
+        room, backlog_before = min(request.max_bytes, REPLY_BYTES), session.backlog_bytes
         collected = session.collect(room, request.partition_bytes, may_wait=may_wait)
         if collected is None:
             if may_wait:
@@ -92,6 +98,10 @@ class ReplyStream:
             size += records.size
         self._in_flight.append(size)
         self._bytes_in_flight += size
+        self._replies += 1
+        if session.backlog_bytes - backlog_before > REPLY_BYTES // 2:
+            self._backlog.in_flight.append((self._replies, now))
+            session.is_link_full = self._backlog.is_full
         self._reply_by = inf
         if session.has_news:  # the reply was full
             self._spaced_until = self.wake_at = now

@@ -12,7 +12,8 @@ from typing import Final
 import msgspec
 
 THROTTLE_PAUSE: Final = 0.25
-"""Seconds after which a paused replica is considered again. The rate may have changed meanwhile."""
+"""The most seconds after which a paused replica is considered again. The rate may have changed meanwhile."""
+SHORTEST_PAUSE: Final = 0.01
 BURST: Final = 1.0
 """Seconds of unused rate that a budget saves, which make up for pauses and fetch waits."""
 THROTTLED_JOIN_WAIT: Final = 1.0
@@ -57,6 +58,10 @@ class ByteBudget:
         """Whether throttled replicas must pause."""
         self.spend(0, rate, now)
         return self._balance < 0
+
+    def pause(self) -> float:
+        """The seconds until the debt is paid. A longer pause would save up for a burst."""
+        return min(THROTTLE_PAUSE, max(SHORTEST_PAUSE, -self._balance / max(self._rate, 1)))
 
     def spend(self, size: int, rate: int, now: float) -> None:
         """Charge bytes that were copied."""

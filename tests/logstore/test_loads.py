@@ -32,7 +32,7 @@ class ColdLog:
     """A log of two segments of which nothing is cached. `waits` counts the cold reads outside threads."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, forgetting: float = 0.0) -> None:
-        for name, size in (("SMALLEST_LOAD", 2048), ("READ_AHEAD", 4096), ("KEPT_BEHIND", 4096)):
+        for name, size in (("SMALLEST_LOAD", 2048), ("READ_AHEAD", 8192), ("KEPT_BEHIND", 4096)):
             monkeypatch.setattr(cold_ranges, name, size)
         self.storage = MemoryStorage(random.Random(0))
         config = LogConfig(segment_bytes=90 * BATCH)

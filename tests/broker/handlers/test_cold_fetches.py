@@ -29,8 +29,9 @@ class SlowCache(PageCache):
     def has(self, file: CachedFile, position: int, size: int) -> bool:
         return "-0/" not in file.path
 
-    def prefetch(self, file: CachedFile, position: int, size: int) -> None:
+    def fill(self, file: CachedFile, position: int, size: int, *, is_sequential: bool) -> bytes:
         self.is_free.wait(PATIENCE)
+        return file.read_at(position, size)
 
 
 async def test_only_the_reader_of_cold_records_waits_for_the_disk(

@@ -34,8 +34,12 @@ PIECE: Final = 128 * 1024
 TURN_BYTES: Final = 4 * 1024 * 1024
 """Budget of one client per pass of the event loop, in bytes of `sendfile`."""
 OLD_COST: Final = 4
-COLD_COST: Final = 16
+COLD_COST: Final = 8
 """Cost of a byte of old records, and of records from the disk, relative to fresh records."""
+LONG_PASS: Final = 0.004
+"""After a wait of this many seconds for its turn, a backlog counts as fresh, so that it does not starve."""
+PROBE_LASTS: Final = 0.02
+"""Seconds for which a range that was found in the page cache counts as cached."""
 CACHED_FOR: Final = 2.0
 """Seconds for which the fresh records of a response count as cached."""
 PIECE_COST: Final = 4
@@ -60,7 +64,8 @@ class Outgoing:
         """Unsent bytes at the last call of `has_progressed`."""
         self._paused = False
         self._is_loading = False
-        self._queued_at = 0.0
+        self._queued_at = self._gives_way_until = 0.0
+        self._probed: tuple[LogSlice | None, float] = None, 0.0
         self._closed = False
         self._is_encrypted = transport.get_extra_info("sslcontext") is not None
         self.socket = None if self._is_encrypted else _borrow_socket(transport)
@@ -112,6 +117,7 @@ class Outgoing:
                 return
         if not self._queue:
             self._queued_at = self._loop.time()
+            self._gives_way_until = self._queued_at + LONG_PASS
         self._queue.extend(parts)
         if self._watched < 0 and self._next_pass is None and not self._paused:
             self._send_queue()
@@ -121,6 +127,7 @@ class Outgoing:
         left = TURN_BYTES
         while self._queue and not self._closed and not self._paused and not self._is_loading:
             if left <= 0:
+                self._gives_way_until = self._loop.time() + LONG_PASS
                 self._stop_watching()
                 self._next_pass = self._loop.call_soon(self._continue)
                 return
@@ -207,9 +214,15 @@ class Outgoing:
 
     def _kept(self, part: LogSlice, start: int, size: int) -> bytes | Load | None:
         """See `LogSlice.kept`. An unreadable slice has no bytes."""
-        if not part.is_old and self._loop.time() - self._queued_at < CACHED_FOR:
+        now, (probed, probed_at) = self._loop.time(), self._probed
+        if not part.is_old and now - self._queued_at < CACHED_FOR:
+            return None
+        if probed is part and now - probed_at < PROBE_LASTS:
             return None
         try:
+            if part.is_cached(start):
+                self._probed = part, now
+                return None
             return part.kept(start, size)
         except StorageError:
             return b""
@@ -241,6 +254,8 @@ class Outgoing:
             sent -= size
             ended += 1
             self._queue.popleft()
+        if ended:
+            self._probed = None, 0.0
         self._sent = sent
         return ended
 
@@ -248,7 +263,9 @@ class Outgoing:
         """Send from a large slice with `sendfile`. Returns the same as `_send_piece`."""
         assert self.socket is not None
         assert isinstance(part, LogSlice)
-        cost = (COLD_COST if part.is_from_disk else OLD_COST) if part.is_old else 1
+        cost = 1
+        if part.is_old and self._loop.time() < self._gives_way_until:
+            cost = COLD_COST if part.is_from_disk else OLD_COST
         left = min(part.size - self._sent, TURN_BYTES // cost)
         if self._kept(part, self._sent, left) is not None:
             return self._send_piece(is_direct=True)
@@ -281,6 +298,8 @@ class Outgoing:
             self._watched = -1
 
     def _continue(self) -> None:
+        if self._next_pass is None:  # the wait was for the client
+            self._gives_way_until = self._loop.time() + LONG_PASS
         self._next_pass = None
         self._send_queue()
         if not self.busy and not self._closed:
