@@ -21,8 +21,8 @@ class BacklogWindow:
     """The large replies with backlog that are in flight. The window takes at least one reply."""
 
     def __init__(self) -> None:
-        self.in_flight: deque[tuple[int, float]] = deque()
-        """The number of each reply on its stream, and the time of its sending."""
+        self.in_flight: deque[tuple[int, float, int]] = deque()
+        """The number of each reply on its stream, the time of its sending, and the replies in flight then."""
         self._size = 1
         self._fastest = inf
 
@@ -31,12 +31,17 @@ class BacklogWindow:
         """Whether a further reply would queue."""
         return len(self.in_flight) >= self._size
 
+    def note_sent(self, number: int, now: float) -> None:
+        """Count a reply."""
+        self.in_flight.append((number, now, len(self.in_flight) + 1))
+
     def note_applied(self, number: int, now: float) -> None:
         """Note that the follower has applied the replies up to `number`."""
         while self.in_flight and self.in_flight[0][0] <= number:
-            took = now - self.in_flight.popleft()[1]
+            _, sent_at, count = self.in_flight.popleft()
+            took = now - sent_at
             self._fastest = min(self._fastest, took)
-            if took > self._fastest * JITTER + QUEUEING:
-                self._size = max(1, self._size - 1)
+            if took > (allowed := self._fastest * JITTER + QUEUEING):
+                self._size = max(1, int(count * allowed / took))
             else:
                 self._size = min(MAX_REPLIES, self._size + 1)

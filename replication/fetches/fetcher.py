@@ -264,7 +264,7 @@ class ReplicaFetcher:
             return False
         if self._asked.pop(partition.key, None) is not None:
             self._dropped[partition.key] = None
-        self._retry_at[partition.key] = now + self._budget.pause()
+        self._retry_at[partition.key] = self._budget.next_turn(now)
         return True
 
     def _charge(self, partition: LocalReplica, size: int, leader_high_watermark: int, now: float) -> None:

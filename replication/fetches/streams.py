@@ -100,7 +100,7 @@ class ReplyStream:
         self._bytes_in_flight += size
         self._replies += 1
         if session.backlog_bytes - backlog_before > REPLY_BYTES // 2:
-            self._backlog.in_flight.append((self._replies, now))
+            self._backlog.note_sent(self._replies, now)
             session.is_link_full = self._backlog.is_full
         self._reply_by = inf
         if session.has_news:  # the reply was full

@@ -52,7 +52,7 @@ class ByteBudget:
     def __init__(self) -> None:
         self._rate = -1
         self._balance = 0.0
-        self._refilled_at = 0.0
+        self._refilled_at = self._last_turn = self._turn_takes = 0.0
 
     def is_overdrawn(self, rate: int, now: float) -> bool:
         """Whether throttled replicas must pause."""
@@ -63,6 +63,12 @@ class ByteBudget:
         """The seconds until the debt is paid. A longer pause would save up for a burst."""
         return min(THROTTLE_PAUSE, max(SHORTEST_PAUSE, -self._balance / max(self._rate, 1)))
 
+    def next_turn(self, now: float) -> float:
+        """The end of a replica's pause. Replicas resume one by one, so their leaders do not send at once."""
+        turn = max(now + self.pause(), self._last_turn + self._turn_takes)
+        self._last_turn = min(turn, now + THROTTLE_PAUSE)
+        return self._last_turn
+
     def spend(self, size: int, rate: int, now: float) -> None:
         """Charge bytes that were copied."""
         if rate != self._rate:
@@ -71,3 +77,5 @@ class ByteBudget:
             self._balance = min(rate * BURST, self._balance + rate * (now - self._refilled_at))
             self._refilled_at = now
         self._balance -= size
+        if size:
+            self._turn_takes = size / max(rate, 1)

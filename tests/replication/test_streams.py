@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import build_batch
+from replication.fetches.backlog_window import BacklogWindow
 from replication.fetches.fetch_messages import (
     MAX_REPLIES,
     FetchedPartition,
@@ -323,3 +324,32 @@ def test_a_cluster_with_older_releases_sends_no_epoch_starts() -> None:
     line.serve()
     entries = [each for reply in line.replies for each in decode_reply(memoryview(reply))[0].partitions]
     assert [type(each) for each in entries] == [FetchedPartition]
+
+
+def test_a_backlog_does_not_queue_in_front_of_the_tail() -> None:
+    line = Line(2)
+    bench, behind = line.bench, line.bench.partition(LEADER, 1)
+    for _ in range(6):
+        bench.produce(LEADER, bytes(600_000), index=1)
+    behind.high_watermark = behind.log.end_offset  # as if the follower were out of sync
+    bench.now += SPACING
+    assert len(line.reply()) == 2, "the first batch counts as the tail, and one reply of backlog follows"
+    bench.produce(LEADER)
+    bench.now += SPACING
+    assert [each.partition for reply in line.reply() for each in reply.partitions if each.size] == [0]
+    line.round_trip(8)
+    assert bench.partition(FOLLOWER, 1).log.end_offset == 6
+
+
+@pytest.mark.parametrize(("delay", "transfer", "most"), [(0.1, 0.01, 30), (0.001, 0.05, 3)])
+def test_the_window_of_a_backlog_fits_its_line(delay: float, transfer: float, most: int) -> None:
+    window, arrivals = BacklogWindow(), deque[float]()
+    now = free_at = 0.0
+    for number in range(200):
+        while not window.is_full:
+            free_at = max(free_at, now) + transfer
+            window.note_sent(number + len(arrivals), now)
+            arrivals.append(free_at + delay)
+        assert len(arrivals) <= most
+        window.note_applied(number, now := arrivals.popleft())
+    assert now < 1.25 * 200 * transfer + 5 * delay

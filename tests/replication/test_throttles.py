@@ -188,3 +188,9 @@ def test_producers_stop_waiting_for_a_replica_that_kept_pace_until_its_pause(
     copied(bench, 2, (1, 3))
     bench.brokers[1].replicas.tick(bench.now)
     assert waiter.told == [ErrorCode.NONE]
+
+
+def test_a_pause_ends_when_the_debt_is_paid_for_one_replica_after_the_other() -> None:
+    budget = ByteBudget()
+    budget.spend(RATE // 10, RATE, 0)
+    assert [budget.next_turn(0) for _ in range(4)] == pytest.approx([0.1, 0.2, 0.25, 0.25])

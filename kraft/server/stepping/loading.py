@@ -6,6 +6,7 @@ Each log directory has its own threads. A slow disk thus delays neither another 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -17,7 +18,8 @@ from logstore.segments.loads import Load
 
 T = TypeVar("T")
 
-THREADS_PER_DISK: Final = 4
+THREADS_PER_DISK: Final = 2
+"""One thread verifies while the other waits. More threads take the cores and the GIL from the event loop."""
 KEPT_FOR: Final = 1.0
 """Seconds for which the result of a load waits for its readers."""
 MAX_KEPT_BYTES: Final = 64 << 20
@@ -26,9 +28,16 @@ MAX_KEPT_BYTES: Final = 64 << 20
 _kept: WeakKeyDictionary[Load, int] = WeakKeyDictionary()
 
 
+def _give_way() -> None:
+    """Keep this thread's wake-ups from preempting the event loop (sched(7))."""
+    if hasattr(os, "SCHED_BATCH"):
+        with contextlib.suppress(OSError):
+            os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
+
+
 @cache
 def _threads(log_directory: str) -> ThreadPoolExecutor:
-    return ThreadPoolExecutor(THREADS_PER_DISK, thread_name_prefix=f"read {log_directory}")
+    return ThreadPoolExecutor(THREADS_PER_DISK, f"read {log_directory}", _give_way)
 
 
 def log_directory_of(load: Load) -> str:

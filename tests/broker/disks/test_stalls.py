@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
+import threading
 from collections.abc import Iterator
 
 from kraft.server.broker.disks.stalls import DiskWork, StallDetector
+from kraft.server.broker.disks.watched_loads import WatchedLoads
+from logstore.segments.loads import Load, Loads
 
 THRESHOLD = 3.0
 COOLDOWN = 10.0
@@ -97,3 +101,20 @@ def test_a_long_write_on_the_event_loop_is_a_stall_but_computation_is_not() -> N
     watched.computed += 0.5
     watched.detector.measured(began, watched.now)
     assert (watched.stalls, watched.in_cooldown) == ([THRESHOLD + 0.5], True)
+
+
+async def test_a_load_that_hangs_is_a_stall_until_it_ends() -> None:
+    stalls: list[float] = []
+    detector, is_free, is_over = (
+        StallDetector(2.0, 3.0, stalls.append, float),
+        threading.Event(),
+        asyncio.Event(),
+    )
+    WatchedLoads(detector).start(Load(Loads(), "data/t-0/0.log", 0, is_free.wait), is_over.set)
+    for now in range(4):
+        detector.tick(now)
+    is_free.set()
+    await is_over.wait()
+    for now in range(4, 10):
+        detector.tick(now)
+    assert (len(stalls), detector.in_cooldown(9)) == (1, False)
