@@ -67,7 +67,7 @@ async def _grow(bench: Bench) -> Sequence[Figure]:
         note = "63 partitions, 10 MB; three voters, min.insync.replicas=2, leaders spread"
         growth = Figure("third node's start until fully replicated", took, "s", 30, note)
 
-        load = Load(32_000, 1024)
+        load = Load(bench.rounds(100_000, 50_000), 1024)
         bench.say(f"{LARGE_TOPICS} topics of {load.gigabytes * 1000:.0f} MB")
         for number in range(LARGE_TOPICS):
             await asyncio.to_thread(clients.create_topic, bootstrap, f"large-{number}", 1, -1)
