@@ -115,10 +115,10 @@ class ColdRanges:
         earlier = self._covering(source, position, end)
         for load, loaded in earlier:
             start = load.wanted.start
-            is_exact = (start, load.wanted.end) == (position, end)
-            if loaded.error is not None and is_exact:
+            has_failed_here = not loaded.is_whole and (start, load.wanted.end) == (position, end)
+            if loaded.error is not None and has_failed_here:
                 raise loaded.error
-            if loaded.data is not None and (is_exact or end <= start + len(loaded.data)):
+            if loaded.data is not None and (has_failed_here or end <= start + len(loaded.data)):
                 return loaded.data[position - start : end - start]
         if self.loads.read is None:
             return None

@@ -161,6 +161,13 @@ def test_a_truncation_voids_the_loads_before_it(monkeypatch: pytest.MonkeyPatch)
     assert b"n" * 1000 in cold.read(95).bytes()
 
 
+def test_a_load_that_ended_with_its_file_is_no_short_read_later(monkeypatch: pytest.MonkeyPatch) -> None:
+    cold = ColdLog(monkeypatch, 1.0)
+    last = cold.read(BATCHES - 1)
+    cold.log.append_as_leader(build_batch([(NOW_MS, b"k", bytes(5000))]), 99, NOW_MS)
+    assert len(last.file.read_at(last.position, cold_ranges.SMALLEST_LOAD)) == cold_ranges.SMALLEST_LOAD
+
+
 def test_a_load_outlives_its_log(monkeypatch: pytest.MonkeyPatch) -> None:
     cold, woken = ColdLog(monkeypatch), []
     first, second = (cold.log.read_at_hand(95, 5000, BATCHES).awaited for _ in range(2))
