@@ -221,7 +221,8 @@ HTTP_API: Final = (
         "http.api.enable",
         _BOOLEAN,
         None,
-        "Ours. Whether the HTTP port produces, reads and serves queues. By default, only with logins.",
+        "Ours. Whether the HTTP port produces, reads and serves queues. By default, only with logins, "
+        "and with TLS if clients have TLS.",
         update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(

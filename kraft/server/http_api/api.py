@@ -58,8 +58,9 @@ class HttpApi:
 
     async def _serve(self, request: web.Request) -> web.StreamResponse:
         route, path = find_route(request.method, request.rel_url.raw_path)
+        self._check_available()  # a closed API asks for no password
         caller = await self._callers.admit(request)
-        self._check_available()
+        self._check_available()  # the broker may have begun to stop meanwhile
         context, principal = self._broker.context, caller.identity.principal
         if path.get("cluster_id", context.cluster_id) != context.cluster_id:
             raise RestError(404, f"This is the cluster {context.cluster_id}.")
@@ -86,6 +87,9 @@ class HttpApi:
                 f"The HTTP API is off, since the cluster has no logins. Set {ENABLE_KEY}=true to open it."
             )
             raise RestError(403, reason)
+        if is_on is None and self._callers.lacks_tls():
+            reason = "The HTTP API is off, since clients have TLS and node.listener has none."
+            raise RestError(403, f"{reason} Give node.listener TLS, or set {ENABLE_KEY}=true.")
         if is_on is False:
             raise RestError(403, f"The HTTP API is off: {ENABLE_KEY} is false.")
         if not allows(image, Level.SCHEMAS):

@@ -13,7 +13,6 @@ from typing import Final, NamedTuple, cast
 from aiohttp import web
 
 from kafkawire.access.acls import ANONYMOUS
-from kafkawire.access.scram_keys import DIGESTS
 from kraft.process.clock import Clock
 from kraft.process.http_requests import (
     HttpRefusalError,
@@ -22,6 +21,7 @@ from kraft.process.http_requests import (
     is_known_host,
 )
 from kraft.server.config import NodeConfig
+from kraft.server.config.sasl_model import ListenerSasl
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.audit import AuditedAction, AuditedCaller
 from kraft.server.security.http_logins import HttpLogins, peer_of
@@ -68,6 +68,11 @@ class HttpCallers(HttpLogins):
             return True
         brokers = self._image().brokers.values()
         return any(name.startswith("SASL") for each in brokers for _, name in each.secured_listeners)
+
+    def lacks_tls(self) -> bool:
+        """Whether this port is plain, although a broker has TLS for its clients."""
+        protocols = (name for each in self._image().brokers.values() for _, name in each.secured_listeners)
+        return self._listener not in self._tls.of_file and any(each.endswith("SSL") for each in protocols)
 
     async def admit(self, request: web.Request) -> HttpCaller:
         """Check the origin and the login, before the body is read. Raises HttpRefusalError: 401, 403, 429."""
@@ -121,10 +126,15 @@ class HttpCallers(HttpLogins):
         served = map(self._tls.serving, self._accepting_certificate(request))
         return next(filter(None, (certificate_user(connection, each) for each in served)), None)
 
-    async def _check(self, scheme: str, proof: bytes, closed: list[str]) -> LoginIdentity | LoginRefused:
-        verdict = await super()._check(scheme, proof, closed)
-        listeners = self._authenticator.config.listeners.values()
-        has_scram = any(DIGESTS.keys() & each.mechanisms for each in listeners)
-        if isinstance(verdict, LoginIdentity) and verdict.credential is not None and not has_scram:
-            return LoginRefused("no client listener has SCRAM", verdict.principal.removeprefix("User:"))
-        return verdict
+    def _open_listeners(self, closed: list[str]) -> list[ListenerSasl]:
+        """The client listeners that lend their logins. The users of node.listener get no data."""
+        return [each for name, each in self._authenticator.config.listeners.items() if name not in closed]
+
+    async def _check_password(
+        self, user: str, secret: str, closed: list[str]
+    ) -> LoginIdentity | LoginRefused:
+        listeners = self._open_listeners(closed)
+        return await self._authenticator.check_password_at(listeners, user, secret, takes_tokens=True)
+
+    async def _check_bearer(self, token: str, closed: list[str]) -> LoginIdentity | LoginRefused:
+        return await self._authenticator.check_bearer_at(self._open_listeners(closed), token)

@@ -176,7 +176,7 @@ class HttpLogins:
 
     async def _check(self, scheme: str, proof: bytes, closed: list[str]) -> LoginIdentity | LoginRefused:
         if scheme == "Bearer":
-            return await self._authenticator.check_bearer(proof.decode(), closed)
+            return await self._check_bearer(proof.decode(), closed)
         if scheme == _CERTIFICATE:
             return LoginIdentity(f"User:{proof.decode()}")
         if scheme != "Basic":
@@ -185,7 +185,15 @@ class HttpLogins:
             user, password = base64.b64decode(proof, validate=True).decode().split(":", 1)
         except ValueError:
             return LoginRefused("the header is not user:password in UTF-8 and base64")
-        return await self._authenticator.check_password(user, password, closed)
+        return await self._check_password(user, password, closed)
+
+    async def _check_password(
+        self, user: str, secret: str, closed: list[str]
+    ) -> LoginIdentity | LoginRefused:
+        return await self._authenticator.check_password(user, secret, closed)
+
+    async def _check_bearer(self, token: str, closed: list[str]) -> LoginIdentity | LoginRefused:
+        return await self._authenticator.check_bearer(token, closed)
 
 
 def peer_of(request: web.BaseRequest) -> tuple[str, int]:

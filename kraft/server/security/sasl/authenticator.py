@@ -7,23 +7,25 @@ import hmac
 import secrets
 from collections.abc import Callable, Collection
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from kafkawire.access.scram_keys import DIGESTS, derive_keys
 from kraft.process.clock import Clock
 from kraft.server.config.sasl_model import OAUTHBEARER, PLAIN, ListenerSasl, OAuthConfig, SaslConfig
 from kraft.server.config.values import Secret
-from kraft.server.security.sasl.accounts import ScramAccounts, identity_of
+from kraft.server.security.sasl.accounts import ScramAccounts
 from kraft.server.security.sasl.derivations import Derivations
 from kraft.server.security.sasl.oauthbearer import OAuthBearer
 from kraft.server.security.sasl.plain import Plain, check_plain
 from kraft.server.security.sasl.scram import Account, Scram
 from kraft.server.security.sasl.steps import Derive, LoginIdentity, LoginRefused, Mechanism, Outcome, Verify
-from metadata.image import MetadataImage, ScramKey
+from metadata.image import MetadataImage
 from metadata.records import ScramMechanism
 
 if TYPE_CHECKING:
     from kraft.server.security.sasl.provider_keys import ProviderKeys
+
+_ANY_SCRAM: Final = ListenerSasl(dict.fromkeys(DIGESTS, 0))
 
 
 class Authenticator:
@@ -38,7 +40,7 @@ class Authenticator:
         self._accounts = ScramAccounts(secret.reveal(), config.token_key)
         self._derivations = Derivations()
         self._providers: list[ProviderKeys] = []
-        for oauth in self._oauth_without(()):
+        for oauth in filter(None, (each.oauth for each in self._without(()))):
             from kraft.server.security.sasl import provider_keys  # loads PyJWT and cryptography
 
             if all(each.source != oauth.keys for each in self._providers):
@@ -74,9 +76,6 @@ class Authenticator:
         listeners = self.config.listeners
         return [self.config.http, *(each for name, each in listeners.items() if name not in closed)]
 
-    def _oauth_without(self, closed: Collection[str]) -> list[OAuthConfig]:
-        return [each.oauth for each in self._without(closed) if each.oauth is not None]
-
     # -- HTTP -------------------------------------------------------------------------------------
 
     async def check_password(
@@ -89,33 +88,62 @@ class Authenticator:
         Raises TooManyLoginsError. The caller delays a refusal until `config.failure_delay` after the start,
         which also hides whether the user has one credential or two.
         """
-        given = password.encode(errors="replace")
-        refusal = LoginRefused("unknown user", user)
-        for listener in self._without(closed):
-            if user in listener.plain_users:
-                if isinstance(verdict := check_plain(listener.plain_users, user, given), LoginIdentity):
-                    return verdict
-                refusal = LoginRefused(verdict.reason, user)
+        listeners = self._without(closed)
         with_scram = {
             name for name, each in self.config.listeners.items() if DIGESTS.keys() & each.mechanisms
         }
-        if with_scram and with_scram.issubset(closed):
-            return LoginRefused(
-                "the SCRAM listeners need a client certificate, and the caller shows none", user
-            )
-        for mechanism in ScramMechanism:
-            account = self._find(mechanism, user, False)
-            work = partial(derive_keys, mechanism.label, given, account.salt, account.iterations)
-            keys = await self._derivations.run(work)
-            if stored := self._image().scram_credentials.get(ScramKey(user, mechanism)):
-                if hmac.compare_digest(keys.stored_key, stored.stored_key):
-                    return identity_of(stored)
-                refusal = LoginRefused("wrong password", user)
-        return refusal
+        if not with_scram or not with_scram.issubset(closed):
+            return await self.check_password_at([*listeners, _ANY_SCRAM], user, password)
+        if isinstance(verdict := await self.check_password_at(listeners, user, password), LoginIdentity):
+            return verdict
+        return LoginRefused("the SCRAM listeners need a client certificate, and the caller shows none", user)
 
     async def check_bearer(self, token: str, closed: Collection[str] = ()) -> LoginIdentity | LoginRefused:
         """Check an OAuth token against the providers of all listeners but the `closed` listeners."""
-        configs = self._oauth_without(closed)
+        return await self.check_bearer_at(self._without(closed), token)
+
+    async def check_password_at(
+        self, listeners: Collection[ListenerSasl], user: str, password: str, *, takes_tokens: bool = False
+    ) -> LoginIdentity | LoginRefused:
+        """Like `check_password`, with exactly these listeners' mechanisms.
+
+        With `takes_tokens`, SCRAM also takes a delegation token's id and HMAC.
+        """
+        given = password.encode(errors="replace")
+        refusal = LoginRefused("unknown user", user)
+        for listener in (each for each in listeners if user in each.plain_users):
+            if isinstance(verdict := check_plain(listener.plain_users, user, given), LoginIdentity):
+                return verdict
+            refusal = LoginRefused(verdict.reason, user)
+        is_token = takes_tokens and user in self._image().delegation_tokens
+        for mechanism in ScramMechanism:
+            if any(mechanism.label in each.mechanisms for each in listeners):
+                account, fits = await self._try_scram(mechanism, user, given, is_token=is_token)
+                if isinstance(account.verdict, LoginIdentity):
+                    if fits:
+                        return account.verdict
+                    refusal = LoginRefused("wrong password", user)
+                elif is_token:
+                    refusal = account.verdict
+        return refusal
+
+    async def _try_scram(
+        self, mechanism: ScramMechanism, name: str, password: bytes, *, is_token: bool
+    ) -> tuple[Account, bool]:
+        """The name's account after the slow work, and whether the password fits that account."""
+        account = self._find(mechanism, name, is_token)
+        work = partial(derive_keys, mechanism.label, password, account.salt, account.iterations)
+        keys = await self._derivations.run(work)
+        if account.is_slow:
+            await self._derivations.run(account.keys)
+        account = self._find(mechanism, name, is_token)
+        return account, hmac.compare_digest(keys.stored_key, account.keys().stored_key)
+
+    async def check_bearer_at(
+        self, listeners: Collection[ListenerSasl], token: str
+    ) -> LoginIdentity | LoginRefused:
+        """Check an OAuth token against the providers of exactly these listeners."""
+        configs = [each.oauth for each in listeners if each.oauth is not None]
         if not configs:
             return LoginRefused("OAuth is not configured, or only where a client certificate is needed")
         if isinstance(verdict := self._best_verdict(token, configs), LoginIdentity):
