@@ -8,10 +8,13 @@ from pathlib import Path
 
 import pytest
 
+from kraft.client.producing import lanes
 from kraft.credentials.certificates import make_authority
 from kraft.server.http_api import clients
 from kraft.server.http_api.budget import SharedLimit
 from kraft.server.http_api.errors import RestError
+from metadata.controller.settings import cluster_version
+from metadata.levels import Level
 from tests.http_api.callers import NO_LOGINS, OPEN, Caller, Start, command, v2
 from tests.security.links.test_http_logins import ACLS, STORES, VALID, caller, logged
 from tests.security.sasl.logins import SHA_256
@@ -152,3 +155,38 @@ def test_one_principal_gets_half_of_a_limit() -> None:
         with limit.holding("bob", 5), pytest.raises(RestError, match="broker is at its limit of 10"):
             limit.check("eve")
     limit.check("ann")
+
+
+async def test_a_caller_that_was_denied_for_long_can_write_again(
+    start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(lanes, "_MAX_EPOCH", 2)
+    node, nobody = await start(ACLS)
+    ann, bob = nobody.as_user("ann", "a"), nobody.as_user("bob", "b")
+    await ann.produce("t", "first")
+    await command(node, "acls create --principal bob --topic t --operation read")
+    await becomes(200, bob, READ)
+    statuses: list[int] = []
+
+    async def write() -> int:
+        statuses.append(
+            (await bob.lines("/topics/t", {"records": [{"value": len(statuses)}]}, v2("json")))[0]
+        )
+        return statuses[-1]
+
+    for _ in range(2):  # without a producer id, and with one
+        assert [await write() for _ in range(4)] == [403] * 4
+        await command(node, "acls create --principal bob --topic t --operation write")
+        await until(write, lambda status: status == 200)
+        await command(node, "acls delete --principal bob --topic t --operation write --execute")
+        await until(write, lambda status: status == 403)
+    assert await ann.values("t", "offset=1") == [n for n, status in enumerate(statuses) if status == 200]
+
+
+async def test_an_upgraded_cluster_needs_the_level(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
+    with monkeypatch.context() as earlier:
+        earlier.setattr(cluster_version, "NEWEST_LEVEL", Level.MIRRORS.value)
+        node, api = await start(OPEN)
+    assert "kraft features upgrade" in (await api.ask(ANY, status=503))["message"]
+    await command(node, "features upgrade --execute")
+    await becomes(200, api)

@@ -208,3 +208,25 @@ async def test_read_committed_passes_over_aborted_and_open_transactions(start: S
         assert await api.values("t", "offset=1&isolation=read_committed&max_bytes=1&timeout_ms=60000") == [
             "kept"
         ]
+
+
+@pytest.mark.parametrize(
+    ("setting", "bad"),
+    [
+        ("cleanup.policy=compact", {"key": None}),
+        ("message.timestamp.before.max.ms=3600000", {"timestamp": "2001-01-01T00:00:00Z"}),
+        ("confluent.value.schema.validation=true", {"value": {"type": "STRING", "data": "no id"}}),
+    ],
+)
+async def test_a_refused_record_fails_no_other_record(start: Start, setting: str, bad: Json) -> None:
+    node, api = await start(OPEN)
+    await command(node, f"topics create t --config {setting}")
+    refused = {1, 5, 6, 11, *range(20, 180), 198}
+    records = [{"key": {"type": "JSON", "data": n}} | (bad if n in refused else {}) for n in range(200)]
+    requests = [*([each] for each in records[:10]), records[10:]]
+    responses = await asyncio.gather(*(api.stream("t", *each) for each in requests))
+    results = [each for response in responses for each in response]
+    assert [each["error_code"] for each in results] == [40002 if n in refused else 200 for n in range(200)]
+    stored = {each["offset"]: each["key"] for each in (await api.read("t"))["records"]}
+    assert stored == {each["offset"]: n for n, each in enumerate(results) if n not in refused}
+    assert [n for n in stored.values() if n >= 10] == sorted(set(range(10, 200)) - refused)

@@ -70,11 +70,13 @@ class BatchQueue:
                 self.waiting.appendleft(batch)
         self._next_sequence = sequence
 
-    def split_oldest(self) -> None:
+    def split_oldest(self, *, is_too_large: bool = True) -> None:
         """Replace the oldest batch by smaller batches. Each record keeps its sequence number (KIP-126)."""
         batch = self.sealed.popleft()
-        self.batch_size = min(self.batch_size, batch.size // 2)
-        parts = batch.split(self.batch_size)
+        limit = min(self.batch_size, batch.size // 2)
+        if is_too_large:
+            self.batch_size = limit
+        parts = batch.split(limit)
         self.sealed.extendleft(reversed(parts))
         sequence = batch.sequence
         for part in parts:

@@ -37,6 +37,11 @@ _LONG_IDLE = 60.0
 _TOO_LARGE = (ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE)
 _BAD_RECORDS = (*_TOO_LARGE, ErrorCode.INVALID_RECORD, ErrorCode.INVALID_TIMESTAMP)
 _BAD_SEQUENCE = (ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.UNKNOWN_PRODUCER_ID)
+_DENIED = (
+    ErrorCode.TOPIC_AUTHORIZATION_FAILED,
+    ErrorCode.CLUSTER_AUTHORIZATION_FAILED,
+    ErrorCode.POLICY_VIOLATION,
+)
 
 
 class Acknowledged(msgspec.Struct, frozen=True):
@@ -56,6 +61,8 @@ class ProducerOptions(msgspec.Struct, frozen=True):
 
     After `stall_check` without a response, the producer checks whether the partition has a new leader. A
     paused broker keeps its connections open. New partitions are noticed after `metadata_max_age`.
+
+    With `sifts`, a batch with invalid records is split until the valid records have batches of their own.
     """
 
     batch_size: int = 256 * 1024
@@ -65,6 +72,7 @@ class ProducerOptions(msgspec.Struct, frozen=True):
     delivery_timeout: float = 120.0
     stall_check: float = 1.0
     metadata_max_age: float = 300.0
+    sifts: bool = False
 
 
 class LaneContext(msgspec.Struct, frozen=True):
@@ -226,6 +234,7 @@ class Lane:
             try:
                 await self._send_all()
             except KafkaError as error:
+                keeps_epoch = self._take_back_sequences(error)
                 self._fail(error)
                 self._context.failed(error)
                 if self._context.transactional_id is not None or self._epoch_bumps >= _MAX_EPOCH:
@@ -233,7 +242,16 @@ class Lane:
                 if self._context.isolating:
                     self._failure = None
                 # A new epoch restarts the partition's sequence numbers and fences late batches (KIP-360).
-                self._epoch_bumps += 1
+                self._epoch_bumps += not keeps_epoch
+
+    def _take_back_sequences(self, error: KafkaError) -> bool:
+        """Free the sequence numbers of denied batches. Senders that keep trying would use up the epochs."""
+        is_certain = error.code in _DENIED and not any(batch.attempts for batch in self._sealed)
+        if not is_certain or not self._context.isolating:
+            return False
+        if self._sealed:
+            self.queue.unseal(self._sealed[0].sequence, error)
+        return True
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         """Fail all pending batches when the lane's task ends, so that no caller waits forever."""
@@ -322,13 +340,13 @@ class Lane:
                         break
                     self.queue.seal()
                 in_flight.append(self._send(connection, sealed[len(in_flight)]))
-            error = self._handle_response(await self._await_response(connection, in_flight.popleft(), leader))
-            if error is not None:
+            response = await self._await_response(connection, in_flight.popleft(), leader)
+            if (error := self._handle_response(response)) is not None:
                 while in_flight and error.code in _BAD_RECORDS + _BAD_SEQUENCE:
                     (result,) = (await self._await_response(connection, in_flight.pop(), leader)).results
                     if result.error_code in _BAD_RECORDS + _BAD_SEQUENCE:
                         sealed[len(in_flight) + 1].attempts -= 1
-                self._recover(error)
+                self._recover(error, len(dict(response.results[0].record_errors)))
 
     def _send(self, connection: Connection, batch: PendingBatch) -> asyncio.Future[Any]:
         context = self._context
@@ -384,13 +402,15 @@ class Lane:
         self._context.acknowledged(Acknowledged(self.topic, self.partition, base_offset, len(batch.records)))
         return None
 
-    def _recover(self, error: KafkaError) -> None:
-        """Continue after the oldest batch was refused, or raise the error to fail all batches."""
+    def _recover(self, error: KafkaError, blamed: int) -> None:
+        """Continue after the oldest batch was refused for `blamed` records, or raise to fail all batches."""
         refused, self._window = self._sealed[0], 1
         is_certain = not any(batch.attempts for batch in self._sealed)
         isolating = self._context.isolating and self._epoch_bumps < _MAX_EPOCH
         if error.code in _TOO_LARGE and len(refused.records) > 1:
             self.queue.split_oldest()
+        elif self._context.options.sifts and error.code in _BAD_RECORDS and 0 < blamed < len(refused.records):
+            self.queue.split_oldest(is_too_large=False)
         elif isolating and error.code in _BAD_RECORDS:
             self.queue.fail_oldest(error)
             self.queue.unseal(refused.sequence, error)
