@@ -15,6 +15,7 @@ import jsonschema
 
 from cli.embedded import run
 from cli.terminal.streams import Terminal
+from kafkawire.priorities import split_priority
 from kraft.server.http_api.errors import RestError
 from kraft.server.http_api.openapi import description
 from kraft.server.http_api.table import find_route
@@ -99,7 +100,7 @@ class Caller:
 
     async def finish(self, verb: str, *tasks: Json) -> list[int | None]:
         body = {"receipts": [each["receipt"] for each in tasks]}
-        status, (document,) = await self.lines(f"/queues/{tasks[0]['topic']}/{verb}", body)
+        status, (document,) = await self.lines(f"/queues/{split_priority(tasks[0]['topic'])[0]}/{verb}", body)
         codes = [each["error_code"] for each in document["results"]]
         assert (status == 200) == (not any(codes))
         return codes

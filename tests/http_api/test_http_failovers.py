@@ -82,3 +82,13 @@ async def test_a_lock_outlives_the_broker_that_handed_the_task_out(scene: Scene)
     assert await asyncio.gather(first.finish("accept", b), second.finish("release", c)) == [[None], [None]]
     assert [(each["value"], each["delivery_count"]) for each in await second.take("q")] == [("c", 2)]
     assert await first.finish("accept", c) == [40910]
+
+
+async def test_a_clean_stop_keeps_the_lock_of_a_task_with_a_priority(scene: Scene) -> None:
+    cluster, callers = scene
+    holder, (first, _, at_holder) = list(callers)[-1], callers.values()
+    await first.produce("q.priority-plus-1", "a")
+    (task,) = await at_holder.take("q")
+    assert await cluster.processes[holder].terminate() == 0
+    assert (await first.ask("/queues/q/take", {}))["tasks"] == []
+    assert [await first.finish(verb, task) for verb in ("renew", "accept")] == [[None], [None]]

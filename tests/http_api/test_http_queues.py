@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+import threading
+from typing import Any
 from uuid import UUID
 
 import pytest
 
 from kafkawire.compression import Compression
 from kafkawire.records import build_batch
+from kraft.client.cluster import ClusterClient
 from kraft.client.consuming.offset_lookup import TopicPartition
-from kraft.client.sharing.deliveries import PartitionId, read_acquired
+from kraft.client.producer import IdempotentProducer
+from kraft.client.sharing import session
+from kraft.client.sharing.deliveries import Acquired, PartitionId, read_acquired
 from kraft.server.http_api.queues import member, service
 from tests.http_api.callers import OPEN, Start, command
+from tests.security.links.test_http_logins import ACLS
 from tests.waiting import until
 
 FROM_FIRST = "configs set --group q share.auto.offset.reset=earliest"
@@ -77,3 +83,60 @@ def test_a_batch_that_unpacks_beyond_the_limit_is_not_read() -> None:
     place = TopicPartition("q", 0), PartitionId(UUID(int=1), 0), 1
     found = [read_acquired(batch, [(range(1), 1)], *place, limit).unreadable for limit in (200_000, 50_000)]
     assert found == [[], [range(1)]]
+
+
+async def test_a_topic_that_is_created_again_is_a_new_topic(start: Start) -> None:
+    node, api = await start(OPEN)
+    await command(node, FROM_FIRST)
+    await api.produce("q", "old")
+    (old,) = await api.take("q")
+    path = "/topics/q/partitions/0/records?offset=1&timeout_ms=60000"
+    waiting = asyncio.create_task(api.code(path))
+    await command(node, "topics delete q --yes")
+    assert await waiting == 40401
+    assert (await api.produce("q", "new"))[0]["offset"] == 0
+    (new,) = await api.take("q")
+    assert (new["value"], await api.finish("accept", old, new)) == ("new", [LOST, None])
+
+
+async def test_higher_priorities_come_first_if_the_caller_may_read_them(start: Start) -> None:
+    node, nobody = await start(ACLS)
+    ann, bob = nobody.as_user("ann", "a"), nobody.as_user("bob", "b")
+    await command(node, FROM_FIRST)
+    await command(node, "acls create --principal bob --topic q --group q --operation read")
+
+    async def fill() -> None:
+        for topic, priority in (("q.priority-minus-1", -1), ("q", 0), ("q.priority-plus-2", 2)):
+            await ann.produce(topic, priority)
+
+    async def order() -> list[int]:
+        await fill()
+        tasks = [(await ann.take("q"))[0] for _ in range(3)]
+        assert await ann.finish("accept", *tasks) == [None] * 3
+        return [each["value"] for each in tasks]
+
+    await until(order, lambda seen: seen == [2, 0, -1])  # a lower priority passes a leader that loads
+    await fill()
+    assert [each["value"] for each in await bob.take("q")] == [0]
+    assert (await bob.ask("/queues/q/take", {}))["tasks"] == []
+
+
+async def test_only_few_plain_bytes_are_decoded_on_the_event_loop(
+    start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    on_loop: list[bool] = []
+
+    def counted(*arguments: Any) -> Acquired:
+        on_loop.append(threading.current_thread() is own_thread)
+        return read_acquired(*arguments)
+
+    own_thread = threading.current_thread()
+    monkeypatch.setattr(session, "read_acquired", counted)
+    node, api = await start(OPEN)
+    await command(node, FROM_FIRST)
+    await command(node, "topics create q")
+    async with ClusterClient(f"127.0.0.1:{node.port()}") as cluster, IdempotentProducer(cluster) as producer:
+        for size, codec in ((1, Compression.NONE), (100_000, Compression.NONE), (5 << 20, Compression.GZIP)):
+            await (await producer.send("q", b"x" * size, compression=codec))
+            assert [len(each["value"]) for each in await api.take("q")] == [size]
+    assert on_loop == [True, False, False]

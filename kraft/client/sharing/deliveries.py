@@ -21,6 +21,7 @@ from kraft.client.consuming.lazy_records import LazyRecords
 from kraft.client.consuming.offset_lookup import TopicPartition
 
 _NO_RECORDS = Columns((), (), (), (), ())
+_FEW_BYTES = 16 * 1024
 
 
 class Outcome(IntEnum):
@@ -103,6 +104,14 @@ class Acquired(NamedTuple):
     gaps: list[range]
     unreadable: list[range]
     problem: str
+
+
+def is_quickly_read(data: bytes) -> bool:
+    """Whether decoding the batches costs less than a change of threads."""
+    try:
+        return len(data) <= _FEW_BYTES and not any(each.compression for _, each in headers(data))
+    except KafkaError:
+        return True  # decoding ends at the same header
 
 
 def read_acquired(

@@ -15,9 +15,7 @@ outcomes of one pass therefore share a request. The member has no thread, and no
 from __future__ import annotations
 
 import asyncio
-import base64
 import contextvars
-import hashlib
 import logging
 import math
 from collections.abc import Callable, Iterable, Mapping
@@ -31,6 +29,7 @@ from kraft.client.sharing.capacity import allot
 from kraft.client.sharing.deliveries import Delivery, Outcome, PartitionId
 from kraft.client.sharing.membership import ShareMembership
 from kraft.client.sharing.precedence import MOST_RANKS, Lane, Precedence, limited
+from kraft.client.sharing.priorities import fetcher_id
 from kraft.client.sharing.routes import Routes
 from kraft.client.sharing.session import ShareOptions, ShareSession
 
@@ -349,7 +348,9 @@ class ShareMember:
     def _session_of(self, lane: Lane) -> ShareSession:
         if lane not in self._sessions:
             purpose = self.cluster.new_purpose("share")
-            self._sessions[lane] = ShareSession(self, lane.broker, purpose, self._fetcher_id(lane.rank))
+            self._sessions[lane] = ShareSession(
+                self, lane.broker, purpose, fetcher_id(self.member_id, lane.rank)
+            )
         return self._sessions[lane]
 
     def _follow_leaders(self, now: float) -> None:
@@ -361,13 +362,6 @@ class ShareMember:
                     moved, lost = session.locks.move(place, successor.locks, now)
                     self._unsettled.update((each, successor) for each in moved if each.outcome is None)
                     self.lost(lost, "the partition has a new leader")
-
-    def _fetcher_id(self, rank: int) -> str:
-        """The member id of a rank's sessions. A broker has one share session for each member id."""
-        if not rank:
-            return self.member_id
-        digest = hashlib.sha256(f"{self.member_id} {rank}".encode()).digest()
-        return base64.urlsafe_b64encode(digest[:16]).decode().rstrip("=")
 
     def _retire(self, now: float) -> None:
         """Close and forget each retired session that holds no locks."""

@@ -15,6 +15,7 @@ import logging
 import math
 from collections import deque
 from collections.abc import Mapping
+from concurrent.futures import Executor
 from typing import Any, NamedTuple, Protocol
 
 import msgspec
@@ -28,10 +29,12 @@ from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.events import GROUPS
 from kraft.client.retries import Backoff, may_read_again
 from kraft.client.sharing.capacity import Ask, Source
-from kraft.client.sharing.deliveries import Delivery, PartitionId, read_acquired
+from kraft.client.sharing.deliveries import Acquired, Delivery, PartitionId, is_quickly_read, read_acquired
 from kraft.client.sharing.locks import Acknowledgements, Locks
 from kraft.client.sharing.membership import OWN_FEATURE
 from kraft.client.sharing.requests import SessionRequests
+
+_Fetched = ShareFetchResponse.ShareFetchableTopicResponse.PartitionData
 
 _EXPIRED = "the lock has expired, as it does while the event loop is blocked or the process is paused"
 _UNCLAIMED = "no leader has confirmed the lock within the lock time"
@@ -58,6 +61,7 @@ class ShareOptions(msgspec.Struct, frozen=True):
     to that broker then waits for `gather` seconds, so that it carries more records.
 
     `max_unpacked` limits the decompressed bytes of a partition's response. Further records are released.
+    A `decoder` keeps large and compressed responses off the event loop.
     """
 
     group_id: str
@@ -67,6 +71,7 @@ class ShareOptions(msgspec.Struct, frozen=True):
     ignores_assignment: bool = False
     gather: float = 0.0
     max_unpacked: int | None = None
+    decoder: Executor | None = None
 
 
 class SessionOwner(Protocol):
@@ -90,8 +95,10 @@ class _Sent(NamedTuple):
     response: asyncio.Future[Any]
     at: float
     acknowledgements: Acknowledgements
-    ask: Ask | None = None
+    ask: Ask | None
     """None for a ShareAcknowledge request."""
+    decoded: dict[PartitionId, Acquired]
+    """The records that the `decoder` has read."""
 
 
 class ShareSession:
@@ -255,11 +262,7 @@ class ShareSession:
         if sent.ask is not None:
             lost = self.locks.set_grace(response.claim_grace_ms / 1000)
             self._owner.lost(lost, f"broker {self.broker} takes over no locks")
-        results = {
-            PartitionId(topic.topic_id, each.partition_index): each
-            for topic in response.responses
-            for each in topic.partitions
-        }
+        results = _by_partition(response)
         for place in sent.acknowledgements:
             if (result := results.get(place)) is None:
                 code = ErrorCode.UNKNOWN_SERVER_ERROR
@@ -269,7 +272,7 @@ class ShareSession:
         if now >= self._resumes_at:
             self._backoff.reset()
         if sent.ask is not None and self._names:
-            self._note_supply(sent, sent.ask, self._acquire(results, sent.at, now), now)
+            self._note_supply(sent, sent.ask, self._acquire(results, sent, now), now)
 
     def _acknowledged(self, place: PartitionId, sent: _Sent, code: ErrorCode, now: float) -> None:
         listed = sent.acknowledgements[place]
@@ -301,12 +304,7 @@ class ShareSession:
         leader = self._owner.leader_of(place)
         return leader.epoch if leader is not None and leader.node_id == self.broker else -1
 
-    def _acquire(
-        self,
-        results: Mapping[PartitionId, ShareFetchResponse.ShareFetchableTopicResponse.PartitionData],
-        asked_at: float,
-        now: float,
-    ) -> int | None:
+    def _acquire(self, results: Mapping[PartitionId, _Fetched], sent: _Sent, now: float) -> int | None:
         """Hand out a fetch's records. Returns their number, or None if there were only other offsets."""
         deliveries, has_others = list[Delivery](), False
         for place, name in self._names.items():
@@ -315,14 +313,9 @@ class ShareSession:
             if code in _NO_PARTITION:
                 self._doubt(place, code, now)
             if result is not None and result.acquired_records:
-                ranges = [
-                    (range(each.first_offset, each.last_offset + 1), each.delivery_count)
-                    for each in result.acquired_records
-                ]
-                limit = self._owner.options.max_unpacked
-                acquired = read_acquired(result.records, ranges, name, place, self.broker, limit)
+                acquired = sent.decoded.get(place) or self._read(result, name, place)
                 epoch = self._epoch_of(place)
-                self._owner.lost(self.locks.acquire(place, acquired, now, now - asked_at, epoch), _EXPIRED)
+                self._owner.lost(self.locks.acquire(place, acquired, now, now - sent.at, epoch), _EXPIRED)
                 if epoch < 0 and self.locks.grace:  # the member may have reported to a successor already
                     self._doubt(place, ErrorCode.NOT_LEADER_OR_FOLLOWER, now)
                 deliveries += acquired.deliveries
@@ -335,6 +328,24 @@ class ShareSession:
         if deliveries:
             self._owner.delivered(self, deliveries)
         return None if has_others else len(deliveries)
+
+    def _read(self, result: _Fetched, name: TopicPartition, place: PartitionId) -> Acquired:
+        ranges = [
+            (range(each.first_offset, each.last_offset + 1), each.delivery_count)
+            for each in result.acquired_records
+        ]
+        limit = self._owner.options.max_unpacked
+        return read_acquired(result.records, ranges, name, place, self.broker, limit)
+
+    async def _read_aside(
+        self, pending: asyncio.Future[ShareFetchResponse], decoded: dict[PartitionId, Acquired]
+    ) -> ShareFetchResponse:
+        response, run = await pending, asyncio.get_running_loop().run_in_executor
+        for place, result in _by_partition(response).items():
+            if place in self._names and result.acquired_records and not is_quickly_read(result.records):
+                decoder = self._owner.options.decoder
+                decoded[place] = await run(decoder, self._read, result, self._names[place], place)
+        return response
 
     def _note_supply(self, sent: _Sent, ask: Ask, count: int | None, now: float) -> None:
         """Guess whether the broker has more records. Waits that end early without records are paced."""
@@ -416,8 +427,20 @@ class ShareSession:
         self, key: ApiKey, request: object, now: float, taken: Acknowledgements, ask: Ask | None = None
     ) -> None:
         assert self._connection is not None
-        response = self._connection.send(key, request)
+        response = pending = self._connection.send(key, request)
+        decoded: dict[PartitionId, Acquired] = {}
+        if ask is not None and self._owner.options.decoder is not None:
+            response = asyncio.create_task(self._read_aside(pending, decoded))
+            response.add_done_callback(lambda _: pending.cancel())  # the task may never have begun
         response.add_done_callback(self._owner.wake)
-        self._sent.append(_Sent(response, now, taken, ask))
+        self._sent.append(_Sent(response, now, taken, ask, decoded))
         delay = self._connection.throttle_left + (ask.wait if ask else 0)
         self._check_at = now + delay + self._owner.cluster.options.stall_check
+
+
+def _by_partition(response: Any) -> dict[PartitionId, Any]:
+    return {
+        PartitionId(topic.topic_id, each.partition_index): each
+        for topic in response.responses
+        for each in topic.partitions
+    }

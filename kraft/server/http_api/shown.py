@@ -19,7 +19,7 @@ WantedFormat = Annotated[
 ]
 SMALL_BYTES: Final = 16 * 1024
 """Bytes that cost less on the event loop than a change of threads."""
-_THREAD: Final = ThreadPoolExecutor(1, thread_name_prefix="http")
+DECODER: Final = ThreadPoolExecutor(1, thread_name_prefix="http")
 
 
 class RestHeader(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -66,4 +66,4 @@ def _shown(data: bytes | None, wanted: ShownFormat) -> tuple[Any, ShownFormat | 
 
 async def aside(work: Callable[[], T], *, is_small: bool) -> T:
     """Do long work in a thread. There is one thread, so one batch is decompressed at a time."""
-    return work() if is_small else await asyncio.get_running_loop().run_in_executor(_THREAD, work)
+    return work() if is_small else await asyncio.get_running_loop().run_in_executor(DECODER, work)

@@ -13,12 +13,22 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from kafkawire.errors import KafkaError
+from kraft.client.cluster import CachedTopic
 from kraft.client.sharing.deliveries import Delivery, Outcome
 from kraft.client.sharing.member import ShareMember, ShareOptions
 from kraft.server.broker.context import BrokerContext
 from kraft.server.http_api.clients import PATIENCE, CallerClient
 from kraft.server.http_api.errors import RestCode, RestError, busy
-from kraft.server.http_api.queues.receipts import DONE, LOST, TaskReceipt, TaskResult, TaskVerb, failed
+from kraft.server.http_api.queues.receipts import (
+    DONE,
+    LOST,
+    TaskReceipt,
+    TaskResult,
+    TaskVerb,
+    failed,
+    rank_of,
+)
+from kraft.server.http_api.shown import DECODER
 
 IDLE_SECONDS: Final = 30.0
 """Time without a request or a task, after which the member leaves its group."""
@@ -39,7 +49,7 @@ class _Held(NamedTuple):
 class QueueMember:
     """`run` is the member's life."""
 
-    def __init__(self, context: BrokerContext, client: CallerClient, queue: str, topic: str) -> None:
+    def __init__(self, context: BrokerContext, client: CallerClient, queue: str) -> None:
         self.principal = client.caller.principal
         self.is_open = True
         """Whether the member takes further tasks."""
@@ -47,10 +57,15 @@ class QueueMember:
         self._queue = queue
         renews = context.shares.manager.context.settings(queue).renew_enabled
         options = ShareOptions(
-            queue, max_bytes=_FETCH_BYTES, renews=renews, ignores_assignment=True, max_unpacked=MAX_UNPACKED
+            queue,
+            max_bytes=_FETCH_BYTES,
+            renews=renews,
+            ignores_assignment=True,
+            max_unpacked=MAX_UNPACKED,
+            decoder=DECODER,
         )
         self._member = ShareMember(client.cluster, options, self._delivered, lambda *_: None, self._fail)
-        self._member.subscribe([topic])
+        self._subscribed: list[tuple[str, bytes, int]] = []
         self.member_id = self._member.member_id
         self._loop = asyncio.get_running_loop()
         self._waiting: dict[asyncio.Future[list[Delivery]], int] = {}
@@ -92,6 +107,13 @@ class QueueMember:
             self._waiting.popitem()[0].set_exception(error)
 
     # -- taking -----------------------------------------------------------------------------------
+
+    def subscribe(self, topics: Sequence[CachedTopic]) -> None:
+        """Take from all partitions of these topics, by their priorities."""
+        wanted = [(each.name, each.topic_id, len(each.partitions)) for each in topics]
+        if wanted != self._subscribed:
+            self._subscribed, ranks = wanted, {each.name: rank_of(each.name) for each in topics}
+            self._member.subscribe(ranks, ranks)
 
     async def take(self, most: int, seconds: float) -> dict[TaskReceipt, Delivery]:
         """Wait for tasks. Before an empty result, the member asks each leader once more."""

@@ -51,8 +51,8 @@ async def _acknowledge(connection: Connection, verb: TaskVerb, receipt: TaskRece
         lock_epoch=receipt.lock_epoch,
     )
     topic = _Topic(receipt.topic_id, [_Topic.AcknowledgePartition(receipt.partition, [batch])])
-    opening = ShareFetchRequest(receipt.queue, receipt.member_id, share_session_epoch=0, max_bytes=0)
-    request = ShareAcknowledgeRequest(receipt.queue, receipt.member_id, 1, verb is TaskVerb.RENEW, [topic])
+    opening = ShareFetchRequest(receipt.queue, receipt.lock_owner, share_session_epoch=0, max_bytes=0)
+    request = ShareAcknowledgeRequest(receipt.queue, receipt.lock_owner, 1, verb is TaskVerb.RENEW, [topic])
     _, response = await asyncio.gather(
         connection.send(ApiKey.SHARE_FETCH, opening), connection.send(ApiKey.SHARE_ACKNOWLEDGE, request)
     )

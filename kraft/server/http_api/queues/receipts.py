@@ -13,6 +13,7 @@ from uuid import UUID
 import msgspec
 from msgspec import Meta
 
+from kraft.client.sharing.priorities import fetcher_id, rank, split_priority
 from kraft.server.http_api.errors import RestCode, RestError, failure_of
 
 TopicName = Annotated[str, Meta(min_length=1, max_length=249)]
@@ -43,9 +44,19 @@ class TaskReceipt(msgspec.Struct, frozen=True, array_like=True):
     batch_epoch: _Int32
     lock_epoch: _Int32
 
+    @property
+    def lock_owner(self) -> str:
+        """The member id by which the leader knows the lock."""
+        return fetcher_id(self.member_id, rank_of(self.topic))
+
     def text(self) -> str:
         """The form for callers."""
         return base64.urlsafe_b64encode(_ENCODER.encode(self)).decode().rstrip("=")
+
+
+def rank_of(topic: str) -> int:
+    """The topic's rank in each member. The name alone decides, so that any broker finds a lock's owner."""
+    return rank(split_priority(topic)[1])
 
 
 def parse_receipt(text: str) -> TaskReceipt:

@@ -14,6 +14,7 @@ from msgspec import Meta
 
 from kafkawire.access.acls import AclOperation, ResourceType
 from kafkawire.errors import KafkaError
+from kafkawire.priorities import PRIORITIES, priority_topic
 from kraft.client.sharing.deliveries import Delivery
 from kraft.server.broker.broker import BrokerServer
 from kraft.server.http_api import FINISH_CALL
@@ -106,8 +107,9 @@ class HttpQueues:
         wanted = await call.body(TakeTasks)
         topic = wanted.topic or call.path["queue"]
         _require_read(call, {topic})
-        await call.client.topic(topic)
+        topics = [await call.client.topic(each) for each in (topic, *_priority_topics(call, topic))]
         member = self._member((call.client.caller, call.path["queue"], topic))
+        member.subscribe(topics)
         taken = await member.take(wanted.max_tasks, wanted.timeout_ms / 1000)
         try:
             call.check_login()
@@ -124,12 +126,12 @@ class HttpQueues:
 
     def _member(self, key: _MemberKey) -> QueueMember:
         if (member := self._taking.get(key)) is None or not member.is_open:
-            caller, queue, topic = key
+            caller, queue, _ = key
             self._limit.check(caller.principal)
             held = ExitStack()
             client = held.enter_context(self._clients.of(caller))
             held.enter_context(self._limit.holding(caller.principal, 1))
-            member = QueueMember(self._broker.context, client, queue, topic)
+            member = QueueMember(self._broker.context, client, queue)
             self._taking[key] = self._by_id[member.member_id] = member
             held.callback(self._forget, key, member)
             self._running.start(member.run()).add_done_callback(lambda _: held.close())
@@ -200,6 +202,17 @@ class HttpQueues:
     async def close(self) -> None:
         """End all members. Close their clients first, so that the members release no task."""
         await self._running.close()
+
+
+def _priority_topics(call: RestCall, topic: str) -> list[str]:
+    """The topic's priority topics that exist, and that the caller may read."""
+    names = (priority_topic(topic, each) for each in PRIORITIES if each)
+    return [
+        name
+        for name in names
+        if name in call.context.metadata.image.topics
+        and call.callers.would_allow(call.caller, AuditedAction(AclOperation.READ, ResourceType.TOPIC, name))
+    ]
 
 
 def _require_read(call: RestCall, topics: set[str]) -> None:
