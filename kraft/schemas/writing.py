@@ -21,8 +21,7 @@ def value_writer(schema_type: SchemaType, text: str, referenced: Mapping[str, st
     try:
         return make(text, referenced)
     except ModuleNotFoundError as error:
-        extra = "avro" if schema_type is SchemaType.AVRO else "registry"
-        raise MissingExtraError(f"{error.name} is missing: install kraft-node's extra `{extra}`") from None
+        raise MissingExtraError(f"{error.name} is missing: install kraft-node's extra `registry`") from None
 
 
 def _avro(text: str, referenced: Mapping[str, str]) -> ValueWriter:

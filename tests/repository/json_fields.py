@@ -9,6 +9,8 @@ import msgspec
 
 from kraft.admin.console.api.openapi import describe_routes
 from kraft.admin.console.routes import ROUTES
+from kraft.server.broker.registry.rest import api as registry_api
+from kraft.server.http_api.openapi import description
 
 Schema = dict[str, Any]
 
@@ -59,14 +61,22 @@ def value_fields(value: object, path: str = "") -> Iterator[str]:
 
 def console_routes() -> dict[str, list[str]]:
     """The parameters, bodies and responses of the console's routes, from the OpenAPI document."""
-    document = describe_routes(ROUTES, "")
+    return _described(describe_routes(ROUTES, ""))
+
+
+def broker_routes() -> dict[str, list[str]]:
+    """Likewise for the HTTP API. The registry's fields are Confluent's, so only its methods are listed."""
+    return _described(description()) | {path: sorted(each) for path, each in registry_api.ROUTES.items()}
+
+
+def _described(document: Schema) -> dict[str, list[str]]:
     definitions = document["components"]["schemas"] | {"Int64": {"type": "integer"}}
     routes = {}
     for path, methods in document["paths"].items():
         for method, route in methods.items():
             parts = {f"{each['in']}.{each['name']}": each for each in route["parameters"]}
-            if "requestBody" in route:
-                parts["body"] = route["requestBody"]["content"]["application/json"]
+            for kind, body in route.get("requestBody", {}).get("content", {}).items():
+                parts["body" if kind == "application/json" else f"body as {kind}"] = body
             routes[f"{method.upper()} {path}"] = parts | route["responses"]["200"]["content"]
             routes["failures"] = route["responses"]["default"]["content"]
     return {name: _part_fields(parts, definitions) for name, parts in routes.items()}

@@ -30,7 +30,7 @@ from kraft.server.metrics.catalogue import SECTIONS, metrics_of
 from metadata.configs.keys import BROKER_KEYS, GROUP_KEYS, TOPIC_KEYS
 from metadata.records import RECORD_TYPES
 from tests.repository.command_outputs import command_fields
-from tests.repository.json_fields import console_routes
+from tests.repository.json_fields import broker_routes, console_routes
 from tests.sdk.api.reference_page import CONSTRUCTED
 
 RELEASED = Path(__file__).with_name("public_surface.json")
@@ -48,6 +48,7 @@ def surface() -> dict[str, Any]:
         | dict(_commands(typer.main.get_command(chaos_app), "chaos")),
         "outputs": command_fields(),
         "routes": console_routes(),
+        "broker routes": broker_routes(),
         "metrics": dict(_metrics()),
         "events": _events(),
         "messages": dict(

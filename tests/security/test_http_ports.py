@@ -143,3 +143,12 @@ async def test_malformed_requests_leave_one_line_without_their_text(
         await (await connect()).send(HEAD + b"Authorization s3cret\r\n\r\n")
     assert len([each for each in caplog.records if each.name == "aiohttp.server"]) == 1
     assert "s3cret" not in caplog.text
+
+
+async def test_the_wait_for_admission_spares_neither_headers_nor_bytes(
+    connect: Connect, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(http_port, "ADMISSION_SECONDS", 600)
+    assert await (await connect()).post(headers=b"A: 1\r\n" * MAX_LINES) is None
+    monkeypatch.setattr(http_port, "STRANGERS_BYTES", 3 * MAX_LINES)
+    assert await (await connect()).post(b"\r\n" * 2 * MAX_LINES) is None
