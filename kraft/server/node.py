@@ -47,7 +47,7 @@ from kraft.server.discovery import check_no_original, discover_voters, first_vot
 from kraft.server.format_marker import FormatMarker
 from kraft.server.gateway.node_routes import add_console_routes
 from kraft.server.gateway.node_view import LocalClusterView
-from kraft.server.http_api.node_routes import add_http_api
+from kraft.server.http_api.node_routes import Drain, add_http_api
 from kraft.server.joining.errors import JoinError
 from kraft.server.ports import Bind, ListenError, NodePorts, local_address
 from kraft.server.quorum.config import QuorumConfig
@@ -99,10 +99,11 @@ class NodeFailureError(Exception):
 
 
 class _Starts(NamedTuple):
-    """The functions that open a node's HTTP ports."""
+    """The functions that open a node's HTTP ports. `drain` lets requests end before a clean stop."""
 
     node: Bind
     registry: Bind | None = None
+    drain: Drain | None = None
 
 
 class Node:
@@ -234,17 +235,21 @@ class Node:
                 self._ready(addresses)
             await self._stopping.wait()
             if self._failure is None:
-                await self._leave(member, broker)
+                await self._leave(member, broker, starts.drain)
         if self._failure is not None:
             raise self._explained(self._failure) from self._failure
 
     def _spawn(self, stack: contextlib.AsyncExitStack, work: Coroutine[Any, Any, None]) -> None:
         stack.push_async_callback(_cancel, self._tasks.start(work))
 
-    async def _leave(self, member: QuorumMember | None, broker: BrokerServer | None) -> None:
+    async def _leave(
+        self, member: QuorumMember | None, broker: BrokerServer | None, drain: Drain | None
+    ) -> None:
         self._events.info("node.leaving")
         if self._further is not None:
             self._further.terminate()
+        if drain is not None:
+            await drain()
         if broker is not None and self._config.settings["controlled.shutdown.enable"]:
             alone = len(broker.metadata.image.brokers) <= 1
             if not alone and await broker.leave(LEAVE_TIMEOUT) and member is not None:
@@ -445,9 +450,9 @@ class Node:
         if broker is None:
             return _Starts(start)
         callers = cache(partial(self._http_callers, broker, authenticator))
-        add_http_api(server, broker, callers)
+        drain = add_http_api(server, broker, callers)
         registry = add_registry_routes(server.routes, broker.context.registry, callers)
-        return _Starts(start, partial(server.start_beside, registry))
+        return _Starts(start, partial(server.start_beside, registry), drain)
 
     def _http_callers(self, broker: BrokerServer, authenticator: Authenticator) -> HttpCallers:
         from kraft.server.security.http_callers import HttpCallers

@@ -6,7 +6,10 @@ import asyncio
 import json
 from base64 import b64encode
 from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
+from pathlib import Path
 
+import aiohttp
 import pytest
 from aiokafka.partitioner import murmur2
 from hypothesis import given
@@ -18,7 +21,8 @@ from kraft.server.http_api import budget, call, clients
 from kraft.server.http_api.producing import v3
 from kraft.server.http_api.producing.json_stream import ObjectSplitter
 from tests.http_api.callers import OPEN, Caller, Json, Start, command, v2
-from tests.waiting import until
+from tests.security.sasl.logins import node_config, running
+from tests.waiting import PATIENCE, until
 
 READ = "/topics/t/partitions/0/records?"
 ONE = b'{"value": {"type": "JSON", "data": 1}}'
@@ -230,3 +234,30 @@ async def test_a_refused_record_fails_no_other_record(start: Start, setting: str
     stored = {each["offset"]: each["key"] for each in (await api.read("t"))["records"]}
     assert stored == {each["offset"]: n for n, each in enumerate(results) if n not in refused}
     assert [n for n in stored.values() if n >= 10] == sorted(set(range(10, 200)) - refused)
+
+
+async def test_a_clean_stop_leaves_no_outcome_unknown(
+    tmp_path: Path, http: aiohttp.ClientSession, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kraft.server.http_api.api.DRAIN_SECONDS", PATIENCE)
+    monkeypatch.setattr("kraft.process.http_requests.BODY_SECONDS", PATIENCE)
+    config, is_draining = node_config(tmp_path / "node", OPEN), asyncio.Event()
+    api = Caller(http, f"http://{config.network.node_listener}")
+
+    async def body(first: bytes, rest: bytes) -> AsyncIterator[bytes]:
+        yield first
+        await is_draining.wait()
+        yield rest
+
+    async with AsyncExitStack() as node:
+        await node.enter_async_context(running(config))
+        path = await api.stream_path("t")
+        listed = asyncio.create_task(api.ask("/topics/t", body(b'{"records":', b"[{}]}"), v2("json")))
+        async with http.post(api.url + path, data=body(ONE, ONE)) as stream:
+            assert json.loads(await stream.content.readline())["offset"] == 0
+            stopped = asyncio.create_task(node.aclose())
+            await until(lambda: api.code("/v3/clusters"), lambda code: code == 503)
+            is_draining.set()
+            assert [json.loads(each)["error_code"] async for each in stream.content] == [503]
+        assert (await listed)["offsets"][0]["offset"] == 1
+        await stopped

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import ExitStack
 from typing import Final
 
@@ -27,6 +28,7 @@ from metadata.image import BrokerState
 from metadata.levels import Level, allows
 
 ENABLE_KEY: Final = "http.api.enable"
+DRAIN_SECONDS: Final = 3.0
 
 
 class HttpApi:
@@ -37,7 +39,9 @@ class HttpApi:
         self._callers = callers
         self._budget = RequestBudget()
         self._clients = CallerClients(broker.context, Relay(broker, callers))
-        self.services = RestServices(SchemaWriters(), HttpQueues(broker, self._clients))
+        self.services = RestServices(SchemaWriters(), HttpQueues(broker, self._clients), asyncio.Event())
+        self._awaited: set[asyncio.Future[None]] = set()
+        """The ends of the open requests that do not poll."""
         self._upkeep = OwnedTasks()
         self._upkeep.start(self._clients.end_idle())
 
@@ -72,14 +76,21 @@ class HttpApi:
             ExitStack() as held,
         ):
             call = RestCall(request, path, caller, self._callers, client, context, self._budget.memory, held)
-            return await route.serve(self.services, call)
+            end = asyncio.get_running_loop().create_future()
+            if not route.polls:
+                self._awaited.add(end)
+            try:
+                return await route.serve(self.services, call)
+            finally:
+                self._awaited.discard(end)
+                end.set_result(None)
 
     def _check_available(self) -> None:
         image = self._broker.metadata.image
         own = image.brokers.get(self._broker.context.node_id)
         # A record that a stopping broker takes may end with an unknown outcome.
         is_leaving = own is None or own.state is BrokerState.SHUTTING_DOWN
-        if is_leaving or not self._broker.serving or self._upkeep.is_closed:
+        if is_leaving or not self._broker.serving or self.services.stopping.is_set():
             raise RestError(503, "This broker does not serve now. Try another.", {"Retry-After": "1"})
         is_on = self._broker.context.configuration.current_value(image, ENABLE_KEY)
         if is_on is None and not self._callers.has_logins():
@@ -96,8 +107,15 @@ class HttpApi:
             reason = f"The HTTP API needs cluster.version {Level.SCHEMAS:d}. Run `kraft features upgrade`."
             raise RestError(503, reason)
 
+    async def drain(self) -> None:
+        """Refuse new requests, and give open requests DRAIN_SECONDS, so that no outcome stays unknown."""
+        self.services.stopping.set()
+        if self._awaited:
+            await asyncio.wait(self._awaited, timeout=DRAIN_SECONDS)
+
     async def close(self) -> None:
         """End all clients. Other brokers can still finish the tasks that callers have taken here."""
+        self.services.stopping.set()
         await self._upkeep.close()
         await self._clients.close()
         await self.services.queues.close()

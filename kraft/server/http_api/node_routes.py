@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from aiohttp import web
@@ -20,11 +20,13 @@ if TYPE_CHECKING:
     from kraft.server.http_api.api import HttpApi
     from kraft.server.security.http_callers import HttpCallers
 
+Drain = Callable[[], Awaitable[None]]
+
 _PATH: Final = r"/{path:(?:topics|consumers|queues|v3|http)(?:/[\s\S]*)?}"
 
 
-def add_http_api(server: NodeServer, broker: BrokerServer, callers: Callable[[], HttpCallers]) -> None:
-    """Add the routes and the handlers. The API ends with the server."""
+def add_http_api(server: NodeServer, broker: BrokerServer, callers: Callable[[], HttpCallers]) -> Drain:
+    """Add the routes and the handlers. The API ends with the server. For the result, see `HttpApi.drain`."""
 
     def build() -> HttpApi:
         from kraft.server.http_api.api import HttpApi
@@ -44,6 +46,10 @@ def add_http_api(server: NodeServer, broker: BrokerServer, callers: Callable[[],
     async def finish(_: Link, value: Any) -> CallResult:
         return CallResult(api.built and await api.built.services.queues.finish_for_peer(value))
 
+    async def drain() -> None:
+        if api.built is not None:
+            await api.built.drain()
+
     async def close(_: web.Application) -> None:
         if api.built is not None:
             await api.built.close()
@@ -53,3 +59,4 @@ def add_http_api(server: NodeServer, broker: BrokerServer, callers: Callable[[],
     server.handlers.handle(FINISH_CALL, broker.broker_links.registered_only(finish))
     server.app.on_shutdown.append(close)  # ends long polls, for which the server would wait
     server.app.on_cleanup.append(close)
+    return drain

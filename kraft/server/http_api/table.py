@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
@@ -31,6 +32,7 @@ class RestServices(NamedTuple):
 
     writers: SchemaWriters
     queues: HttpQueues
+    stopping: asyncio.Event
 
 
 class RestRoute(NamedTuple):
@@ -100,7 +102,7 @@ ROUTES: Final = (
         "Produce with headers, or as a stream",
         "Version 3 of the REST Proxy. The body has one record, or many in a row. The response has one line "
         "for each record. Needs WRITE on the topic. Check each line's error_code, also with status 200.",
-        lambda services, call: produce_v3(services.writers, call),
+        lambda services, call: produce_v3(services.writers, call, services.stopping),
         RecordV3,
         (ProducedV3, RestFailure),
     ),

@@ -88,13 +88,13 @@ class ProducedV3(msgspec.Struct, omit_defaults=True):
     value: StoredV3 | None = None
 
 
-async def produce_v3(writers: SchemaWriters, call: RestCall) -> web.StreamResponse:
+async def produce_v3(writers: SchemaWriters, call: RestCall, stopping: asyncio.Event) -> web.StreamResponse:
     """Serve one record, or a stream of records."""
     refuse_compressed(call.request)
     if not call.request.body_exists:
         raise RestError(422, "The request has no record.")
     await call.client.topic(call.path["topic"], may_create=True)
-    return await _Stream(writers, call).serve()
+    return await _Stream(writers, call).serve(stopping)
 
 
 class _Stream:
@@ -107,7 +107,7 @@ class _Stream:
         self._round: list[tuple[ProducedV3, Delivery] | RestFailure] = []
         self._schemas: dict[tuple[str, SchemaChoice], ChosenSchema] = {}
 
-    async def serve(self) -> web.StreamResponse:
+    async def serve(self, stopping: asyncio.Event) -> web.StreamResponse:
         call, pending = self._call, self._splitter.pending
         await self._response.prepare(call.request)
         try:
@@ -116,6 +116,8 @@ class _Stream:
                 with call.memory.holding(call.principal, len(pending) + ROUND_BYTES):
                     if not (data := await self._read()):
                         break
+                    if stopping.is_set():
+                        raise RestError(503, "The broker stops. Send the further records to another broker.")
                     await self._take(data)
                     await self._end_round()
             if pending:
