@@ -214,6 +214,8 @@ class LogContent:
         if not self._has_manifest:  # the first segments may have gone before the log had a mark
             mark_first(self._storage, self.directory, self.segments.first_offset, self.segments.first_offset)
         if listing != self._listing:
+            # No file name shows such a start, so a power cut must not leave the manifest unreadable.
+            durable |= self.config.flush_messages == 1 and listing.start > self.segments.first_offset
             is_written = write_manifest(self._storage, self.directory, listing, durable=durable)
             self._has_manifest = is_written and listing != NEW_LOG
             self._listing = listing if self._has_manifest else None

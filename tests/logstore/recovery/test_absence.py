@@ -213,6 +213,19 @@ def test_deleted_records_do_not_return_after_a_power_cut_of_a_log_that_syncs(see
     assert replica.open().start_offset == 7
 
 
+@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize(
+    "change", [lambda log: log._content.roll(), lambda log: log.compaction.adopt_purges(9)]
+)
+def test_no_later_manifest_lets_deleted_records_return(seed: int, change: Callable[[Log], None]) -> None:
+    (replica,) = filled(replace(LISTED, flush_messages=1), storage=CuttableStorage(random.Random(seed)))
+    sync(replica.log)
+    replica.log.advance_start(7)
+    change(replica.log)
+    replica.storage.crash()
+    assert replica.open().start_offset == 7
+
+
 def test_a_lost_purge_mark_returns(do_all: DoAll) -> None:
     (replica,) = filled(LISTED_COMPACTED)
     clean_all(replica, do_all)
