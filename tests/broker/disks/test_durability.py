@@ -413,3 +413,23 @@ async def test_a_sync_does_not_count_if_a_write_back_has_taken_its_error() -> No
     with pytest.raises(StorageError):
         await syncs.sync([partition])
     assert (await writing, len(broker.failures), partition.log.recovery_point) == (None, 1, 0)
+
+
+async def test_a_sync_that_awaits_a_slow_write_back_does_not_count_as_hanging() -> None:
+    goes_on = threading.Event()
+
+    class Storage(MemoryStorage):
+        def write_back(self, *_: Any, **__: bool) -> None:
+            goes_on.wait()
+
+    broker = Broker(Storage(random.Random(1)))
+    partition, syncs = broker.host("here", 1), broker.durability._syncs
+    ranges = [DirtyRange(partition.log.read(8, 1, up_to=9).file, 0, 1)]
+    both = asyncio.gather(syncs.write_back(ranges), syncs.sync([partition]))
+    try:
+        await asyncio.sleep(0)
+        await syncs.settled()
+        assert (len(syncs._stalls._in_flight), partition.log.recovery_point) == (1, 0)
+    finally:
+        goes_on.set()
+        await both

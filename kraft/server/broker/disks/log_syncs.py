@@ -141,6 +141,7 @@ class LogSyncs:
         work = self._stalls.begin()
         sync_all = _sync_all if volume is None else partial(self._sync_volume, volume)
         syncing = in_disk_thread(partial(sync_all, files, work))
+        syncing.add_done_callback(lambda _: self._stalls.end(work))  # a write-back shows its own progress
         self._in_flight[syncing] = frozenset(ends)
         try:
             await self._await_sync(syncing)
@@ -149,7 +150,6 @@ class LogSyncs:
                     await self._await_sync(writing)
         finally:
             del self._in_flight[syncing]
-            self._stalls.end(work)
         for fetcher in self._replicas.synced(ends, self._clock.monotonic()):
             self._on_synced(fetcher)
 
