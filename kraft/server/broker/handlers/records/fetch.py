@@ -459,6 +459,11 @@ class _DelayedFetch:
             self._loads = FetchLoads(self._handler.start_load, self._loaded, self._try_complete)
         return self._loads.holds_back(self.fetched)
 
+    def _forget_loads(self) -> None:
+        if self._loads is not None:
+            self._loads.close()
+            self._loads = None
+
     def _loaded(self, index: int) -> None:
         partition = self._handler.partition(self.fetched.wanted[index])
         if partition is not None and partition in self._watched:
@@ -481,6 +486,7 @@ class _DelayedFetch:
         if self._loop.time() - self._began > MAX_RESULT_AGE:
             self._began = self._loop.time()
             self._is_expired = True
+            self._forget_loads()  # new results get a new wait for the disk
             self.fetched = self._handler.fetched(
                 self._connection, self._header, self._fetch, self._session, self.fetched.wanted
             )
@@ -517,9 +523,7 @@ class _DelayedFetch:
         slot, self._slot = self._slot, None
         if self._timer is not None:
             self._timer.cancel()
-        if self._loads is not None:
-            self._loads.close()
-            self._loads = None
+        self._forget_loads()
         self._handler.waiting_partitions -= self._counted
         self._counted = 0
         watched, self._watched = self._watched, {}
