@@ -12,7 +12,7 @@ Outside an attempt every read waits, as recovery does.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Sequence
 from typing import Any, Final, TypeVar
 
 from logstore.steps import BlockingCall, LogSteps
@@ -51,6 +51,10 @@ class Load(BlockingCall[Any]):
         running.reads |= self.reads
         return is_new
 
+    def announce(self) -> list[Callable[[], None]]:
+        """Tell the log's observers that this load begins. Returns the calls for its end."""
+        return [observer(self) for observer in self._loads.observers]
+
     def finish(self) -> None:
         """Offer the result to the next attempts, and call the waiters."""
         self._loads.add_finished(self)
@@ -71,6 +75,10 @@ class Load(BlockingCall[Any]):
         return self._result[0] if self._result else None
 
 
+LoadObserver = Callable[[Load], Callable[[], None]]
+"""Takes a load that begins, and returns the call for its end."""
+
+
 class WouldWait(Exception):  # noqa: N818 - nothing is wrong
     """Ends an attempt. The exception never leaves `Loads.attempt`."""
 
@@ -81,9 +89,10 @@ class WouldWait(Exception):  # noqa: N818 - nothing is wrong
 class Loads:
     """The loads of one log, by subject. `read` names the read of the present attempt, if there is one."""
 
-    __slots__ = ("_spent", "finished", "read", "running")
+    __slots__ = ("_spent", "finished", "observers", "read", "running")
 
     def __init__(self) -> None:
+        self.observers: Sequence[LoadObserver] = ()
         self.read: Hashable | None = None
         self.running: dict[Hashable, Load] = {}
         self.finished: dict[Hashable, Load] = {}

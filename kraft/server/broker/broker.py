@@ -77,6 +77,7 @@ from kraft.server.broker.shares.shares import Shares
 from kraft.server.broker.transactions.producer_ids import ProducerIds
 from kraft.server.broker.transactions.wiring import TransactionContext, Transactions
 from kraft.server.security.access_control import AccessControl
+from kraft.server.stepping.loading import start_load
 from kraft.server.stepping.turns import Turns
 from kraft.server.system.loop_watch import LoopWatch
 from kraft.server.transport.client.client import MakePeer
@@ -113,7 +114,8 @@ def _outbox(
     wake: Callable[[], None], directories: LogDirectories, stalls: StallDetector
 ) -> PendingWork[LocalReplica]:
     on_truncated, keep_cut = directories.checkpoints.log_truncated, directories.cut_records.keep
-    return PendingWork(wake, on_truncated, keep_cut, WatchedLoads(stalls).start)
+    directories.load_observers.append(WatchedLoads(stalls).begin)
+    return PendingWork(wake, on_truncated, keep_cut, start_load)
 
 
 def _replication(

@@ -47,20 +47,20 @@ def log_directory_of(load: Load) -> str:
 
 def in_read_thread(load: Load) -> asyncio.Future[None]:
     """Run a load that is a step of `Loads.in_steps`."""
-    return asyncio.get_running_loop().run_in_executor(_threads(log_directory_of(load)), load)
+    work = asyncio.get_running_loop().run_in_executor(_threads(log_directory_of(load)), load)
+    work.add_done_callback(partial(_call_all, load.announce()))
+    return work
+
+
+def _call_all(calls: list[Callable[[], None]], _: asyncio.Future[None]) -> None:
+    for call in calls:
+        call()
 
 
 def start_load(load: Load, waiter: Callable[[], None]) -> None:
     """Run a load, unless an equal load is running. Then call `waiter`, which must not raise."""
     if load.join(waiter):
-        run_joined(load)
-
-
-def run_joined(load: Load) -> asyncio.Future[None]:
-    """Run and finish a load for which `Load.join` has returned True."""
-    work = in_read_thread(load)
-    work.add_done_callback(partial(_finish, load))
-    return work
+        in_read_thread(load).add_done_callback(partial(_finish, load))
 
 
 async def loaded(load: Load) -> None:

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 from kraft.server.broker.disks.stalls import DiskWork, StallDetector
 from kraft.server.broker.disks.watched_loads import WatchedLoads
+from kraft.server.stepping.loading import start_load
 from logstore.segments.loads import Load, Loads
 
 THRESHOLD = 3.0
@@ -110,7 +111,9 @@ async def test_a_load_that_hangs_is_a_stall_until_it_ends() -> None:
         threading.Event(),
         asyncio.Event(),
     )
-    WatchedLoads(detector).start(Load(Loads(), "data/t-0/0.log", 0, is_free.wait), is_over.set)
+    loads = Loads()
+    loads.observers = [WatchedLoads(detector).begin]
+    start_load(Load(loads, "data/t-0/0.log", 0, is_free.wait), is_over.set)
     for now in range(4):
         detector.tick(now)
     is_free.set()

@@ -64,6 +64,7 @@ from logstore.disk.storage import CrossDeviceError, File, Storage, StorageError,
 from logstore.log import Log
 from logstore.recovery.recovery import Recovered
 from logstore.recovery.summary import LogSummary
+from logstore.segments.loads import LoadObserver
 from logstore.segments.segment_files import SegmentFile
 from logstore.steps import BlockingCall, LogSteps, run
 from replication.partition import LocalReplica
@@ -97,6 +98,7 @@ class LogDirectories:
         self.paths = tuple(paths)
         self.reserve = reserve or DiskReserve(storage, paths, clock)
         self.waits = DiskWaits()
+        self.load_observers: list[LoadObserver] = []
         self.dirty = {path: DirtyRanges(path, self.waits.behind) for path in paths}
         self._census = StrayCensus(storage)
         self.cut_records = CutRecords(storage, self.reserve)
@@ -247,6 +249,7 @@ class LogDirectories:
             raise StorageError(parent, self.states.offline[parent])
         self._found.pop(name, None)  # the log's checkpoints were kept until now
         self._live[key] = _LiveLog(topic_id, log)
+        log.loads.observers = self.load_observers
         log.observe_appends(self._note_append, REPORTED_BYTES)
         self._recovery.advance(len(self._found))
         self._report_truncation(log, known[RECOVERY_POINTS])

@@ -1,11 +1,12 @@
-"""Shows the stall detector the loads of fetches, so that a disk whose reads hang loses its leaderships."""
+"""Shows the stall detector all readers' loads, so that a disk whose reads hang loses its leaderships."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from kraft.server.broker.disks.stalls import DiskWork, StallDetector
-from kraft.server.stepping.loading import log_directory_of, run_joined
+from kraft.server.stepping.loading import log_directory_of
 from logstore.segments.loads import Load
 
 
@@ -16,13 +17,12 @@ class WatchedLoads:
         self._stalls = stalls
         self._running: dict[str, tuple[DiskWork, int]] = {}
 
-    def start(self, load: Load, waiter: Callable[[], None]) -> None:
-        """See `start_load`."""
-        if load.join(waiter):
-            directory = log_directory_of(load)
-            work, count = self._running.get(directory) or (self._stalls.begin(), 0)
-            self._running[directory] = work, count + 1
-            run_joined(load).add_done_callback(lambda _: self._end(directory))
+    def begin(self, load: Load) -> Callable[[], None]:
+        """See `LoadObserver`."""
+        directory = log_directory_of(load)
+        work, count = self._running.get(directory) or (self._stalls.begin(), 0)
+        self._running[directory] = work, count + 1
+        return partial(self._end, directory)
 
     def _end(self, directory: str) -> None:
         work, count = self._running.pop(directory)
