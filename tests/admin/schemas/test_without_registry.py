@@ -34,6 +34,8 @@ async def test_everything_works_as_before_or_says_what_to_set(offline_cli, tmp_p
         for line in ("schemas list", "produce a 1 --format avro", "diff -"):
             (complaint,) = (await offline_cli.run(line, input="schemas: [a]", status=2)).stderr.splitlines()
             assert "-X schema.registry.url=URL" in complaint
+        line = f"mirrors create old a --schemas --source {plan.bootstrap} --execute"
+        assert "needs kraft-node 0.9.0" in (await offline_cli.run(line, status=6)).stderr
         with pytest.raises(kraft.RegistryError, match="Pass a URL"):
             await target.client.topic("a", value=kraft.SchemaRegistry().avro(int)).send(1)
         async with console_of(target) as api:

@@ -14,11 +14,14 @@ from kafkawire.private.mirrors import (
     MirrorState,
     PutMirror,
 )
-from kraft.admin.operations.errors import FailureKind, OperationError
+from kafkawire.private.registry import RegistryRequest
+from kraft.admin.operations.errors import FailureKind, OperationError, translated
 from kraft.admin.operations.mirrors.calls import ask, wait_until_listed
 from kraft.admin.operations.mirrors.status import find_mirror, read_listing
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.target import Target
+from kraft.sdk.schemas.cluster_transport import ask_registry
+from kraft.sdk.schemas.errors import NoRegistryError
 
 
 async def put_mirror(
@@ -34,10 +37,23 @@ async def put_mirror(
     def shows(listing: MirrorListing) -> bool:
         return any((each.name, each.settings) == (name, settings) for each in listing.mirrors)
 
+    if settings.schemas or settings.schemas_topic:
+        await _require_own_registry(target)
     plan = await ask(target, PUT_MIRROR, PutMirror(name, settings, source, validate_only))
     if not validate_only:
         await wait_until_listed(target, shows, f"mirror {name!r}")
     return plan
+
+
+async def _require_own_registry(target: Target) -> None:
+    """An older node would drop the settings that it does not know, and store the rest of the mirror."""
+    with translated():
+        try:
+            await ask_registry(target.cluster, RegistryRequest("GET", "/"))
+        except NoRegistryError:
+            reason = "a mirror of schemas needs kraft-node 0.9.0 at the cluster that takes the copy"
+            advice = "Upgrade all nodes, then run `kraft features upgrade`."
+            raise OperationError(FailureKind.UNSUPPORTED, reason, advice) from None
 
 
 async def set_paused(target: Target, name: str, *, is_paused: bool) -> bool:
