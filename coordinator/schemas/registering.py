@@ -199,7 +199,7 @@ def register(
     content = replace(content, schema=parsed.text, references=references)
     schema = StoredSchema(content, guid_of(content), parsed.forms)
     alike = (each for each in shard.by_printed.get(parsed.forms.printed, ()) if each.context == context)
-    known = next((each for each in alike if _is_same(context, shard.schemas[each], schema)), None)
+    known = next((each for each in alike if is_same_schema(context, shard.schemas[each], schema)), None)
     version = Version(subject, number, known or SchemaId(context, shard.counters.get(context, 0) + 1))
     # Otherwise a loop of registrations and soft deletes would fill the subject.
     replaced = [
@@ -217,7 +217,7 @@ def put_version(shard: RegistryShard, version: Version, schema: StoredSchema) ->
     records = []
     if (known := shard.schemas.get(version.schema_id)) is None:
         records.append(record_of(Kind.SCHEMA, context, schema, number))
-    elif not _is_same(context, known, schema):
+    elif not is_same_schema(context, known, schema):
         message = f"Overwrite new schema with id {number} is not permitted: another schema has this id."
         raise RegistryError(Code.NOT_PERMITTED, message)
     records += reserve_ids(shard, context, number)
@@ -237,7 +237,8 @@ def reserve_ids(shard: RegistryShard, context: str, highest: int) -> list[LogRec
     return [record_of(Kind.COUNTER, context, highest)] if highest > shard.counters.get(context, -1) else []
 
 
-def _is_same(context: str, one: StoredSchema, other: StoredSchema) -> bool:
+def is_same_schema(context: str, one: StoredSchema, other: StoredSchema) -> bool:
+    """Whether one id of the context can stand for both schemas."""
     return (
         (one.forms.printed == other.forms.printed or one.content.schema == other.content.schema)
         and contracts.properties_of(one.content) == contracts.properties_of(other.content)

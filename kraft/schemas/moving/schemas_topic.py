@@ -15,6 +15,7 @@ from kraft.schemas.moving.snapshot import ForeignVersion, Snapshot
 
 USUAL_TOPIC: Final = "_schemas"
 MAX_UNREADABLE: Final = 1000
+_SHIFTED: Final = "the records are not at Redpanda's offsets, as after a copy"
 _MALFORMED: Final = (msgspec.DecodeError, ValueError, RecursionError)
 
 
@@ -36,7 +37,7 @@ class SchemasTopic:
     def __init__(self) -> None:
         self.snapshot = Snapshot()
         self._unreadable: dict[object, str] = {}
-        self._has_records = self._has_valid = False
+        self._has_records = self._has_valid = self._has_value = self._has_late = False
 
     def take(self, offset: int, key: bytes | None, value: bytes | None) -> None:
         """Apply a record. Like the registries themselves, this skips a record with a foreign key."""
@@ -47,8 +48,10 @@ class SchemasTopic:
             return
         if value and parsed.seq is not None and parsed.seq != offset:
             if parsed.seq > offset:  # the loser of a race is late, and never early
-                self._unreadable["seq"] = "the records are not at Redpanda's offsets, as after a copy"
+                self._unreadable["seq"] = _SHIFTED
+            self._has_late = True
             return
+        self._has_value |= bool(value)
         self._has_valid = True
         subject = qualified(parsed.subject or "")
         meaning = parsed.keytype[:40], subject[:600], parsed.version
@@ -61,6 +64,8 @@ class SchemasTopic:
 
     def problem(self) -> str:
         """The reason why `snapshot` is not the whole registry, as a clause; empty if there is none."""
+        if self._has_late and not self._has_value:  # races without any winner
+            return _SHIFTED
         is_foreign = self._has_records and not self._has_valid
         return next(iter(self._unreadable.values()), "no record is a registry's" if is_foreign else "")
 
@@ -79,13 +84,15 @@ class SchemasTopic:
                     if last is None or number <= last:
                         snapshot.put(replace(snapshot.versions[subject, number], is_deleted=True))
             case "CLEAR_SUBJECT" if value:
-                self._clear(subject)
+                self._clear(None if key.subject is None else subject)
 
-    def _clear(self, scope: str) -> None:
+    def _clear(self, scope: str | None) -> None:
+        """Forget the soft-deleted versions of a subject or a context. None stands for all contexts."""
         snapshot = self.snapshot
-        subjects = (
-            [scope] if bare(scope) else [each for each in snapshot.numbers if context_of(each) == scope]
-        )
+        if scope and bare(scope):
+            subjects = [scope]
+        else:
+            subjects = [each for each in snapshot.numbers if scope in (None, context_of(each))]
         for subject in subjects:
             for number in sorted(snapshot.numbers.get(subject, ())):
                 if snapshot.versions[subject, number].is_deleted:

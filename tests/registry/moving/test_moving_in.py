@@ -139,6 +139,24 @@ async def test_a_mirror_follows_the_topic_through_a_failover_and_a_conflict(old,
         assert ours.register("fresh", '"float"') > 5000
 
 
+async def test_a_mirror_follows_deletes_that_respell_a_schema_and_prune_deletes_nothing(old, new, tmp_path):
+    """Karapace sorts the keys of a text that Confluent's registry wrote."""
+    ours, first, again = rest_of(new), '{"type":"object","title":"x"}', '{"title":"x","type":"object"}'
+    assert ours.register("own", '"long"') == 1
+    await write(old, schema("own", 1, 1), tombstone("own", 1), schema("a", 1, 2, first, schemaType="JSON"))
+    await new.kraft(f"mirrors create old x --source {old.bootstrap} --schemas --execute {PATIENTLY}")
+    await shows(ours, "/subjects", ["a", "own"])
+    (file := tmp_path / "cluster.yaml").write_text("schemas: {}")
+    pruned = await new.kraft(f"apply {file} --prune --execute --yes {PATIENTLY}")
+    assert "no subjects are changed" in pruned.stderr
+
+    await write(old, schema("a", 1, 2, again, schemaType="JSON", deleted=True))
+    await shows(ours, "/subjects", ["own"])
+    assert ours.get("/schemas/ids/2")["schema"] == first
+    await write(old, tombstone("a", 1))
+    await shows(ours, "/subjects?deleted=true", ["own"])
+
+
 async def test_a_standby_has_the_schemas_and_gives_them_back(old, new):
     theirs, ours = rest_of(old), rest_of(new)
     creation = f"--source {old.bootstrap} --all --schemas --refresh 200ms --execute {PATIENTLY}"

@@ -28,6 +28,8 @@ def replayed(*records):
         ([entry("DELETE_SUBJECT", "a", {"version": 2}), schema("a", 3, 1)], [-1, -2, 1]),
         ([schema("a", 2, 2, deleted=True), entry("CLEAR_SUBJECT", None, {})], [1]),
         ([schema("a", 2, 2, deleted=True), entry("CLEAR_SUBJECT", ":.eu:", {})], [1, -2]),
+        ([schema(":.eu:a", 1, 3, deleted=True), entry("CLEAR_SUBJECT", None, {})], [1, 2]),
+        ([entry("DELETE_SUBJECT", "a", {}, seq=2, node=0)], [-1, -2]),
         ([schema("a", 3, 3, seq=2), schema("b", 1, 3, seq=2)], [1, 2, 3]),
         (
             [
@@ -52,6 +54,7 @@ def test_the_versions_after_a_log(later, ids):
     [
         ([(b"order-1", b"{}")], "no record"),
         ([schema("a", 1, 1, seq=0), schema("a", 2, 2, seq=5)], "Redpanda"),
+        ([tombstone("b", 1), schema("a", 1, 1, seq=0), schema("a", 2, 2, seq=1)], "Redpanda"),
         ([schema("a", 1, 1, md5="AA==")], "offset 0 is malformed"),
         ([(schema("a", 1, 1)[0], b'{"x":' + b"[" * 100_000)], "malformed"),
         (

@@ -123,7 +123,7 @@ class SchemaSync:
         removed = []
         for gone in snapshot.removed.values():
             with _noted_in(reasons, f"the deletion of {gone}"):
-                self._write(adoption, adoption.removal(gone))
+                self._write(adoption, await adoption.removal(gone))
                 removed.append(gone)
             await asyncio.sleep(0)
         turns = self._context.base.turns

@@ -10,7 +10,7 @@ from coordinator.schemas.errors import Code, RegistryError
 from coordinator.schemas.formats import Kind, record_of
 from coordinator.schemas.names import checked_scope, checked_subject, context_of
 from coordinator.schemas.references import source_of
-from coordinator.schemas.registering import put_version, reserve_ids
+from coordinator.schemas.registering import is_same_schema, put_version, reserve_ids
 from coordinator.schemas.settings import checked_config
 from coordinator.schemas.values import Content, Forms, SchemaId, StoredSchema, Version
 from kafkawire.private.registry_import import Change, Place, PutConfig, PutVersion, ReserveIds
@@ -32,18 +32,24 @@ class Adoption:
     def has(self, change: PutVersion) -> bool:
         """Whether a version is in place, with the same text."""
         present = self._stored(change)
-        return present is not None and present.is_deleted == change.is_deleted
+        if present is None or present.is_deleted != change.is_deleted:
+            return False
+        return self._shard.schemas[present.schema_id].content == change.content
 
     def _stored(self, change: PutVersion) -> Version | None:
         present = self._shard.version(*change.place)
-        if present is None or present.schema_id.number != change.id:
-            return None
-        return present if self._shard.schemas[present.schema_id].content == change.content else None
+        return present if present and present.schema_id.number == change.id else None
 
-    def removal(self, gone: PutVersion) -> list[LogRecord]:
+    async def removal(self, gone: PutVersion) -> list[LogRecord]:
         """Delete a version permanently, unless it has another id or schema here. Raises RegistryError."""
-        present = self._stored(gone)
-        return [] if present is None else remove(self._shard, [present])
+        if (present := self._stored(gone)) is None or gone.content.schema_type not in SchemaType.__members__:
+            return []
+        shard, schema_id = self._shard, present.schema_id
+        schema, _ = await self._schema_of(gone, schema_id)
+        if (present := self._stored(gone)) is None:  # deleted during the parse
+            return []
+        is_same = is_same_schema(schema_id.context, shard.schemas[schema_id], schema)
+        return remove(shard, [present]) if is_same else []
 
     async def decide(self, change: Change, *, is_preview: bool = False) -> tuple[list[LogRecord], str]:
         """The records of a change, and the reason if the parser refuses its schema. Raises RegistryError."""
@@ -64,12 +70,24 @@ class Adoption:
                 return reserve_ids(shard, context_of(checked_scope(change.context)), change.highest), ""
 
     async def _put(self, change: PutVersion, *, is_preview: bool) -> tuple[list[LogRecord], str]:
-        """Records may use a schema that the parser refuses. Only its own text then finds the schema."""
-        shard, subject, content = self._shard, checked_subject(change.subject), change.content
-        checked_type(content.schema_type)
+        subject = checked_subject(change.subject)
+        checked_type(change.content.schema_type)
         if not self._refused.isdisjoint(change.targets()):  # the reference would lead to another schema
             raise RegistryError(Code.NOT_PERMITTED, "It refers to a version that was refused.")
         schema_id = SchemaId(context_of(subject), change.id)
+        schema, flaw = await self._schema_of(change, schema_id, is_preview=is_preview)
+        version = Version(subject, change.version, schema_id, change.is_deleted)
+        return put_version(self._shard, version, schema), flaw
+
+    async def _schema_of(
+        self, change: PutVersion, schema_id: SchemaId, *, is_preview: bool = False
+    ) -> tuple[StoredSchema, str]:
+        """Records may use a schema that the parser refuses. Only its own text then finds the schema.
+
+        Karapace sorts the keys of each text that it writes again, so one id can have several spellings.
+        In Protobuf, the order decides the message indexes of records.
+        """
+        shard, content = self._shard, change.content
         forms, flaw = Forms(digest(content.schema), digest(content.schema)), ""
         if (known := shard.schemas.get(schema_id)) is not None and known.content == content:
             forms = known.forms
@@ -80,8 +98,10 @@ class Adoption:
                 if error.code is not Code.INVALID_SCHEMA or isinstance(error, MissingParserError):
                     raise
                 flaw = error.message
-        version = Version(subject, change.version, schema_id, change.is_deleted)
-        return put_version(shard, version, adopted_schema(content, change.guid, forms)), flaw
+        known = shard.schemas.get(schema_id)
+        if known and known.forms.normalized == forms.normalized and content.schema_type != "PROTOBUF":
+            forms = known.forms
+        return adopted_schema(content, change.guid, forms), flaw
 
 
 def checked_type(name: str) -> str:
