@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import json
-from base64 import b64decode
+from base64 import b64decode, b64encode
 
 import pytest
 
 from kraft.server.broker.registry import workers
-from tests.http_api.callers import Caller, v2
+from tests.http_api.callers import OPEN, Caller, Start, command, v2
 
 pytestmark = pytest.mark.cluster
 
@@ -87,3 +87,18 @@ async def test_a_value_has_limits_of_size_and_time(api: Caller, monkeypatch: pyt
         )
         == 50003
     )
+
+
+async def test_a_record_that_a_topic_refuses_fails_alone(start: Start) -> None:
+    node, api = await start(OPEN)
+    await command(
+        node, "topics create checked --partitions 1 --config confluent.value.schema.validation=true"
+    )
+    await api.ask("/subjects/checked-value/versions", {"schema": '"int"'})
+    # A refusal names only one unknown id, so these records need several attempts.
+    ids = [1, 7, 1, 1, *range(8, 40), 1, 7]
+    values = [b64encode(each.to_bytes(5) + bytes([index])).decode() for index, each in enumerate(ids)]
+    sent = await api.ask("/topics/checked", {"records": [{"value": each} for each in values]}, v2("binary"))
+    for schema_id, result in zip(ids, sent["offsets"], strict=True):
+        assert result["error"] is None if schema_id == 1 else f"schema {schema_id} is" in result["error"]
+    assert await api.values("checked", "offset=0&format=binary") == [values[each] for each in (0, 2, 3, -2)]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 
 from kafkawire.compression import Compression
 from kafkawire.errors import KafkaError
@@ -70,17 +70,36 @@ class BatchQueue:
                 self.waiting.appendleft(batch)
         self._next_sequence = sequence
 
-    def split_oldest(self, *, is_too_large: bool = True) -> None:
+    def split_oldest(self) -> None:
         """Replace the oldest batch by smaller batches. Each record keeps its sequence number (KIP-126)."""
         batch = self.sealed.popleft()
-        limit = min(self.batch_size, batch.size // 2)
-        if is_too_large:
-            self.batch_size = limit
-        parts = batch.split(limit)
+        self.batch_size = min(self.batch_size, batch.size // 2)
+        parts = batch.split(self.batch_size)
         self.sealed.extendleft(reversed(parts))
         sequence = batch.sequence
         for part in parts:
             sequence = self._encode(part, sequence)
+
+    def refuse_oldest(self, error: KafkaError, reasons: Mapping[int, str]) -> None:
+        """Fail the records of the oldest batch whose indexes have `reasons` (KIP-467). The rest waits again.
+
+        The whole batch fails if no record is named, or if an earlier attempt may have stored the batch.
+        """
+        batch = self.sealed.popleft()
+        indexes = range(len(batch.records))
+        others = [index for index in indexes if index not in reasons]
+        if batch.attempts or len(others) == len(indexes):
+            self._fail(batch, error)
+        else:
+            cuts = {index for index in indexes if reasons.get(index) != reasons.get(index - 1)}
+            if others:  # a leader need not name all invalid records, so halving limits the resends
+                cuts.add(others[len(others) // 2])
+            batch.split(batch.size, cuts)
+            self.sealed.extendleft(part for at, part in reversed(batch.parts.items()) if at not in reasons)
+            for at, part in batch.parts.items():
+                if at in reasons:
+                    self._fail(part, KafkaError(error.code, reasons[at]))
+        self.unseal(batch.sequence, error)
 
     def acknowledge_oldest(self, base_offset: int) -> PendingBatch:
         """Remove and return the oldest batch, which is stored at `base_offset`."""

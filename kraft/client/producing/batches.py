@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Generator, Iterator
+from bisect import bisect_left, bisect_right
+from collections.abc import Container, Generator, Iterator
+from itertools import pairwise
 from typing import Any, NamedTuple
 
 from kafkawire.compression import Compression
@@ -34,6 +36,7 @@ class PendingBatch:
     """
 
     __slots__ = (
+        "_bounds",
         "_waiters",
         "acknowledged",
         "attempts",
@@ -58,6 +61,8 @@ class PendingBatch:
         self.awaited: list[range] = []
         self.parts: dict[int, PendingBatch] = {}
         """The batches that replace this batch, by the index of their first record."""
+        self._bounds: tuple[int, ...] = ()
+        """The start of each part, and the end of the last. A part that waits again may take new records."""
         self.error: KafkaError | None = None
         self._waiters: list[asyncio.Future[None]] = []
         self.acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
@@ -103,19 +108,22 @@ class PendingBatch:
 
     def parts_with(self, indexes: range) -> Iterator[tuple[PendingBatch, range]]:
         """The parts that hold some of these records, with the records' indexes in each part."""
-        for start, part in self.parts.items():
-            if within := range(max(indexes.start - start, 0), min(indexes.stop - start, len(part.records))):
-                yield part, within
+        bounds = self._bounds
+        first, last = bisect_right(bounds, indexes.start) - 1, bisect_left(bounds, indexes.stop)
+        for start, stop in pairwise(bounds[first : last + 1]):
+            if within := range(max(indexes.start - start, 0), min(indexes.stop, stop) - start):
+                yield self.parts[start], within
 
-    def split(self, limit: int) -> list[PendingBatch]:
-        """Hand the records over to new batches of up to `limit` bytes."""
+    def split(self, limit: int, cuts: Container[int] = ()) -> list[PendingBatch]:
+        """Hand the records over to new batches of up to `limit` bytes. Each index in `cuts` begins one."""
         part = None
         for index, record in enumerate(self.records):
             size = record_size(record[1], record[2]) + (headers_size(record[3]) if len(record) == 4 else 0)
-            if part is None or not part.fits(size, limit):
+            if part is None or index in cuts or not part.fits(size, limit):
                 part = self.parts[index] = PendingBatch()
                 part.attempts, part.compression = self.attempts, self.compression
             part.add(record, size)
+        self._bounds = (*self.parts, len(self.records))
         for indexes in self.awaited:
             for part, within in self.parts_with(indexes):
                 part.awaited.append(within)

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
 import msgspec
@@ -61,8 +61,6 @@ class ProducerOptions(msgspec.Struct, frozen=True):
 
     After `stall_check` without a response, the producer checks whether the partition has a new leader. A
     paused broker keeps its connections open. New partitions are noticed after `metadata_max_age`.
-
-    With `sifts`, a batch with invalid records is split until the valid records have batches of their own.
     """
 
     batch_size: int = 256 * 1024
@@ -72,7 +70,6 @@ class ProducerOptions(msgspec.Struct, frozen=True):
     delivery_timeout: float = 120.0
     stall_check: float = 1.0
     metadata_max_age: float = 300.0
-    sifts: bool = False
 
 
 class LaneContext(msgspec.Struct, frozen=True):
@@ -346,7 +343,7 @@ class Lane:
                     (result,) = (await self._await_response(connection, in_flight.pop(), leader)).results
                     if result.error_code in _BAD_RECORDS + _BAD_SEQUENCE:
                         sealed[len(in_flight) + 1].attempts -= 1
-                self._recover(error, len(dict(response.results[0].record_errors)))
+                self._recover(error, response.results[0].record_errors)
 
     def _send(self, connection: Connection, batch: PendingBatch) -> asyncio.Future[Any]:
         context = self._context
@@ -402,18 +399,17 @@ class Lane:
         self._context.acknowledged(Acknowledged(self.topic, self.partition, base_offset, len(batch.records)))
         return None
 
-    def _recover(self, error: KafkaError, blamed: int) -> None:
-        """Continue after the oldest batch was refused for `blamed` records, or raise to fail all batches."""
+    def _recover(self, error: KafkaError, record_errors: Iterable[tuple[int, str | None]]) -> None:
+        """Continue after the oldest batch was refused, or raise the error to fail all batches."""
         refused, self._window = self._sealed[0], 1
         is_certain = not any(batch.attempts for batch in self._sealed)
         isolating = self._context.isolating and self._epoch_bumps < _MAX_EPOCH
         if error.code in _TOO_LARGE and len(refused.records) > 1:
             self.queue.split_oldest()
-        elif self._context.options.sifts and error.code in _BAD_RECORDS and 0 < blamed < len(refused.records):
-            self.queue.split_oldest(is_too_large=False)
         elif isolating and error.code in _BAD_RECORDS:
-            self.queue.fail_oldest(error)
-            self.queue.unseal(refused.sequence, error)
+            name = f"{self.topic}-{self.partition}"
+            reasons = {index: f"{name}: {why}" if why else error.message for index, why in record_errors}
+            self.queue.refuse_oldest(error, reasons)
             if not is_certain:
                 self._epoch_bumps += 1
         elif isolating and is_certain and error.code in _BAD_SEQUENCE and refused.sequence:

@@ -94,7 +94,7 @@ class Outbox:
         return self._buffered > self._options.buffer_size
 
     def isolate_failures(self, on_lost: Callable[[KafkaError, int], None]) -> None:
-        """Serve independent senders: a refused batch fails alone, and later calls do not raise its error.
+        """Serve independent senders: a refused record fails alone, and later calls do not raise its error.
 
         `on_lost` gets the error and the number of the failed records that no sender awaits.
         """

@@ -30,7 +30,7 @@ IDLE_SECONDS: Final = 600.0
 MAX_CLIENTS: Final = 512
 _SPARE_PURPOSES: Final = 2
 _PRODUCING: Final = ProducerOptions(
-    batch_size=128 * 1024, linger=0.0, buffer_size=4 * 1024 * 1024, delivery_timeout=PATIENCE, sifts=True
+    batch_size=128 * 1024, linger=0.0, buffer_size=4 * 1024 * 1024, delivery_timeout=PATIENCE
 )
 
 

@@ -201,3 +201,18 @@ async def test_wrong_arguments_are_refused_before_anything_is_sent(bootstrap: st
             with pytest.raises(kraft.UsageError):
                 await call
         assert (await topic.send(b"")).offset == 0
+
+
+async def test_an_invalid_record_fails_alone(k: kraft.Client, name: str) -> None:
+    topic = k.topic(name)
+    await topic.create(partitions=1, config={"cleanup.policy": "compact"})
+    await topic.send(b"", key="first")
+    keys = [None, "a", "b", None, None, "c", None]
+    sent = await asyncio.gather(*(topic.send(b"", key=key) for key in keys), return_exceptions=True)
+    assert [getattr(each, "offset", None) for each in sent] == [None, 1, 2, None, None, 3, None]
+    assert "without a key" in str(sent[0])
+    failures: list[Exception] = []
+    for key in keys:
+        await topic.send_soon(b"", key=key, on_failure=failures.append)
+    await k.flush()
+    assert (len(failures), (await topic.send(b"", key="last")).offset) == (4, 7)
