@@ -68,6 +68,14 @@ def test_the_image_gets_every_package() -> None:
     assert [each for each in copied if not (ROOT / each).exists()] == []
 
 
+def test_the_image_has_the_libraries_of_every_schema_format() -> None:
+    extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
+    (chosen,) = re.findall(r"/source\[(.*)\]", (ROOT / "deploy/Containerfile").read_text())
+    assert "registry" in chosen.split(",")
+    for name in ("avro", "protobuf", "protoc", "json-schema"):
+        assert set(extras[name]) <= set(extras["registry"])
+
+
 def test_no_pod_waits_for_the_readiness_of_another() -> None:
     assert STATEFUL_SET["podManagementPolicy"] == "Parallel"
     assert OBJECTS["Service", STATEFUL_SET["serviceName"]]["publishNotReadyAddresses"]

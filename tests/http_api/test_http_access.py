@@ -78,6 +78,13 @@ async def test_the_acls_of_the_kafka_port_apply(start: Start, caplog: pytest.Log
     assert await ann.values("t") == [1]
 
 
+async def test_a_refused_login_differs_from_none_and_reveals_no_user(start: Start) -> None:
+    _, nobody = await start({})
+    callers = (nobody, nobody.as_user("ann", "x"), nobody.as_user("unknown", "x"))
+    missing, wrong, unknown = [await each.ask(ANY, status=401) for each in callers]
+    assert missing != wrong == unknown
+
+
 async def test_a_users_quota_applies(start: Start) -> None:
     node, nobody = await start({})
     ann, bob = nobody.as_user("ann", "a"), nobody.as_user("bob", "b")

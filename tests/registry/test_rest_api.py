@@ -383,3 +383,9 @@ def test_a_bad_request_gets_its_code(rest: Rest) -> None:
 def test_a_page_of_another_origin_is_refused(rest: Rest, root: Rest) -> None:
     for each in (rest, root):
         assert each.raw("GET", "/subjects", headers={"Origin": "http://other.invalid"})[0] == 403
+
+
+def test_a_forgotten_schema_type_is_named(rest: Rest) -> None:
+    for text, named in ((PROTO % "", b"PROTOBUF"), ('{"properties": {}}', b"JSON"), ('"strng"', b"")):
+        status, _, body = rest.raw("POST", "/subjects/s/versions", json.dumps({"schema": text}).encode())
+        assert (status, body.partition(b"schemaType ")[2].rstrip(b'."}')) == (422, named)

@@ -95,6 +95,11 @@ def invalid(reason: str, next_step: str = "", code: ErrorCode | None = None) -> 
     return OperationError(FailureKind.INVALID, reason, next_step, code)
 
 
+def unusable(what: str, error: Exception, advice: str) -> OperationError:
+    """The error for a schema that does not load. A missing library has its own advice."""
+    return invalid(f"cannot use {what}: {error}", "" if isinstance(error.__cause__, ImportError) else advice)
+
+
 def not_found(noun: str, name: str, known: Iterable[str], next_step: str = "") -> OperationError:
     """The error for an unknown name. Suggests the nearest `known` name, or else `next_step`."""
     advice = suggestion(name, known) or next_step or f"See `kraft {noun}s list`."

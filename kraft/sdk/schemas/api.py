@@ -24,7 +24,6 @@ T = TypeVar("T")
 
 DEFAULT_CONTEXT = ":.:"
 """The scope whose settings hold for each subject without a context."""
-INVALID_SCHEMA = 42201
 _CONTEXT = re.compile(r":\.[^:]*:")
 _NOT_FOUND = (40401, 40402, 40403, 40408, 40409)
 """The error codes for a missing subject, version, schema, config and mode. A plain 404 is a wrong address."""
@@ -308,7 +307,7 @@ class RegistryApi:
 
 def _advice(status: int, code: int) -> str:
     """The next step, unless the error code belongs to a reason that speaks for itself, such as a mode."""
-    if code // 100 in (404, 422, 500) and code != INVALID_SCHEMA:
+    if code // 100 in (404, 422, 500):
         return ""
     suspect = {401: "credentials", 403: "permissions", 422: "schema"}.get(status, "registry's URL")
     return f" Check the {suspect}."

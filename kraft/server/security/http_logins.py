@@ -39,6 +39,7 @@ MAX_CHECKS: Final = 32
 _DESCRIBE_CLUSTER: Final = AuditedAction(AclOperation.DESCRIBE, ResourceType.CLUSTER, CLUSTER_NAME)
 _CHALLENGE: Final = {"WWW-Authenticate": 'Basic realm="kraft-node", charset="UTF-8"'}
 _LOG_IN: Final = "Log in: send a user and password (Basic), a token (Bearer) or a client certificate.\n"
+_REFUSED: Final = "The login was refused. Check the user and the password, the token or the certificate.\n"
 _CERTIFICATE: Final = "certificate"
 
 
@@ -118,7 +119,8 @@ class HttpLogins:
             await asyncio.sleep(refuse_at - self._now())
         finally:
             self._by_address -= Counter(address[:1])
-        raise _busy() if verdict is None else web.HTTPUnauthorized(text=_LOG_IN, headers=_CHALLENGE)
+        text = _REFUSED if proof else _LOG_IN
+        raise _busy() if verdict is None else web.HTTPUnauthorized(text=text, headers=_CHALLENGE)
 
     def _closed_listeners(self, request: web.Request) -> list[str]:
         """The listeners that would need a certificate beside the caller's login. They lend no login."""

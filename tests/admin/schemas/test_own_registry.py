@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import runpy
+import sys
 from dataclasses import dataclass
 from pathlib import Path
 from uuid import UUID
@@ -175,3 +176,14 @@ def test_the_sdk_registers_after_the_loss_of_the_registrys_broker(kafka):
         kafka.leader("__kraft_schemas").kill()
         second.send(Order(2))
         assert second.values() == [Order(2)]
+
+
+def test_the_advice_of_a_refused_record_fits_its_cause(cli, monkeypatch):
+    cli("topics create checked --config confluent.value.schema.validation=true")
+    assert "--format" in cli("produce checked 1", status=1).stderr
+    register(cli, "checked-value", '"int"')
+    cli("produce checked 1 --format avro")
+    monkeypatch.setitem(sys.modules, "kraft.schemas.avro.codec", None)
+    assert cli("produce checked 1 --format new.avsc", status=2).stderr.rstrip(".\n").endswith("extra `avro`")
+    monkeypatch.setitem(sys.modules, "kraft.sdk.schemas.avro", None)
+    assert cli("produce checked 1 --format avro", status=2).stderr.rstrip(".\n").endswith("extra `avro`")

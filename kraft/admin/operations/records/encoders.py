@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Self
 
 import msgspec
 
-from kraft.admin.operations.errors import invalid, translated
+from kraft.admin.operations.errors import invalid, translated, unusable
 from kraft.admin.operations.records.decoding.values import MALFORMED, json_text
 from kraft.admin.operations.records.query import Decoding, ValueFormat
 from kraft.admin.operations.safe_text import shortened
@@ -82,7 +82,7 @@ class ValueEncoder:
                 return await cls._of_registry(target, decoding, choice)
         except MALFORMED as error:
             advice = "Check the schema, and the name of the message if it has several."
-            raise invalid(f"cannot use the schema of {path or choice.subject}: {error}", advice) from error
+            raise unusable(f"the schema of {path or choice.subject}", error, advice) from error
 
     @classmethod
     async def _of_registry(cls, target: Target, decoding: Decoding, choice: SchemaChoice) -> Self:

@@ -24,7 +24,7 @@ _CATCH_UP_SECONDS: Final = 0.1
 """The longest delay that a rate limit catches up on. A longer pause of the input does not lead to a burst."""
 _ADVICE: Final = {
     ErrorCode.MESSAGE_TOO_LARGE: "Raise the topic's max.message.bytes.",
-    ErrorCode.INVALID_RECORD: "Check the record: a compacted topic needs keys.",
+    ErrorCode.INVALID_RECORD: "A compacted topic needs keys, and schema validation needs --format.",
     ErrorCode.INVALID_TIMESTAMP: "Check the topic's message.timestamp.before.max.ms and after.max.ms.",
     ErrorCode.REQUEST_TIMED_OUT: "Check the topic's leaders and in-sync replicas with `kraft doctor`.",
 }

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Iterable
 from typing import Final, TypeVar
 
@@ -31,6 +32,10 @@ _R = TypeVar("_R")
 
 JOBS_AT_ONCE: Final = 2
 """More than one, so that one slow schema holds up no other."""
+_SIGNS: Final = {
+    "PROTOBUF": re.compile(r'syntax ?= ?"proto|edition ?= ?"20'),
+    "JSON": re.compile(r'"(\$schema|properties)" ?:'),
+}
 
 
 class MissingParserError(RegistryError):
@@ -80,7 +85,17 @@ class Parser:
         async with self._slots:
             result, problem = msgspec.msgpack.decode(await self._run_job(msgspec.msgpack.encode(job)))
         if result == NO_PARSER:
-            raise MissingParserError(Code.INVALID_SCHEMA, f"Invalid schema: {problem}")
+            raise MissingParserError(Code.INVALID_SCHEMA, f"{problem} on every broker.")
         if result is None:
-            raise RegistryError(Code.INVALID_SCHEMA, f"Invalid schema: {problem}")
+            hint = _type_hint(job.source) if isinstance(job, Parse) else ""
+            raise RegistryError(Code.INVALID_SCHEMA, f"Invalid schema: {problem}{hint}")
         return msgspec.convert(result, expected)
+
+
+def _type_hint(source: Source) -> str:
+    """A request without `schemaType` means Avro, so an invalid Avro schema often has another format."""
+    if source.schema_type == "AVRO":
+        for schema_type, sign in _SIGNS.items():
+            if sign.search(source.text):
+                return f". The text was read as Avro, but looks like the schemaType {schema_type}."
+    return ""

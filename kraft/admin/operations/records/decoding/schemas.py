@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from kraft.admin.operations.errors import invalid
+from kraft.admin.operations.errors import invalid, unusable
 from kraft.admin.operations.records.decoding.values import MALFORMED, json_text
 from kraft.admin.operations.records.query import ValueFormat
 from kraft.admin.operations.schemas.texts import read_schema_file
@@ -99,7 +99,7 @@ async def local_schema(path: Path, form: ValueFormat, message: str | None) -> Sc
                     source = read_schema_file(path) if path.suffix.lower() == ".proto" else None
                     return _protobuf_codec(await local_messages(path, source, message))
     except MALFORMED as error:
-        raise invalid(f"cannot use {path}: {error}", "Check the schema and its format.") from error
+        raise unusable(str(path), error, "Check the schema and its format.") from error
     raise invalid(f"the format of {path} is unclear", "Write avro:, protobuf: or json-schema: before it.")
 
 
