@@ -8,6 +8,7 @@ from kraft.server.broker.cluster.broker_links import BrokerLinks
 from kraft.server.broker.disks.housekeeping import Housekeeping
 from kraft.server.broker.groups.coordinator import GroupCoordinator
 from kraft.server.broker.part import Job, Part
+from kraft.server.broker.registry.registry import Registry
 from kraft.server.broker.shares.shares import Shares
 from kraft.server.broker.transactions.wiring import Transactions
 from tests.broker.lone_broker import lone_broker
@@ -24,4 +25,12 @@ async def test_each_part_stands_in_the_list_once() -> None:
 
 async def test_a_stop_closes_clients_before_coordinators_and_logs_last() -> None:
     closed = [each for each in reversed(listed_parts()) if each.close is not Part.close]
-    assert closed == [Shares, ClientService, Transactions, GroupCoordinator, BrokerLinks, Housekeeping]
+    assert closed == [
+        Shares,
+        ClientService,
+        Registry,
+        Transactions,
+        GroupCoordinator,
+        BrokerLinks,
+        Housekeeping,
+    ]
