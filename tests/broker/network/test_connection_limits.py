@@ -8,6 +8,7 @@ import gc
 import itertools
 import os
 import resource
+import select
 import struct
 import weakref
 from collections import Counter
@@ -24,7 +25,7 @@ from kraft.server.broker.network.response_slot import ResponseSlot
 from kraft.server.broker.network.session import MAX_LISTED_PARTITIONS
 from kraft.server.stepping.budgets import REQUEST_BYTES_PER_TURN
 from kraft.server.system import open_files
-from tests.waiting import until
+from tests.waiting import PATIENCE, until
 
 LIMITS = ConnectionLimits(max_frame=1_000_000, max_in_flight=4, max_idle=0.2)
 AT_ONCE, LATER, HOLD = b"a", b"l", b"h"
@@ -211,6 +212,9 @@ async def test_large_requests_end_a_turn_however_little_time_they_take() -> None
     is_reading: asyncio.Queue[bool] = asyncio.Queue()
 
     def dispatch(connection: ClientConnection, _: memoryview) -> None:
+        if following:
+            writer.write(following)
+            select.select([connection._outgoing.socket], [], [], PATIENCE)
         asyncio.get_running_loop().call_soon(
             lambda: is_reading.put_nowait(connection._transport.is_reading())
         )
@@ -220,8 +224,11 @@ async def test_large_requests_end_a_turn_however_little_time_they_take() -> None
     listeners.listen()
     accepting = asyncio.create_task(listeners.accept())
     _, writer = await asyncio.open_connection("127.0.0.1", port)
-    for expected in (True, False, True, False):
-        writer.write(framed(bytes(REQUEST_BYTES_PER_TURN // 2)))
+    request, following = framed(bytes(REQUEST_BYTES_PER_TURN // 2)), b""
+    # A client that has sent no more needs no pause.
+    for sent_ahead, expected in ((1, True), (1, False), (1, True), (0, True), (1, False)):
+        writer.write(request[len(following) :])
+        following = request[:sent_ahead]
         assert await is_reading.get() is expected
     writer.close()
     accepting.cancel()

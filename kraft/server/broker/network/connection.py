@@ -364,9 +364,20 @@ class ClientConnection(asyncio.BufferedProtocol):
             if since_clock_check == _CLOCK_CHECK_EVERY or len(frame) >= LONG_REQUEST:
                 since_clock_check = 0
                 self._bytes_since_yield += len(frame)
-                if self._bytes_since_yield >= REQUEST_BYTES_PER_TURN or self._shared.now() > turn_ends:
+                is_spent = self._bytes_since_yield >= REQUEST_BYTES_PER_TURN and self._may_have_more()
+                if is_spent or self._shared.now() > turn_ends:
                     self._yield_turn()
                     return
+
+    def _may_have_more(self) -> bool:
+        """Whether further bytes may have arrived. Otherwise the turn ends by itself, which costs less."""
+        plain = self._outgoing.socket
+        if plain is None or self._frames.buffered:
+            return True
+        try:
+            return bool(plain.recv(1, socket.MSG_PEEK))
+        except OSError:
+            return False
 
     def _yield_turn(self) -> None:
         """Leave the other requests to a later turn. Reading stops, or uvloop would go on with this socket."""
