@@ -29,6 +29,7 @@ _LOSSES: Final = {
     ("bytes", "string"): "damages bytes that are not UTF-8",
 }
 _KEEP: Final = "Keep the old type, and add a field for the new type."
+_IF_RENAMED: Final = " If you have renamed the field, add the old name to its aliases instead."
 
 
 class AvroComparison(Comparison):
@@ -138,8 +139,10 @@ class AvroComparison(Comparison):
             )
 
     def _fields(self, wanted: list[Definition], written: dict[str, Definition]) -> Steps:
+        self.budget.spend(sum(len(field.get("aliases", ())) for field in wanted))
+        # A default would pass for a renamed field too, but would replace the old values.
+        has_unread = written.keys() - {name for field in wanted for name in written_names(field, written)}
         for field in wanted:
-            self.budget.spend(len(field.get("aliases", ())))
             place, sources = f".{field['name']}", list(dict.fromkeys(written_names(field, written)))
             if len(sources) == 1:
                 yield from descend(place, field["type"], written[sources[0]]["type"])
@@ -155,7 +158,7 @@ class AvroComparison(Comparison):
                 missing = self.refusal(
                     "READER_FIELD_MISSING_DEFAULT_VALUE",
                     f"{self.writing} data lacks this field, and the {self.reading} version has no default",
-                    "Give the field a default.",
+                    "Give the field a default." + (_IF_RENAMED if has_unread else ""),
                     "Keep the field.",
                 )
                 yield placed(place, missing)

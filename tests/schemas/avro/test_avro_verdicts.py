@@ -60,6 +60,11 @@ def test_a_refusal_names_the_field_inside_unions_and_arrays() -> None:
     ]
 
 
+def test_the_remedy_for_a_renamed_field_keeps_its_values() -> None:
+    (refusal,) = judged(record("Line", a="int"), record("Line", b="int")).refusals
+    assert "add the old name to its aliases" in refusal.remedy
+
+
 def follow(finding: Finding, old: object, field: dict) -> None:
     """Change a field of the new version as a remedy says. A name in a remedy stands for its old type."""
     argument = re.search(r'[\[{"].*[\]}"]|\d+|$', finding.remedy)[0]
@@ -79,7 +84,7 @@ def follow(finding: Finding, old: object, field: dict) -> None:
             kind["symbols"] += value
         case "Remove the symbols _.":
             kind["symbols"] = [each for each in kind["symbols"] if each not in value]
-        case "Give the field a default.":
+        case remedy if remedy.startswith("Give the field a default."):
             next(each for each in kind["fields"] if each["name"] == inner)["default"] = 0
         case "Keep the field.":
             kind["fields"] += [each for each in old["fields"] if each["name"] == inner]
