@@ -105,7 +105,9 @@ async def create(
         await put_mirror(session.target, name, settings, login)
         session.done(f"created mirror {name}")
         plan = await wait_for_topics(session.target, plan)
-    session.show(plan, lambda: views.creation(plan, is_done=is_done), (each.name for each in plan.topics))
+    session.show(
+        plan, lambda: views.creation(plan, settings, is_done=is_done), (each.name for each in plan.topics)
+    )
 
 
 @noun.command(

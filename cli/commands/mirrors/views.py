@@ -115,10 +115,12 @@ def _with_remedies(title: str, items: Sequence[tuple[str, str]]) -> Iterator[Blo
         yield f"and {len(items) - _SHOWN:,} more; see --output json"
 
 
-def creation(plan: MirrorCreation, *, is_done: bool) -> Iterator[Block]:
+def creation(plan: MirrorCreation, settings: MirrorSettings, *, is_done: bool) -> Iterator[Block]:
     """The topics of a new mirror, and all that stays at the source."""
     rows = [(each.name, count(each.partitions), ",".join(each.left_out) or None) for each in plan.topics]
     yield Table(("topic", "partitions", "configs left out"), rows, "No topics yet.")
+    if settings.schemas:
+        yield from ("", "The registry follows the source's, and takes no other schema until the promotion.")
     yield from _with_remedies("Problems", [(each.summary, each.remedy) for each in plan.problems])
     left = [(f"{each.kind}: {some_of(each.names, _SHOWN)}", each.remedy) for each in plan.left_behind]
     yield from _with_remedies("Will not come along", left)

@@ -160,7 +160,7 @@ async def test_a_mirror_follows_deletes_that_respell_a_schema_and_prune_deletes_
 async def test_a_standby_has_the_schemas_and_gives_them_back(old, new):
     theirs, ours = rest_of(old), rest_of(new)
     creation = f"--source {old.bootstrap} --all --schemas --refresh 200ms --execute {PATIENTLY}"
-    await new.kraft(f"mirrors create old {creation}")
+    assert "The registry follows" in (await new.kraft(f"mirrors create old {creation}")).stdout
     assert (
         "follows mirror 'old'" in (await new.kraft(f"mirrors create second {creation}", status=None)).stderr
     )
