@@ -51,6 +51,7 @@ WITHOUT_PATTERNS = {
     *("topics create name", "users set user", "produce topic", "replay destination"),
     *("groups reset to_group", "transactions abort topic", "consume topic", "consume group"),
     *("queues create dead_letter_topic", "queues alter dead_letter_topic"),
+    *("mirrors create schemas_topic", "mirrors alter schemas_topic", "schemas import topic"),
 }
 """Parameters that name something new, a destination, or one source."""
 
