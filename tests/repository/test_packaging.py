@@ -247,6 +247,7 @@ def test_the_whole_sdk_loads_no_module_of_the_server(installed: Path, applicatio
     loaded = run(installed / "python", "-c", program, cwd=application).stdout.split()
     assert {name.split(".")[1] for name in loaded if name.startswith("kraft.")} == {
         "client",
+        "schemas",
         "sdk",
         "sync",
         "testing",
