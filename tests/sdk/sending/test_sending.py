@@ -1,6 +1,7 @@
 """Records arrive once and in order, and each failure reaches its own sender once."""
 
 import asyncio
+import re
 from collections.abc import AsyncIterator
 from datetime import UTC, datetime
 from typing import Any
@@ -210,7 +211,7 @@ async def test_an_invalid_record_fails_alone(k: kraft.Client, name: str) -> None
     keys = [None, "a", "b", None, None, "c", None]
     sent = await asyncio.gather(*(topic.send(b"", key=key) for key in keys), return_exceptions=True)
     assert [getattr(each, "offset", None) for each in sent] == [None, 1, 2, None, None, 3, None]
-    assert "without a key" in str(sent[0])
+    assert re.search("without (a )?key", str(sent[0]))  # Apache Kafka has no article
     failures: list[Exception] = []
     for key in keys:
         await topic.send_soon(b"", key=key, on_failure=failures.append)
