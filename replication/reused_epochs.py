@@ -20,6 +20,7 @@ from kafkawire.records import check_crc, read_header
 from logstore.log import EpochEnd, Log
 from logstore.segments.loads import Load
 from logstore.validation import comparable_checksum
+from replication.fetches.fetch_messages import ReplicaHealth
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
@@ -69,6 +70,10 @@ def truncate_if_different(follower: LocalReplica, batch: ComparedBatch, checksum
         follower.truncate_to_agreement(checksum)
         return False
     if checksum == ASK_AGAIN:
+        # The epoch may be corrupt too, and never come. Only a fetch gets such a log its new copy. A fetch
+        # with an epoch beyond the leader's acknowledges nothing.
+        if follower.health == ReplicaHealth.BEYOND_REPAIR and batch.epoch > batch.leader_epoch:
+            follower.needs_comparison = False
         return False
     if checksum == NO_CHECKSUM or _checksum(follower.log, batch.offset) in (checksum, NO_CHECKSUM):
         follower.needs_comparison = False

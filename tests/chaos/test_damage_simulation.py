@@ -36,3 +36,9 @@ def test_a_clock_that_is_right_only_for_the_registration_expires_nothing() -> No
     """In this history a broker starts with a wrong clock, which jumps ahead again after 0.15 s."""
     (outcome,) = run_seeds("damage", 270, 1, jobs=1)
     assert outcome.problem is None
+
+
+def test_a_log_with_a_corrupt_epoch_and_no_repair_is_copied_anew() -> None:
+    """In this history a follower's last batch and its epoch checkpoint are both flipped."""
+    (outcome,) = run_seeds("damage", 219, 1, jobs=1)
+    assert outcome.problem is None

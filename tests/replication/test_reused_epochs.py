@@ -7,9 +7,10 @@ import pytest
 from kafkawire.records import build_batch, placeholder_at
 from logstore.config import LogConfig
 from metadata.image import PartitionImage
+from replication.fetches.fetch_messages import ReplicaHealth
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
-from replication.reused_epochs import batch_to_compare, leader_checksum, truncate_if_different
+from replication.reused_epochs import ASK_AGAIN, batch_to_compare, leader_checksum, truncate_if_different
 from replication.settings import ReplicationSettings
 from tests.replication.conftest import Bench
 from tests.rotten_logs import NOW_MS, Replica
@@ -57,6 +58,22 @@ def test_comparison(leader_log: str, follower_log: str, kept: int, asks_again: b
         batch = batch_to_compare(follower)
         truncate_if_different(follower, batch, leader_checksum(leader, batch))
     assert (follower.log.end_offset, follower.needs_comparison) == (kept, asks_again)
+
+
+@pytest.mark.parametrize(
+    ("follower_log", "health", "asks_again"),
+    [
+        ("0a 9!", ReplicaHealth.BEYOND_REPAIR, False),
+        ("0a 9!", ReplicaHealth.DAMAGED, True),
+        ("0! 1x", ReplicaHealth.BEYOND_REPAIR, True),
+    ],
+)
+def test_a_new_copy_waits_for_no_unknown_epoch(follower_log: str, health: int, asks_again: bool) -> None:
+    follower = replica_of(follower_log, 2)
+    follower.update(PartitionImage((1, 2), (1,), 1, 5, 0), lambda _: 0, 0.0)
+    follower.health = health
+    truncate_if_different(follower, batch_to_compare(follower), ASK_AGAIN)
+    assert follower.needs_comparison == asks_again
 
 
 def test_comparisons_do_not_hold_up_the_other_partitions() -> None:
