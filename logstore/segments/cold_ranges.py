@@ -136,7 +136,7 @@ class ColdRanges:
         earlier = self._covering(source, position, position + size)
         if any(loaded.data is not None or not loaded.is_whole for _, loaded in earlier):
             return
-        if not self._cache.has(file, position, size):
+        if not self._is_cached(file, position, size):
             raise WouldWait(
                 self._new_load(source, self._widened(source, position, size), keeps=bool(earlier))
             )
@@ -176,9 +176,19 @@ class ColdRanges:
         elif cold_to:
             self._trails = [_Trail(start, cold_to), *self._trails[: MAX_TRAILS - 1]]
 
+    def _is_cached(self, file: File, position: int, size: int) -> bool:
+        """A probe takes three system calls, so its result serves the rest of the attempt."""
+        loads, end = self.loads, position + size
+        if (known := loads.cached) and known[0] is file and known[1] <= position and end <= known[2]:
+            return True
+        is_cached = self._cache.has(file, position, size)
+        if is_cached and loads.read is not None:
+            loads.cached = file, position, end
+        return is_cached
+
     def _cold_end(self, file: File, position: int, size: int) -> int | None:
         """The end of a range within the file; None if the range is cached."""
-        if self._cache.has(file, position, size):
+        if self._is_cached(file, position, size):
             return None
         present = file.size() - position
         if present <= 0 or (present < size and self._cache.has(file, position, present)):

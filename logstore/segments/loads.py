@@ -89,11 +89,13 @@ class WouldWait(Exception):  # noqa: N818 - nothing is wrong
 class Loads:
     """The loads of one log, by subject. `read` names the read of the present attempt, if there is one."""
 
-    __slots__ = ("_spent", "finished", "observers", "read", "running")
+    __slots__ = ("_spent", "cached", "finished", "observers", "read", "running")
 
     def __init__(self) -> None:
         self.observers: Sequence[LoadObserver] = ()
         self.read: Hashable | None = None
+        self.cached: tuple[object, int, int] | None = None
+        """A file, and the start and end of a range that the present attempt has found in the page cache."""
         self.running: dict[Hashable, Load] = {}
         self.finished: dict[Hashable, Load] = {}
         self._spent: dict[Hashable, list[Hashable]] = {}
@@ -113,7 +115,7 @@ class Loads:
             spent = None
             return wait.load
         finally:
-            self.read = outer
+            self.read, self.cached = outer, None
             if spent:
                 self._spent.pop(name, None)
 

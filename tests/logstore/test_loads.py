@@ -214,3 +214,20 @@ def test_the_systems_cache_has_written_pages_and_no_others(tmp_path: Path) -> No
     assert not storage.cache.has(file, 100, 1 << 25)
     file.close()
     assert not storage.cache.has(file, 0, 1)
+
+
+def test_each_cached_read_asks_the_cache_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    cold, probes = ColdLog(monkeypatch), []
+    monkeypatch.undo()
+
+    class FullCache(PageCache):
+        def has(self, file: Any, position: int, size: int) -> bool:
+            probes.append(position)
+            return True
+
+    cold.storage.cache = FullCache()
+    offset = cold.read(0).next_offset
+    for _ in range(2):
+        probes.clear()
+        offset = cold.read(offset).next_offset
+        assert len(probes) == 1
