@@ -21,6 +21,7 @@ from metadata.records import (
     CLUSTER_DEFAULT,
     NO_LEADER,
     AutopilotRecord,
+    BucketRecord,
     ConfigResourceType,
     ControllerMarkRecord,
     DelegationTokenRecord,
@@ -32,6 +33,7 @@ from metadata.records import (
     MirrorRecord,
     PeerEndpoint,
     QuotaEntityPart,
+    RestoredTopicRecord,
     ScramMechanism,
     SecuredListener,
     SupportedFeature,
@@ -53,6 +55,7 @@ FIRST_JOIN_TOKEN: Final = JoinTokenRecord(0, b"")
 """Stands for the token of a cluster that has never rotated its token."""
 
 IDLE_AUTOPILOT: Final = AutopilotRecord()
+NO_BUCKET: Final = BucketRecord()
 
 _NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
 
@@ -180,6 +183,7 @@ class TopicImage(msgspec.Struct, frozen=True):
     origin: TopicOrigin = TopicOrigin.UNKNOWN
     placed: frozenset[int] = frozenset()
     mirrored: MirroredTopicRecord | None = None
+    restored: RestoredTopicRecord | None = None
 
     @property
     def is_read_only(self) -> bool:
@@ -330,6 +334,7 @@ class MetadataImage(msgspec.Struct, frozen=True):
     mirrors: Mapping[str, MirrorRecord] = msgspec.field(default_factory=dict)
     is_floor_for_mirror: bool = False
     """See `LeaderEpochFloorRecord`."""
+    bucket: BucketRecord = NO_BUCKET
 
     @property
     def leader_epochs_end(self) -> int:

@@ -47,6 +47,8 @@ class Level(IntEnum):
     """Mirrors, and the marker that resets a log's producers."""
     SCHEMAS = 10
     """The schema registry."""
+    BUCKET = 11
+    """Backups, restores and tiered topics."""
 
 
 NEWEST_LEVEL: Final = max(Level).value
@@ -62,6 +64,7 @@ FIRST_RELEASES: Final[Mapping[int, str]] = MappingProxyType(
         Level.KEPT_TASKS: "0.7.0",
         Level.MIRRORS: "0.8.0",
         Level.SCHEMAS: "0.9.0",
+        Level.BUCKET: "0.10.0",
     }
 )
 """The first release of kraft-node for each level."""

@@ -546,6 +546,37 @@ class MirroredTopicRecord(msgspec.Struct, frozen=True):
     stop_offsets: Mapping[int, int] = {}
 
 
+class BucketRecord(msgspec.Struct, frozen=True):
+    """The cluster's bucket, and the catalogs that count. Catalogs go by the names of their objects."""
+
+    url: str = ""
+    """Empty in a cluster without a bucket."""
+    catalog: str = ""
+    """The newest catalog, if there is one."""
+    next_number: int = 1
+    """The number of the next catalog, and of its new objects."""
+    restore_point: str = ""
+    """The newest whole catalog, if there is one."""
+    expired_below: int = 0
+    """Catalogs with a lower number may lack their objects."""
+    revivals: tuple[str, ...] = ()
+    """The catalogs in which restored topics first appear, with objects that their predecessors lack."""
+
+
+class RestoredTopicRecord(msgspec.Struct, frozen=True):
+    """The backup from which a topic is being restored. The state goes when nothing is left to do."""
+
+    topic_id: UUID
+    urls: tuple[str, ...]
+    """The backup, and then its own origins."""
+    catalog: str
+    source_topic_id: UUID
+    needs_logs: bool = True
+    """Whether replicas build their logs from the catalog, and do not begin empty."""
+    needs_objects: bool = False
+    """Whether the topic is tiered, and the cluster's own bucket may lack some of its objects."""
+
+
 class NoOpRecord(msgspec.Struct, frozen=True):
     """Takes an offset and changes nothing (KIP-835)."""
 
@@ -580,6 +611,8 @@ MetadataRecord: TypeAlias = (
     | MirrorRecord
     | RemoveMirrorRecord
     | MirroredTopicRecord
+    | BucketRecord
+    | RestoredTopicRecord
     | NoOpRecord
     | PartitionsRecord
     | PartitionsChangeRecord
@@ -620,6 +653,8 @@ RECORD_TYPES: Mapping[int, type[MetadataRecord]] = MappingProxyType(
         1030: MirrorRecord,
         1031: RemoveMirrorRecord,
         1032: MirroredTopicRecord,
+        1040: BucketRecord,
+        1041: RestoredTopicRecord,
     }
 )
 """Record class by its number in the log; Kafka uses no numbers from 1000 on. A number is never reused."""

@@ -28,6 +28,7 @@ from metadata.records import (
     AutopilotRecord,
     BrokerLogDirsRecord,
     BrokerRegistrationChangeRecord,
+    BucketRecord,
     ClientQuotaRecord,
     ConfigRecord,
     ConfigResourceType,
@@ -54,6 +55,7 @@ from metadata.records import (
     RemoveMirrorRecord,
     RemoveTopicRecord,
     RemoveUserScramCredentialRecord,
+    RestoredTopicRecord,
     TopicPlacementRecord,
     TopicRecord,
     UnregisterBrokerRecord,
@@ -195,6 +197,7 @@ class _Draft:
         self._epoch_floor = image.leader_epoch_floor
         self._is_floor_for_mirror = image.is_floor_for_mirror
         self._mirrors = _Lazy(image.mirrors)
+        self._bucket = image.bucket
         self._quotas = _Lazy(image.client_quotas)
         self._scram = _Lazy(image.scram_credentials)
         self._tokens = _Lazy(image.delegation_tokens)
@@ -244,6 +247,8 @@ class _Draft:
                 self._mark_controller(record)
             case MirrorRecord() | RemoveMirrorRecord() | MirroredTopicRecord():
                 self._replay_mirror(record)
+            case BucketRecord() | RestoredTopicRecord():
+                self._replay_bucket(record)
             case NoOpRecord():
                 pass
             case _:
@@ -257,6 +262,14 @@ class _Draft:
                 self._mirrors.remove(record.name)
             case MirroredTopicRecord():
                 self._put_topic(replace(self._topic(record.topic_id), mirrored=record))
+
+    def _replay_bucket(self, record: BucketRecord | RestoredTopicRecord) -> None:
+        match record:
+            case BucketRecord():
+                self._bucket = record
+            case RestoredTopicRecord():
+                restored = record if record.needs_logs or record.needs_objects else None
+                self._put_topic(replace(self._topic(record.topic_id), restored=restored))
 
     def _replay_security(self, record: _SecurityRecord) -> None:
         match record:
@@ -308,6 +321,7 @@ class _Draft:
             join_token=self._join_token,
             controller_marks=self._marks.result,
             mirrors=self._mirrors.result,
+            bucket=self._bucket,
             is_floor_for_mirror=self._is_floor_for_mirror,
             metadata_id=self._metadata_id,
             leader_epoch_floor=self._epoch_floor,

@@ -12,7 +12,7 @@ from typing import Final
 
 import cbor2
 
-from metadata.image import EMPTY_IMAGE, IDLE_AUTOPILOT, NO_METADATA_ID, BrokerState, MetadataImage
+from metadata.image import EMPTY_IMAGE, IDLE_AUTOPILOT, NO_BUCKET, NO_METADATA_ID, BrokerState, MetadataImage
 from metadata.partition_records import AddedPartitions, partitions_record
 from metadata.records import (
     AccessControlEntryRecord,
@@ -98,6 +98,8 @@ def snapshot_records(image: MetadataImage) -> Iterator[MetadataRecord]:
         yield image.join_token
     yield from image.controller_marks.values()
     yield from image.mirrors.values()
+    if image.bucket != NO_BUCKET:
+        yield image.bucket
     yield from map(AccessControlEntryRecord, image.acls)
     if image.next_producer_id:
         yield ProducerIdsRecord(-1, -1, image.next_producer_id)
@@ -132,6 +134,8 @@ def _topic_records(image: MetadataImage) -> Iterator[MetadataRecord]:
         yield TopicRecord(topic.name, topic.topic_id, topic.origin)
         if topic.mirrored is not None:
             yield topic.mirrored
+        if topic.restored is not None:
+            yield topic.restored
         if topic.placed:
             yield TopicPlacementRecord(topic.topic_id, placed=tuple(sorted(topic.placed)))
         added.append(AddedPartitions(topic.topic_id, 0, topic.partitions))

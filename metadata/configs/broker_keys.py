@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from metadata.configs.acl_keys import ACLS
 from metadata.configs.autopilot_keys import AUTOPILOT
+from metadata.configs.bucket_keys import BUCKET
 from metadata.configs.group_keys import GROUPS
 from metadata.configs.link_keys import LINKS
 from metadata.configs.network_keys import NETWORK
@@ -430,6 +431,7 @@ _GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
     ("Client quotas", QUOTAS),
     ("Console", CONSOLE),
     ("Schema registry", REGISTRY),
+    ("Bucket and backups", BUCKET),
     ("HTTP API", HTTP_API),
     ("Logs", LOG_MANAGER),
     ("Threads", THREADS),

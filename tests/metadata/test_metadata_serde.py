@@ -144,6 +144,8 @@ def test_the_bytes_of_a_record_are_stable():
         1030: "MirrorRecord",
         1031: "RemoveMirrorRecord",
         1032: "MirroredTopicRecord",
+        1040: "BucketRecord",
+        1041: "RestoredTopicRecord",
         1025: "BrokerLogDirsRecord",
     }
 

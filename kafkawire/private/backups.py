@@ -1,0 +1,101 @@
+"""The calls of `kraft backups`. Any broker answers. Times are milliseconds since 1970."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from kafkawire.access.acls import AclOperation
+from kafkawire.private.call import Nothing, PrivateCall
+
+
+class RestorePoint(msgspec.Struct, frozen=True):
+    """A catalog. Unless it `is_whole`, some partitions are from an earlier moment."""
+
+    number: int
+    time_ms: int
+    is_whole: bool = True
+
+
+class BackupProblem(msgspec.Struct, frozen=True):
+    """One line that names a cause, and the broker that has met the problem."""
+
+    broker_id: int
+    message: str
+
+
+class TopicInBucket(msgspec.Struct, frozen=True):
+    """The bytes of a topic in the newest catalog, and the number of partitions that are behind there."""
+
+    name: str
+    size: int
+    behind: int = 0
+    is_restoring: bool = False
+    needs_origin: str | None = None
+    """The backup from which a restored topic still reads."""
+
+
+class BackupStatus(msgspec.Struct, frozen=True):
+    """The state of the backup. `url` is None in a cluster without a bucket."""
+
+    url: str | None = None
+    restore_point: RestorePoint | None = None
+    age_ms: int | None = None
+    """The time since the newest restore point last equalled the cluster. An idle cluster does not age."""
+    interval_ms: int = 0
+    retention_ms: int = 0
+    lacks_secrets: bool = False
+    """Whether the cluster has secrets, and no key to encrypt them."""
+    problems: tuple[BackupProblem, ...] = ()
+    topics: tuple[TopicInBucket, ...] = ()
+    """Only the topics that the caller may describe."""
+
+
+class CreateBackup(msgspec.Struct, frozen=True):
+    """Asks for a restore point with all that is acknowledged. Repeat the call with the reply's `ticket`."""
+
+    ticket: str = ""
+
+
+class CreatedBackup(msgspec.Struct, frozen=True):
+    """The reply comes within some seconds, without a restore point if that is not ready yet."""
+
+    ticket: str
+    restore_point: RestorePoint | None = None
+    problems: tuple[BackupProblem, ...] = ()
+
+
+class RestoreTopic(msgspec.Struct, frozen=True):
+    """Restores `topic` as `name`, from the catalog `number` or the last one up to `at_ms`.
+
+    Without both, the newest catalog that has the topic counts.
+    """
+
+    topic: str
+    name: str
+    at_ms: int | None = None
+    number: int | None = None
+    url: str | None = None
+    """None stands for the cluster's own bucket."""
+    validate_only: bool = False
+
+
+class RestoredTopic(msgspec.Struct, frozen=True):
+    """What the restore brings back. `TopicInBucket.is_restoring` ends when the topic can be read."""
+
+    restore_point: RestorePoint
+    partitions: int
+    replication_factor: int
+    size: int
+
+
+DESCRIBE_BACKUPS: Final = PrivateCall(
+    "backups.describe", Nothing, BackupStatus, AclOperation.DESCRIBE, changes=False
+)
+CREATE_BACKUP: Final = PrivateCall(
+    "backups.create", CreateBackup, CreatedBackup, AclOperation.ALTER, changes=True
+)
+RESTORE_TOPIC: Final = PrivateCall(
+    "backups.restore_topic", RestoreTopic, RestoredTopic, AclOperation.ALTER, changes=True
+)

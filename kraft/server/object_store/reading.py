@@ -1,0 +1,49 @@
+"""Reads catalogs and extents from a store, and verifies them. Each function raises BucketError."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeVar
+
+from kafkawire.aliases import Buffer
+from kraft.server.object_store.store import ObjectStore
+from logstore.remote.extents import Extent, MissingObjectError, Reading
+from replication.backups.catalog import Catalog, decode_catalog
+from replication.backups.names import CATALOGS, CatalogName
+
+T = TypeVar("T")
+
+ReadExtent = Callable[[Extent], Awaitable[Buffer]]
+
+
+async def list_catalogs(store: ObjectStore) -> list[CatalogName]:
+    """All catalogs, the oldest first. Attempts that were never committed may share a number."""
+    return sorted([name async for each in store.list(CATALOGS) if (name := CatalogName.parse(each.name))])
+
+
+async def read_catalog(store: ObjectStore, name: str) -> Catalog:
+    """The catalog with this object name."""
+    return await asyncio.to_thread(decode_catalog, name, await store.get(name))
+
+
+async def read_extent(stores: Sequence[ObjectStore], extent: Extent) -> Buffer:
+    """An extent, from the first store that has the object."""
+    for store in stores:
+        with contextlib.suppress(MissingObjectError):
+            data = await store.get(extent.object_name, extent.position, extent.size)
+            extent.verify(data)
+            return data
+    raise MissingObjectError(f"{extent.object_name} is missing in {', '.join(each.url for each in stores)}")
+
+
+async def finish_reading(read: ReadExtent, reading: Reading[T]) -> T:
+    """The result of a reading."""
+    try:
+        extent = next(reading)
+        while True:
+            extent = reading.send(await read(extent))
+    except StopIteration as stop:
+        result: T = stop.value
+        return result

@@ -1,0 +1,37 @@
+"""The port to an object store. Names are relative to the store's URL, and every failure is a BucketError."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from typing import NamedTuple, Protocol
+
+from kafkawire.aliases import Buffer
+
+
+class StoredObject(NamedTuple):
+    """An entry of a listing."""
+
+    name: str
+    size: int
+
+
+class ObjectStore(Protocol):
+    """One prefix of a bucket. Each call ends within a bounded time."""
+
+    url: str
+
+    async def put(self, name: str, data: Buffer) -> None:
+        """Store an object durably. After a failure the object may exist, now or later."""
+
+    async def get(self, name: str, position: int = 0, size: int | None = None) -> Buffer:
+        """An object or a range, which is short or empty past the object's end. Raises MissingObjectError."""
+
+    def list(self, folder: str) -> AsyncIterator[StoredObject]:
+        """The objects below `folder`, in any order."""
+
+    async def delete(self, names: Sequence[str]) -> None:
+        """Delete objects, in any order. A missing object is no error."""
+
+
+OpenStore = Callable[[str, Mapping[str, str]], Awaitable[ObjectStore]]
+"""Opens a URL without a request. The mapping has the node's `object.storage.*` keys that are set."""

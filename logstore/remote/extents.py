@@ -1,0 +1,64 @@
+"""Byte ranges of objects, with their checksums.
+
+Whatever refers to bytes in the bucket holds their checksum. So a catalog vouches for all that it reaches.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator
+from typing import TypeAlias, TypeVar
+
+import msgspec
+from crc32c import crc32c
+
+from kafkawire.aliases import Buffer
+
+T = TypeVar("T")
+
+
+class BucketError(Exception):
+    """The bucket cannot be used as asked. The message is one line that names the cause, and no secret."""
+
+
+class MissingObjectError(BucketError):
+    """The bucket has no object of that name."""
+
+
+class DamagedObjectError(BucketError):
+    """An object is cut, or differs from its checksum."""
+
+
+class Extent(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """`size` bytes at `position` of an object, and their CRC-32C."""
+
+    object_name: str
+    position: int
+    size: int
+    checksum: int
+
+    def verify(self, data: Buffer) -> None:
+        """Raise DamagedObjectError unless `data` are the extent's bytes."""
+        if len(data) != self.size:
+            raise DamagedObjectError(f"{self.object_name} is cut before byte {self.position + self.size}")
+        if crc32c(data) != self.checksum:
+            raise DamagedObjectError(
+                f"{self.object_name} is damaged: {self.size} bytes at {self.position} have a wrong checksum"
+            )
+
+
+Reading: TypeAlias = Generator[Extent, Buffer, T]
+"""Work that reads the bucket: it yields extents, and the caller sends their verified bytes."""
+
+AddExtent: TypeAlias = Callable[[bytes], Extent]
+"""Adds bytes to an object that is yet to be uploaded."""
+
+
+def read_with(read: Callable[[Extent], Buffer], reading: Reading[T]) -> T:
+    """Finish a reading in this thread. Raises as `read` does."""
+    try:
+        extent = next(reading)
+        while True:
+            extent = reading.send(read(extent))
+    except StopIteration as stop:
+        result: T = stop.value
+        return result
