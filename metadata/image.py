@@ -27,6 +27,7 @@ from metadata.records import (
     DelegationTokenRecord,
     Endpoint,
     FormerMember,
+    FreshIdsRecord,
     JoinTokenRecord,
     LeaderRecoveryState,
     MirroredTopicRecord,
@@ -56,6 +57,7 @@ FIRST_JOIN_TOKEN: Final = JoinTokenRecord(0, b"")
 
 IDLE_AUTOPILOT: Final = AutopilotRecord()
 NO_BUCKET: Final = BucketRecord()
+NEVER_RESTORED: Final = FreshIdsRecord()
 
 _NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
 
@@ -335,6 +337,7 @@ class MetadataImage(msgspec.Struct, frozen=True):
     is_floor_for_mirror: bool = False
     """See `LeaderEpochFloorRecord`."""
     bucket: BucketRecord = NO_BUCKET
+    fresh_ids: FreshIdsRecord = NEVER_RESTORED
 
     @property
     def leader_epochs_end(self) -> int:

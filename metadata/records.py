@@ -577,6 +577,16 @@ class RestoredTopicRecord(msgspec.Struct, frozen=True):
     """Whether the topic is tiered, and the cluster's own bucket may lack some of its objects."""
 
 
+class FreshIdsRecord(msgspec.Struct, frozen=True):
+    """The first ids of a restored cluster. Producers with lower ids belong to the origin, and are fenced."""
+
+    first_producer_id: int = 0
+    first_schema_id: int = 0
+    skipped_schema_ids: int = 0
+    """Is added to each counter of ids that `__kraft_schemas` has below the offset `schemas_end`."""
+    schemas_end: int = 0
+
+
 class NoOpRecord(msgspec.Struct, frozen=True):
     """Takes an offset and changes nothing (KIP-835)."""
 
@@ -613,6 +623,7 @@ MetadataRecord: TypeAlias = (
     | MirroredTopicRecord
     | BucketRecord
     | RestoredTopicRecord
+    | FreshIdsRecord
     | NoOpRecord
     | PartitionsRecord
     | PartitionsChangeRecord
@@ -655,6 +666,7 @@ RECORD_TYPES: Mapping[int, type[MetadataRecord]] = MappingProxyType(
         1032: MirroredTopicRecord,
         1040: BucketRecord,
         1041: RestoredTopicRecord,
+        1049: FreshIdsRecord,
     }
 )
 """Record class by its number in the log; Kafka uses no numbers from 1000 on. A number is never reused."""

@@ -36,6 +36,7 @@ from metadata.records import (
     ControllerMarkRecord,
     DelegationTokenRecord,
     FeatureLevelRecord,
+    FreshIdsRecord,
     JoinTokenRecord,
     LeaderEpochFloorRecord,
     MetadataIdRecord,
@@ -198,6 +199,7 @@ class _Draft:
         self._is_floor_for_mirror = image.is_floor_for_mirror
         self._mirrors = _Lazy(image.mirrors)
         self._bucket = image.bucket
+        self._fresh_ids = image.fresh_ids
         self._quotas = _Lazy(image.client_quotas)
         self._scram = _Lazy(image.scram_credentials)
         self._tokens = _Lazy(image.delegation_tokens)
@@ -247,7 +249,7 @@ class _Draft:
                 self._mark_controller(record)
             case MirrorRecord() | RemoveMirrorRecord() | MirroredTopicRecord():
                 self._replay_mirror(record)
-            case BucketRecord() | RestoredTopicRecord():
+            case BucketRecord() | RestoredTopicRecord() | FreshIdsRecord():
                 self._replay_bucket(record)
             case NoOpRecord():
                 pass
@@ -263,10 +265,12 @@ class _Draft:
             case MirroredTopicRecord():
                 self._put_topic(replace(self._topic(record.topic_id), mirrored=record))
 
-    def _replay_bucket(self, record: BucketRecord | RestoredTopicRecord) -> None:
+    def _replay_bucket(self, record: BucketRecord | RestoredTopicRecord | FreshIdsRecord) -> None:
         match record:
             case BucketRecord():
                 self._bucket = record
+            case FreshIdsRecord():
+                self._fresh_ids = record
             case RestoredTopicRecord():
                 restored = record if record.needs_logs or record.needs_objects else None
                 self._put_topic(replace(self._topic(record.topic_id), restored=restored))
@@ -322,6 +326,7 @@ class _Draft:
             controller_marks=self._marks.result,
             mirrors=self._mirrors.result,
             bucket=self._bucket,
+            fresh_ids=self._fresh_ids,
             is_floor_for_mirror=self._is_floor_for_mirror,
             metadata_id=self._metadata_id,
             leader_epoch_floor=self._epoch_floor,

@@ -12,7 +12,15 @@ from typing import Final
 
 import cbor2
 
-from metadata.image import EMPTY_IMAGE, IDLE_AUTOPILOT, NO_BUCKET, NO_METADATA_ID, BrokerState, MetadataImage
+from metadata.image import (
+    EMPTY_IMAGE,
+    IDLE_AUTOPILOT,
+    NEVER_RESTORED,
+    NO_BUCKET,
+    NO_METADATA_ID,
+    BrokerState,
+    MetadataImage,
+)
 from metadata.partition_records import AddedPartitions, partitions_record
 from metadata.records import (
     AccessControlEntryRecord,
@@ -100,6 +108,8 @@ def snapshot_records(image: MetadataImage) -> Iterator[MetadataRecord]:
     yield from image.mirrors.values()
     if image.bucket != NO_BUCKET:
         yield image.bucket
+    if image.fresh_ids != NEVER_RESTORED:
+        yield image.fresh_ids
     yield from map(AccessControlEntryRecord, image.acls)
     if image.next_producer_id:
         yield ProducerIdsRecord(-1, -1, image.next_producer_id)

@@ -34,7 +34,6 @@ from coordinator.schemas.values import (
     Content,
     Forms,
     Mode,
-    SchemaId,
     Source,
     StoredSchema,
     Version,
@@ -200,7 +199,7 @@ def register(
     schema = StoredSchema(content, guid_of(content), parsed.forms)
     alike = (each for each in shard.by_printed.get(parsed.forms.printed, ()) if each.context == context)
     known = next((each for each in alike if is_same_schema(context, shard.schemas[each], schema)), None)
-    version = Version(subject, number, known or SchemaId(context, shard.counters.get(context, 0) + 1))
+    version = Version(subject, number, known or shard.next_id(context))
     # Otherwise a loop of registrations and soft deletes would fill the subject.
     replaced = [
         record_of(Kind.VERSION, subject, None, each.number)

@@ -15,6 +15,8 @@ from coordinator.schemas.formats import Kind, VersionValue, parse_key
 from coordinator.schemas.names import context_of, qualified
 from coordinator.schemas.values import Config, Mode, SchemaId, StoredSchema, Version
 from kafkawire.errors import ErrorCode, KafkaError
+from metadata.image import NEVER_RESTORED
+from metadata.records import FreshIdsRecord
 
 _K = TypeVar("_K")
 _V = TypeVar("_V")
@@ -31,7 +33,9 @@ _VERSIONS: Final = msgspec.json.Decoder(VersionValue)
 class RegistryShard:
     """A `Shard` without timers. Others only read its attributes."""
 
-    def __init__(self) -> None:
+    def __init__(self, fresh_ids: FreshIdsRecord = NEVER_RESTORED) -> None:
+        self._fresh_ids = fresh_ids
+        self._counter_offsets: dict[str, int] = {}
         self.schemas: dict[SchemaId, StoredSchema] = {}
         self.versions: dict[str, list[Version]] = {}
         """By subject, oldest first, with the soft-deleted versions."""
@@ -56,6 +60,13 @@ class RegistryShard:
         versions = self.versions.get(subject, [])
         at = bisect_left(versions, number, key=_NUMBER)
         return versions[at] if at < len(versions) and versions[at].number == number else None
+
+    def next_id(self, context: str) -> SchemaId:
+        """The id of a context's next new schema."""
+        fresh = self._fresh_ids
+        is_restored = 0 <= self._counter_offsets.get(context, -1) < fresh.schemas_end
+        last = self.counters.get(context, 0) + (fresh.skipped_schema_ids if is_restored else 0)
+        return SchemaId(context, max(last + 1, fresh.first_schema_id))
 
     def check_room(self, records: Iterable[LogRecord], limit: int) -> None:
         """Raise RegistryError if the records would let `memory` grow beyond `limit`. Deletes always pass."""
@@ -88,6 +99,7 @@ class RegistryShard:
                     self._add_version(Version(name, number, schema_id, stored.deleted, offset))
             case Kind.COUNTER:
                 self.counters[name] = int(value or b"")
+                self._counter_offsets[name] = offset
             case Kind.CONFIG:
                 _put(self.configs, name, msgspec.json.decode(value, type=Config) if value else None)
             case Kind.MODE:

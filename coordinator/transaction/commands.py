@@ -23,6 +23,8 @@ class TransactionSettings(msgspec.Struct, frozen=True):
     """`transactional.id.expiration.ms`"""
     expiration_interval: float = 3600.0
     """`transaction.remove.expired.transaction.cleanup.interval.ms`, in seconds"""
+    first_producer_id: int = 0
+    """Lower producer ids are from before a restore. The origin may have given any of their epochs."""
 
 
 class InitProducer(msgspec.Struct, frozen=True):

@@ -43,6 +43,7 @@ from coordinator.transaction.states import (
     TRANSACTION_V2,
     CompleteAbort,
     CompleteCommit,
+    Idle,
     NotBegun,
     Ongoing,
     PrepareAbort,
@@ -126,9 +127,19 @@ class TransactionShard:
             if isinstance(transaction.state, Ongoing):
                 elapsed = min(max(now_ms - transaction.started_ms, 0), transaction.timeout_ms)
                 left = (transaction.timeout_ms - elapsed) / 1000
+                if self._is_restored(transaction.producer):
+                    left = 0.0  # nobody can end the transaction
                 self._timeouts.set(transaction.transactional_id, now + left)
         self._expires_at = now + self._settings.expiration_interval
         self._inherited = self.undelivered()
+
+    def _is_restored(self, producer: TransactionOwner) -> bool:
+        return 0 <= producer.producer_id < self._settings.first_producer_id
+
+    def _fence_restored(self, producer: TransactionOwner | None) -> None:
+        """A producer of the origin may have written, or read, what the restored logs lack."""
+        if producer is not None and self._is_restored(producer):
+            raise KafkaError(ErrorCode.PRODUCER_FENCED, "the cluster was restored from a backup")
 
     def undelivered(self) -> list[Decided]:
         """All prepared transactions, whose markers may be missing."""
@@ -200,8 +211,11 @@ class TransactionShard:
         check_id(command.transactional_id)
         if not 0 < command.timeout_ms <= self._settings.max_timeout_ms:
             raise KafkaError(ErrorCode.INVALID_TRANSACTION_TIMEOUT)
+        self._fence_restored(command.expected)
         transaction = self._transactions.get(command.transactional_id)
-        if transaction is None:
+        if transaction is None or (
+            isinstance(transaction.state, Idle) and self._is_restored(transaction.producer)
+        ):
             return self._first_epoch(command, now_ms)
         current, expected = transaction.producer, command.expected
         check_not_successor(transaction, expected)
@@ -313,6 +327,7 @@ class TransactionShard:
         self, command: EndTransaction, now_ms: int
     ) -> ShardDecision[Decided | TransactionOwner | ProducerIdNeeded]:
         check_id(command.transactional_id)
+        self._fence_restored(command.producer)
         known = self._transactions.get(command.transactional_id)
         if known is not None and known.was_ended_by(command.producer):
             if command.kind is ControlType.COMMIT and isinstance(known.state, PrepareAbort | CompleteAbort):
@@ -358,6 +373,7 @@ class TransactionShard:
 
     def _of(self, transactional_id: str, producer: TransactionOwner) -> TransactionMetadata:
         check_id(transactional_id)
+        self._fence_restored(producer)
         transaction = self._transactions.get(transactional_id)
         if transaction is None or transaction.producer_id != producer.producer_id:
             if transaction is not None:

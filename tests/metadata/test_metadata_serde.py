@@ -146,6 +146,7 @@ def test_the_bytes_of_a_record_are_stable():
         1032: "MirroredTopicRecord",
         1040: "BucketRecord",
         1041: "RestoredTopicRecord",
+        1049: "FreshIdsRecord",
         1025: "BrokerLogDirsRecord",
     }
 

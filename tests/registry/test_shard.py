@@ -30,6 +30,7 @@ from coordinator.schemas.values import (
     Version,
 )
 from kafkawire.errors import KafkaError
+from metadata.records import FreshIdsRecord
 from tests.example_counts import scaled
 
 
@@ -178,3 +179,18 @@ def test_a_name_has_one_spelling(name: str) -> None:
 def test_an_unreadable_record_stops_the_load(key: bytes) -> None:
     with pytest.raises(KafkaError, match="a record of the registry"):
         RegistryShard().replay(LogRecord(key, b"[]"))
+
+
+@pytest.mark.parametrize(("imported", "expected"), [(1, 5000), (9000, 9101)])
+def test_a_restored_registry_skips_the_ids_of_its_origin_once(imported, expected):
+    logged = Logged()
+    logged.register("orders", "old")
+    logged.write(registering.reserve_ids(logged.shard, "", imported))
+    fresh = FreshIdsRecord(first_schema_id=5000, skipped_schema_ids=100, schemas_end=len(logged.log))
+    for number, text in enumerate(("new", "newer"), expected):
+        logged.shard = RegistryShard(fresh)
+        for record in logged.log:
+            logged.shard.replay(record)
+        assert logged.register("orders", text).schema_id == SchemaId("", number)
+    assert logged.register("returns", "old").schema_id == SchemaId("", 1)
+    assert logged.register(":.other:orders", "new").schema_id[1] == 5000

@@ -39,7 +39,7 @@ class Node:
         self._ids = iter(range(100, 200))
         context = RuntimeContext(clock, self._led, self.failures.append, commit_timeout=5.0)
         self.coordinator = TransactionCoordinator(
-            TransactionSettings(), context, lambda: 1, self._next_id, lambda _: 7, self._send, self._caught_up
+            TransactionSettings, context, lambda: 1, self._next_id, lambda _: 7, self._send, self._caught_up
         )
 
     def _led(self) -> list[Any]:

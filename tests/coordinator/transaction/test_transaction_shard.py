@@ -50,10 +50,10 @@ class Desk:
         self.shard = TransactionShard(TransactionSettings(), 0, lambda: self.room)
         self.restart()
 
-    def restart(self) -> list[Any]:
+    def restart(self, **settings: int) -> list[Any]:
         """Fail over to another broker; return its pending work."""
         self.epoch += 1
-        self.shard = TransactionShard(TransactionSettings(), self.epoch, lambda: self.room)
+        self.shard = TransactionShard(TransactionSettings(**settings), self.epoch, lambda: self.room)
         for record in self.log:
             self.shard.replay(record)
         self.shard.loaded(self.now, self.now_ms)
@@ -528,3 +528,37 @@ def test_deadlines_keep_no_more_than_twice_what_counts() -> None:
     assert list(deadlines.due(4.9)) == []
     assert list(deadlines.due(9_999.0)) == ["b", "a"]
     assert (deadlines.next(), len(deadlines)) == (FOREVER, 0)
+
+
+# -- restores -------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("outcome", [ABORT, COMMIT])
+def test_a_restore_ends_each_transaction_and_gives_a_new_producer_id(desk, outcome):
+    old = desk.init(spare=7)
+    desk.add(old, P0, P1)
+    if outcome is COMMIT:
+        desk.end(old, COMMIT)
+    [decided] = desk.restart(first_producer_id=1000)
+    assert (decided.kind, decided.partitions) == (outcome, {P0, P1})
+    with refusal(ErrorCode.CONCURRENT_TRANSACTIONS):
+        desk.init(spare=1000)
+    desk.complete(decided)
+    assert desk.init() == ProducerIdNeeded()
+    assert desk.init(spare=1000) == TransactionOwner(1000, 0)
+    assert desk.init(spare=1001) == TransactionOwner(1000, 1)
+
+
+def test_a_restore_fences_the_producers_of_the_origin(desk):
+    old = desk.init(spare=7)
+    desk.add(old, P0)
+    desk.complete(desk.end(old, COMMIT))
+    desk.restart(first_producer_id=1000)
+    for request in (
+        lambda: desk.add(old, P0),
+        lambda: desk.verify(old, P0),
+        lambda: desk.end(old, COMMIT),  # of a later transaction, which the backup lacks
+        lambda: desk.init(old, spare=1000),
+    ):
+        with refusal(ErrorCode.PRODUCER_FENCED):
+            request()

@@ -14,6 +14,7 @@ from kraft.server.broker.registry.roll_call import EPOCH, known_epoch
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from metadata.image import SCHEMAS
+from replication.replicas import Replicas
 
 if TYPE_CHECKING:
     from coordinator.schemas.shard import RegistryShard
@@ -29,7 +30,7 @@ class Registry(Part):
         self._context = context
         self.runtime = CoordinatorRuntime(
             SCHEMAS,
-            _make_shard,
+            partial(_make_shard, base.replicas),
             RuntimeContext(base.clock, led, base.on_failure, is_isolated=context.is_isolated),
         )
         self._service: RegistryService | None = None
@@ -64,7 +65,7 @@ class Registry(Part):
             await self._service.close()
 
 
-def _make_shard(_index: int, _epoch: int) -> RegistryShard:
+def _make_shard(replicas: Replicas, _index: int, _epoch: int) -> RegistryShard:
     from coordinator.schemas.shard import RegistryShard
 
-    return RegistryShard()
+    return RegistryShard(replicas.fresh_ids)

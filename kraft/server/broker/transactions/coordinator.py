@@ -63,7 +63,7 @@ class TransactionCoordinator:
 
     def __init__(
         self,
-        settings: TransactionSettings,
+        settings: Callable[[], TransactionSettings],
         context: RuntimeContext,
         partition_count: Callable[[], int],
         next_producer_id: NextProducerId,
@@ -79,7 +79,7 @@ class TransactionCoordinator:
         self._markers = MarkerSender(leader_of, send, self._complete, catch_up)
         self.runtime: CoordinatorRuntime[TransactionShard] = CoordinatorRuntime(
             TRANSACTION_STATE,
-            lambda index, epoch: TransactionShard(settings, epoch, partial(self.runtime.room, index)),
+            lambda index, epoch: TransactionShard(settings(), epoch, partial(self.runtime.room, index)),
             context,
             self,
         )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import msgspec
+from msgspec.structs import replace
 
 from coordinator.transaction.commands import TransactionSettings
 from coordinator.transaction.marker_queue import NO_LEADER
@@ -52,9 +53,10 @@ class Transactions(Part):
     def __init__(self, context: TransactionContext) -> None:
         self._metadata = context.metadata
         self.markers = MarkerWriter(context.replicas, context.offsets, context.clock, context.on_failure)
+        settings = transaction_settings(context.configuration)
         client = MarkerClient(context.node_id, self.markers, context.broker_links)
         self.coordinator = TransactionCoordinator(
-            transaction_settings(context.configuration),
+            lambda: replace(settings, first_producer_id=context.replicas.fresh_ids.first_producer_id),
             RuntimeContext(
                 context.clock,
                 lambda: led_partitions(context.replicas, TRANSACTION_STATE),
