@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.controller import brokers
+from metadata.controller.bucket.bucket import decide_bucket
 from metadata.controller.clocks import MachineClocks
 from metadata.controller.commands.acl_commands import CreateAcls, DeleteAcls
 from metadata.controller.commands.all_commands import (
@@ -47,6 +48,7 @@ from metadata.controller.commands.autopilot_commands import (
     SetPaused,
     Steer,
 )
+from metadata.controller.commands.bucket_commands import BucketCommand
 from metadata.controller.commands.client_commands import AlterClientQuotas, AlterUserScramCredentials
 from metadata.controller.commands.feature_commands import SettleLevel, UpdateFeatures
 from metadata.controller.commands.join_commands import AdmitNode, RotateJoinToken
@@ -262,11 +264,14 @@ class Controller:
         | UpdateFeatures
         | TokenCommand
         | AutopilotCommand
+        | BucketCommand
         | JoinCommand,
         now: float,
         now_ms: int,
     ) -> Decision[Reply]:
         """Decide commands that always fit into one step."""
+        if isinstance(command, BucketCommand):
+            return decide_bucket(view, command)
         match command:
             case BrokerConnected():
                 brokers.check_epoch(view, command.broker_id, command.broker_epoch)

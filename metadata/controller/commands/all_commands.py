@@ -17,6 +17,7 @@ import msgspec
 from kafkawire.errors import ErrorCode
 from metadata.controller.commands.acl_commands import AclsReply, CreateAcls, DeleteAcls
 from metadata.controller.commands.autopilot_commands import AutopilotCommand, SteerReply
+from metadata.controller.commands.bucket_commands import BucketCommand, BucketReply
 from metadata.controller.commands.client_commands import (
     AlterClientQuotas,
     AlterClientQuotasReply,
@@ -393,6 +394,7 @@ Command: TypeAlias = (
     | ExpireDelegationToken
     | MarkController
     | AutopilotCommand
+    | BucketCommand
     | MirrorCommand
     | Tick
 )
@@ -416,6 +418,7 @@ Reply: TypeAlias = (
     | AclsReply
     | DelegationTokenReply
     | SteerReply
+    | BucketReply
     | MirrorReply
 )
 
@@ -452,6 +455,7 @@ def _specs() -> dict[str, CommandSpec]:
         (CreateDelegationToken, DelegationTokenReply),
         (RenewDelegationToken, DelegationTokenReply),
         (ExpireDelegationToken, DelegationTokenReply),
+        *((each, BucketReply) for each in get_args(BucketCommand)),
         *((each, MirrorReply) for each in get_args(MirrorCommand)),
     ]
     return {command.__name__: CommandSpec(command.__name__, command, reply) for command, reply in pairs}

@@ -8,6 +8,7 @@ from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.broker_keys import CORDONED_LOG_DIRS
+from metadata.configs.bucket_keys import STORE_URL
 from metadata.configs.client_metrics_keys import CLIENT_METRICS_KEYS
 from metadata.configs.foreign_keys import find_broker_key, plugin_key
 from metadata.configs.keys import (
@@ -32,6 +33,7 @@ from metadata.configs.sponsors import SPONSOR_KEY, note_sponsor
 from metadata.configs.topic_keys import KEEPS_UNFINISHED_TASKS
 from metadata.configs.types import INT_MAX
 from metadata.configs.validation_keys import VALIDATION
+from metadata.controller.bucket.urls import check_move
 from metadata.controller.commands.all_commands import (
     AlterConfigOp,
     AlterConfigsResource,
@@ -183,6 +185,7 @@ def _alter(
     if target.type is ConfigResourceType.BROKER:
         _check_reachable(view, target, after)
         _check_cordons(view, target, after)
+        _check_bucket(view, before.get(STORE_URL), after.get(STORE_URL))
     names = [alteration.name for alteration in resource.ops]
     if command.replace:
         names += [name for name in before if name not in after]
@@ -194,6 +197,12 @@ def _alter(
         for name in names
         if after.get(name) != before.get(name)
     ]
+
+
+def _check_bucket(view: View, before: str | None, after: str | None) -> None:
+    if after is not None and after != before:
+        _require_level(view, Level.BUCKET, STORE_URL)
+        check_move(view.image, after)
 
 
 def _check_cordons(view: View, target: ConfigResource, values: Mapping[str, str]) -> None:
@@ -322,12 +331,13 @@ def _key(target: ConfigResource, name: str) -> ConfigKey:
 
 
 def _check_agreed(target: ConfigResource, name: str) -> None:
-    """Raise KafkaError(INVALID_CONFIG) for a per-broker min.insync.replicas, or key of the autopilot.
+    """Raise KafkaError(INVALID_CONFIG) for a per-broker value of a key such as min.insync.replicas.
 
     If a leader committed with fewer replicas than the controller assumes, an eligible successor could lack
     records.
     """
-    if name.startswith("autopilot.") and target.type is ConfigResourceType.BROKER and target.name:
+    is_shared = name.startswith(("autopilot.", "backup.")) or name == STORE_URL
+    if is_shared and target.type is ConfigResourceType.BROKER and target.name:
         raise KafkaError(ErrorCode.INVALID_CONFIG, f"{name} has one value for the whole cluster.")
     if name == MIN_ISR and target.type is ConfigResourceType.BROKER and target.name:
         raise KafkaError(

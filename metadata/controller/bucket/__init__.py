@@ -1,0 +1,1 @@
+"""The decisions about the bucket, its catalogs and restores. Begin with `bucket`."""

@@ -1,0 +1,70 @@
+"""Decides the commands for the bucket. Catalog numbers only rise, so a number also stands for its URL."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import assert_never
+
+from msgspec.structs import replace
+
+from kafkawire.errors import ErrorCode, KafkaError
+from metadata.configs.bucket_keys import STORE_URL
+from metadata.controller.bucket.urls import check_move, wanted_url
+from metadata.controller.commands.bucket_commands import (
+    BucketCommand,
+    BucketReply,
+    CommitCatalog,
+    ConfirmMetadata,
+    SetBucket,
+)
+from metadata.controller.decision import Decision, View
+from metadata.image import MetadataImage
+from metadata.levels import Level, require
+from metadata.records import BucketRecord, MetadataRecord, NoOpRecord
+
+
+def decide_bucket(view: View, command: BucketCommand) -> Decision[BucketReply]:
+    """Decide a command. A repeated command changes nothing. Raises KafkaError."""
+    image = view.image
+    require(image, Level.BUCKET, "A bucket")
+    records: Sequence[MetadataRecord]
+    match command:
+        case SetBucket():
+            records = _set_bucket(image, command.url)
+        case CommitCatalog():
+            records = _commit(image.bucket, command)
+        case ConfirmMetadata():
+            records = [NoOpRecord()]
+        case _:
+            assert_never(command)
+    return Decision(records, BucketReply(image.offset + len(records)))
+
+
+def _set_bucket(image: MetadataImage, url: str) -> list[BucketRecord]:
+    bucket = image.bucket
+    if url == bucket.url:
+        return []
+    if url != (wanted := wanted_url(image, url)):
+        raise KafkaError(ErrorCode.INVALID_CONFIG, f"The cluster's {STORE_URL} is '{wanted}'.")
+    check_move(image, url)
+    # The skipped number voids a round that is under way for the earlier URL.
+    next_number = bucket.next_number + bool(bucket.url)
+    return [replace(bucket, url=url, catalog="", restore_point="", next_number=next_number)]
+
+
+def _commit(bucket: BucketRecord, command: CommitCatalog) -> list[BucketRecord]:
+    if (bucket.catalog, bucket.next_number) == (command.catalog, command.next_number):
+        return []
+    if not bucket.url or not bucket.next_number == command.expected < command.next_number:
+        raise KafkaError(
+            ErrorCode.INVALID_UPDATE_VERSION, f"The next catalog is not number {command.expected} any more."
+        )
+    return [
+        replace(
+            bucket,
+            catalog=command.catalog,
+            next_number=command.next_number,
+            restore_point=command.restore_point or bucket.restore_point,
+            revivals=bucket.revivals + (command.catalog,) * command.revives,
+        )
+    ]

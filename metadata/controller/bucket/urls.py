@@ -1,0 +1,40 @@
+"""The rules by which `object.storage.url` becomes the cluster's bucket.
+
+1. The dynamic cluster default decides, if it is set. The empty value turns the bucket off.
+2. Otherwise a broker's static value gives a bucket to a cluster that has none.
+3. A missing key changes nothing, and a URL counts only after a broker has claimed its prefix.
+"""
+
+from __future__ import annotations
+
+from kafkawire.errors import ErrorCode, KafkaError
+from metadata.configs.bucket_keys import STORE_URL
+from metadata.image import MetadataImage
+
+
+def plain_url(text: str) -> str:
+    """The one spelling of a configured URL."""
+    return text.strip().rstrip("/")
+
+
+def wanted_url(image: MetadataImage, static: str) -> str:
+    """The URL that the cluster should have, for a broker with this static value. Empty for no bucket."""
+    return plain_url(image.configs.cluster_defaults.get(STORE_URL, image.bucket.url or static))
+
+
+def dependent_topic(image: MetadataImage) -> str | None:
+    """A topic whose records may be only in the cluster's bucket."""
+    for topic in image.topics if image.bucket.url else ():
+        is_tiered = image.configs.topic(topic.name).get("remote.storage.enable", "").strip().lower() == "true"
+        if is_tiered or topic.restored is not None:
+            return topic.name
+    return None
+
+
+def check_move(image: MetadataImage, url: str) -> None:
+    """Raise KafkaError(INVALID_CONFIG) if the change to `url` would cut a topic off from its records."""
+    if plain_url(url) != image.bucket.url and (topic := dependent_topic(image)) is not None:
+        raise KafkaError(
+            ErrorCode.INVALID_CONFIG,
+            f"{STORE_URL} stays {image.bucket.url} while the topic '{topic}' is tiered or being restored.",
+        )

@@ -1,0 +1,40 @@
+"""Commands and the reply for the bucket. See also `all_commands`. Each command needs `Level.BUCKET`."""
+
+from __future__ import annotations
+
+from typing import TypeAlias
+
+import msgspec
+
+
+class SetBucket(msgspec.Struct, frozen=True):
+    """Use a prefix that the sender has claimed. The empty URL turns the bucket off. Raises INVALID_CONFIG."""
+
+    url: str
+
+
+class CommitCatalog(msgspec.Struct, frozen=True):
+    """Let `catalog` count, if the bucket's next number is still `expected`. Raises INVALID_UPDATE_VERSION.
+
+    Without `restore_point`, the earlier restore point stays. A catalog that `revives` has objects of a
+    restored topic that its predecessor lacks.
+    """
+
+    expected: int
+    catalog: str
+    next_number: int
+    restore_point: str = ""
+    revives: bool = False
+
+
+class ConfirmMetadata(msgspec.Struct, frozen=True):
+    """Commit a record that changes nothing. All that was committed earlier lies below the reply's offset."""
+
+
+class BucketReply(msgspec.Struct, frozen=True):
+    """An image from `offset` on has the command's effect."""
+
+    offset: int
+
+
+BucketCommand: TypeAlias = SetBucket | CommitCatalog | ConfirmMetadata
