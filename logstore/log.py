@@ -37,6 +37,7 @@ from logstore.producers.replay import control_of
 from logstore.recovery.integrity import MAX_VERIFIED_BYTES, Integrity
 from logstore.recovery.recovery import LoadedLog, LogLoader
 from logstore.recovery.summary import LogSummary, has_valid_end, prepare, restore, summarize
+from logstore.remote.remote_log import RemoteLog
 from logstore.retention import delete_expired_segments
 from logstore.segments.deletion import ExpiredFile
 from logstore.segments.loads import Load
@@ -100,6 +101,8 @@ class Log:
         """Runs any read of this log without waiting for the disk."""
         self.is_moving = False
         """Whether the files are being copied to another directory. Compaction would undo that work."""
+        self.remote: RemoteLog | None = None
+        """The partition's log in the committed catalog. None without a bucket, or until that is known."""
         self._content = content
 
     @classmethod
@@ -430,6 +433,10 @@ class Log:
     def end_offset_for_epoch(self, epoch: int) -> EpochEnd:
         """The end of the largest epoch up to `epoch`; (-1, -1) if unknown (KIP-279)."""
         return self._content.epochs.end_offset_for(epoch, self._content.end_offset)
+
+    def agreed_end(self, remote: RemoteLog) -> int:
+        """See `RemoteLog.agreed_end`."""
+        return remote.agreed_end(self._content.epochs.entries, self._content.end_offset)
 
     def offset_for_time(self, timestamp_ms: int, *, up_to: int) -> TimeSearch:
         """The first record below `up_to` with at least this timestamp; raises StorageError, KafkaError."""

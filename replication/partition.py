@@ -98,7 +98,7 @@ class LocalReplica:
         self.watchers: dict[Watcher[LocalReplica], None] = {}
         """An ordered set: each follower's `ReplicaSession`, and the waiting requests of clients."""
         self.retention_holds: dict[object, int] = {}
-        """Offsets from which retention must spare the records, because their dead letters are not written."""
+        """Offsets from which retention must spare the records, for dead letters or a running upload."""
         self._syncs = SyncSchedule(log)
         self.activity: PartitionActivity[LocalReplica] = PartitionActivity(outbox.awake)
 
@@ -136,9 +136,15 @@ class LocalReplica:
 
     def deletable_end(self) -> int:
         """The offset below which retention may delete records. A mirror deletes only what its source has."""
-        if self.settings.mirrored is not None:
-            return self.log.start_offset
-        return min((self.high_watermark, *self.retention_holds.values()))
+        end = self.high_watermark if self.settings.mirrored is None else self.log.start_offset
+        if self.settings.has_bucket:  # DeleteRecords frees space even while the store is away
+            end = min(end, max(self.uploaded_end(), self.log.start_offset))
+        return min((end, *self.retention_holds.values()))
+
+    def uploaded_end(self) -> int:
+        """The offset below which the committed catalog has this log's records; 0 if none is known there."""
+        remote = self.log.remote
+        return 0 if remote is None else self.log.agreed_end(remote)
 
     def notify_watchers(self) -> None:
         """Tell the followers' sessions and the waiting requests that this replica has changed.

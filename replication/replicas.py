@@ -263,7 +263,8 @@ class Replicas:
             self.leaderless.forget(key)
             if key in self._by_key:
                 self._due.want(key, Urgency.GONE).gone = True
-        if changes.broker_configs or allows(old, Level.BEST_COPY) != allows(image, Level.BEST_COPY):
+        has_new_level = allows(old, Level.BEST_COPY) != allows(image, Level.BEST_COPY)
+        if changes.broker_configs or has_new_level or old.bucket.url != image.bucket.url:
             self._due.reconfigure_all(self._by_key)
         for partition in self._of_topics(changes.topic_configs):
             self._due.want(partition.key, self._urgency(partition)).configs = True

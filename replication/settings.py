@@ -27,3 +27,5 @@ class ReplicationSettings(msgspec.Struct, frozen=True):
     """The topic's state in its mirror, while the topic is read-only."""
     schema_rules: tuple[SchemaRule, ...] = ()
     """What the broker validates before it appends a client's batch."""
+    has_bucket: bool = False
+    """Whether records must be uploaded before retention or compaction may remove them."""

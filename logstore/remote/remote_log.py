@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Sequence
 
 import msgspec
 
-from logstore.epochs import EpochEnd, EpochStart
+from logstore.epochs import EpochStart
 from logstore.remote.extents import Extent
 from logstore.remote.spans import Span
 
@@ -27,18 +27,36 @@ class RemoteLog(msgspec.Struct, frozen=True, array_like=True, gc=False):
     compacted_to: int = 0
     purged_to: int = 0
     """As in `LogContent`, for the uploaded batches."""
+    undecided_from: int | None = None
+    """The first offset of the earliest transaction that is open at `end_offset`."""
+    last_checksum: int | None = None
+    """The checksum of the last batch, which shows a reused epoch. None if compaction has changed it."""
+    source: tuple[int, int] = (-1, -1)
+    """The leader's epoch, and its count of purges, when the upload began at the log start."""
+    renewal: RemoteLog | None = None
+    """An unfinished, smaller copy of a compacted log. Nobody reads the copy, but its objects must stay."""
 
     @property
     def size(self) -> int:
         """Bytes of all batches."""
         return sum(each.size for each in self.spans)
 
-    def agreed_end(self, end_offset_for_epoch: Callable[[int], EpochEnd]) -> int:
-        """The offset below which a local log with these epochs has the same records (KIP-279)."""
-        end = self.end_offset
-        for epoch, start_offset in reversed(self.epochs):
-            local = end_offset_for_epoch(epoch)
-            if local.epoch == epoch:
-                return min(end, local.end_offset)
-            end = start_offset
-        return end
+    def agreed_end(self, epochs: Sequence[EpochStart], end_offset: int) -> int:
+        """The offset below which a local log has the same records (KIP-279); 0 without a common record.
+
+        An epoch counts only if it begins at one offset in both logs, since machines that went back to old
+        images use epochs again. The first epoch of either log may have lost its beginning.
+        """
+        own, other = len(self.epochs) - 1, len(epochs) - 1
+        own_end, other_end = self.end_offset, end_offset
+        while own >= 0 and other >= 0:
+            (own_epoch, own_start), (other_epoch, other_start) = self.epochs[own], epochs[other]
+            begins_alike = own_start == other_start or (own if own_start > other_start else other) == 0
+            end = min(own_end, other_end)
+            if own_epoch == other_epoch and begins_alike and end >= max(own_start, other_start):
+                return end if end > self.start_offset else 0
+            if own_epoch >= other_epoch:
+                own, own_end = own - 1, own_start
+            else:
+                other, other_end = other - 1, other_start
+        return 0

@@ -155,6 +155,8 @@ class BrokerConfiguration:
     def replication_settings(self, image: MetadataImage, topic: str) -> ReplicationSettings:
         """See `replication.replicas.TopicSettings`."""
         settings = self._resolve(image, topic).replication
+        if image.bucket.url:
+            settings = replace(settings, has_bucket=True)
         if image.mirrors and (known := image.topics.get(topic)) is not None and known.is_read_only:
             settings = replace(settings, mirrored=known.mirrored)
         return self._with_moves(settings, image, topic) if image.autopilot.moves else settings

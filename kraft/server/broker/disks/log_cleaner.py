@@ -29,7 +29,7 @@ from logstore.disk.storage import StorageError, StorageFullError
 from logstore.segments.loads import Load
 from metadata.delta import MetadataDelta
 from metadata.image import MetadataImage
-from replication.missed_purges import purge_limit
+from replication.backups.cleaning import cleanable_end, purgeable_end
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
@@ -171,7 +171,7 @@ class LogCleaner(Part):
         return due
 
     def _cleanable(self, partition: LocalReplica, now_ms: int) -> CleanableRange | Load | None:
-        measure = partial(partition.log.compaction.cleanable, _stable_end(partition), now_ms)
+        measure = partial(partition.log.compaction.cleanable, cleanable_end(partition), now_ms)
         return partition.log.loads.attempt("cleanable", measure) if self._is_wanted(partition) else None
 
     def _may_be_damaged(self, key: tuple[bytes, int], start_then: int | None) -> bool:
@@ -225,18 +225,21 @@ class LogCleaner(Part):
     async def _compact(self, partition: LocalReplica) -> None:
         self._check_wanted(partition)
         settings, relied_on = self._settings(), self._fixed_settings(partition)
+        end = cleanable_end(partition)
 
         def check() -> None:
             self._check_wanted(partition)
             if self._fixed_settings(partition) != relied_on:
                 raise _SettingsChangedError
+            if partition.settings.has_bucket and partition.uploaded_end() < end:  # a new bucket
+                raise _SettingsChangedError
 
         steps = partition.log.compaction.clean(
-            _stable_end(partition),
+            end,
             self._directories.expiry.now_ms(),
             memory=settings.memory,
             chunk=settings.chunk,
-            purge_below=purge_limit(partition.role, partition.log),
+            purge_below=purgeable_end(partition),
         )
         with contextlib.closing(steps):
             await spread(steps, self._clock, lambda: self._settings().bytes_per_second, check)
@@ -253,10 +256,6 @@ class LogCleaner(Part):
     def retry(self, partition: LocalReplica) -> None:
         """Make an uncleanable log eligible again."""
         self._uncleanable.pop(partition.key, None)
-
-
-def _stable_end(partition: LocalReplica) -> int:
-    return partition.log.last_stable_offset(partition.high_watermark)
 
 
 def _name(partition: LocalReplica) -> dict[str, object]:
