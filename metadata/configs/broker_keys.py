@@ -25,6 +25,7 @@ from metadata.configs.node_keys import (
 )
 from metadata.configs.quota_keys import QUOTAS
 from metadata.configs.registry_keys import REGISTRY
+from metadata.configs.restore_keys import RESTORE
 from metadata.configs.sasl_keys import LOGINS
 from metadata.configs.share_keys import SHARE_GROUPS
 from metadata.configs.tls_keys import TLS
@@ -432,6 +433,7 @@ _GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
     ("Console", CONSOLE),
     ("Schema registry", REGISTRY),
     ("Bucket and backups", BUCKET),
+    ("Restore", RESTORE),
     ("HTTP API", HTTP_API),
     ("Logs", LOG_MANAGER),
     ("Threads", THREADS),

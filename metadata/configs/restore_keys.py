@@ -1,0 +1,56 @@
+"""The configuration keys with which a new cluster begins as a backup."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from metadata.configs.node_keys import broker_setting
+from metadata.configs.types import INT_MAX, Between, ConfigType, UpdateMode
+
+RESTORE_URL: Final = "restore.url"
+RESTORE_POINT: Final = "restore.point"
+RESTORE_BROKERS: Final = "restore.min.brokers"
+WITHOUT_SECRETS: Final = "restore.without.secrets"
+WITHOUT_SECURITY: Final = "restore.without.security"
+SKIP_DAMAGED: Final = "restore.skip.damaged.topics"
+
+RESTORE: Final = (
+    broker_setting(
+        RESTORE_URL,
+        ConfigType.STRING,
+        None,
+        "Ours. `--restore`: the backup with which a new cluster begins. The key may stay after the restore.",
+    ),
+    broker_setting(
+        RESTORE_POINT,
+        ConfigType.STRING,
+        None,
+        "Ours. `--at`: a time, or the number of a restore point. By default the newest whole point.",
+    ),
+    broker_setting(
+        RESTORE_BROKERS,
+        ConfigType.INT,
+        1,
+        "Ours. The brokers that a restore waits for before it places the topics; at least `--processes`.",
+        Between(1, INT_MAX),
+    ),
+    broker_setting(
+        WITHOUT_SECRETS,
+        ConfigType.BOOLEAN,
+        False,
+        "Ours. Restores without the backup's users, tokens and other secrets, and so without their key.",
+    ),
+    broker_setting(
+        WITHOUT_SECURITY,
+        ConfigType.BOOLEAN,
+        False,
+        "Ours. Restores a cluster that had logins or ACLs onto nodes that do not check them.",
+    ),
+    broker_setting(
+        SKIP_DAMAGED,
+        ConfigType.LIST,
+        (),
+        "Ours. Topics that are restored without the records of damaged or missing objects.",
+        update=UpdateMode.CLUSTER_WIDE,
+    ),
+)
