@@ -12,6 +12,9 @@ from kafkawire.compression import DEFAULT_LIMIT
 UNLIMITED = -1
 """`retention_ms` and `retention_bytes` of a log that is never shortened."""
 
+AS_WHOLE_LOG: Final = -2
+"""The local retention that equals the retention of the whole log."""
+
 AS_PRODUCED = "producer"
 """The `compression_type` that keeps the producer's compression."""
 
@@ -47,6 +50,12 @@ class LogConfig(msgspec.Struct, frozen=True, dict=True):
     min_cleanable_dirty_ratio: float = 0.5
     file_delete_delay_ms: int = 60_000
 
+    remote_storage_enable: bool = False
+    remote_log_copy_disable: bool = False
+    remote_log_delete_on_disable: bool = False
+    local_retention_ms: int = AS_WHOLE_LOG
+    local_retention_bytes: int = AS_WHOLE_LOG
+
     max_message_bytes: int = 1_048_588
     max_decompressed_message_bytes: int = 2_147_483_639
     compression_type: str = AS_PRODUCED
@@ -68,6 +77,16 @@ class LogConfig(msgspec.Struct, frozen=True, dict=True):
     def deletes(self) -> bool:
         """Whether old segments are deleted by age and size."""
         return "delete" in self.cleanup_policy
+
+    @property
+    def offloads(self) -> bool:
+        """Whether uploaded records may leave the disk, and stay in the log."""
+        return self.remote_storage_enable and not self.remote_log_copy_disable
+
+    @property
+    def drops_remote_head(self) -> bool:
+        """Whether tiering was switched off. Metadata that only lack the keys delete nothing."""
+        return not self.remote_storage_enable and (self.remote_log_delete_on_disable or self.compacts)
 
     @cached_property
     def decodes_records(self) -> bool:

@@ -17,6 +17,7 @@ from logstore.compaction import swap
 from logstore.compaction.cleaned_segment import CleanedSegment
 from logstore.compaction.purges import Purges
 from logstore.config import LogConfig
+from logstore.disk.files import sync_file
 from logstore.disk.storage import Storage, StorageError, StorageFullError, Syncable
 from logstore.durability import LogSyncState
 from logstore.epochs import EpochCache, EpochStart
@@ -26,6 +27,7 @@ from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import note_batch, restore_producers
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
 from logstore.recovery.recovery import LoadedLog
+from logstore.remote.remote_log import RemoteLog
 from logstore.segments.segment import Segment
 from logstore.segments.segment_files import SegmentFile
 from logstore.segments.segments import Segments
@@ -38,8 +40,9 @@ AppendObserver = Callable[[SegmentFile, int, int], None]
 class LogContent:
     """The parts of one log.
 
-    `start_offset` and `end_offset` bound the readable range. `failure` is the reason why the log rejects
-    changes, or None.
+    `start_offset` and `end_offset` bound the records on this disk. `whole_start` is the log start offset. It
+    is lower than `start_offset` only if a tiered log has a *remote head*: records that only the bucket has.
+    `failure` is the reason why the log rejects changes, or None.
     """
 
     __slots__ = (
@@ -71,6 +74,7 @@ class LogContent:
         "snapshots",
         "start_offset",
         "truncations",
+        "whole_start",
     )
 
     def __init__(
@@ -93,7 +97,7 @@ class LogContent:
         self.config = config
         self.segments = Segments(loaded.files, loaded.segments)
         self.end_offset = self.segments.active.next_offset
-        self.start_offset = self.segments.first_offset
+        self.start_offset = self.whole_start = self.segments.first_offset
         self.epochs = loaded.epochs
         self.epochs_unsaved = loaded.epochs_unsaved
         """Whether the epoch checkpoint is out of date. The next sync writes the checkpoint."""
@@ -189,6 +193,28 @@ class LogContent:
             self.fail(str(error))
             raise
 
+    def resume_starts(self, checkpointed: int, listing: Listing | None) -> None:
+        """Set both starts of a log that was just opened.
+
+        The first segment of a tiered log says nothing of the log start. Without a manifest the checkpoint
+        counts, which may be too low, and is never too high.
+        """
+        self.start_offset = max(checkpointed, self.start_offset, 0 if listing is None else listing.start)
+        if listing is None and self.config.remote_storage_enable:
+            self.whole_start = checkpointed
+        elif listing is None or listing.whole_start is None:
+            self.whole_start = self.start_offset
+        else:
+            self.whole_start = max(checkpointed, listing.whole_start)
+        self.configure(self.config)
+
+    def configure(self, config: LogConfig) -> None:
+        """Apply a configuration. The end of tiering deletes the remote head (KIP-950)."""
+        self.config = config
+        if self.whole_start < self.start_offset and config.drops_remote_head:
+            self.whole_start = self.start_offset
+            self.replace_epochs(self.epochs)
+
     # The manifest.
 
     @property
@@ -206,7 +232,8 @@ class LogContent:
     def save_manifest(self, *, durable: bool = False) -> None:
         """Record the log's present parts. Raises StorageError."""
         if self._has_manifest or self.config.keeps_manifest:
-            self._record(Listing.of(self.start_offset, self.segments.all, self.purges.end), durable=durable)
+            listing = Listing.of(self.start_offset, self.segments.all, self.purges.end, self.whole_start)
+            self._record(listing, durable=durable)
 
     def _record(self, listing: Listing, *, durable: bool = False) -> None:
         if not self._has_manifest and (listing == NEW_LOG or not self.config.keeps_manifest):
@@ -215,7 +242,8 @@ class LogContent:
             mark_first(self._storage, self.directory, self.segments.first_offset, self.segments.first_offset)
         if listing != self._listing:
             # No file name shows such a start, so a power cut must not leave the manifest unreadable.
-            durable |= self.config.flush_messages == 1 and listing.start > self.segments.first_offset
+            is_unnamed = listing.start > self.segments.first_offset or listing.whole_start is not None
+            durable |= self.config.flush_messages == 1 and is_unnamed
             is_written = write_manifest(self._storage, self.directory, listing, durable=durable)
             self._has_manifest = is_written and listing != NEW_LOG
             self._listing = listing if self._has_manifest else None
@@ -322,7 +350,7 @@ class LogContent:
         """
         start = self.start_offset
         self.reset(base_offset, keeps_purges=True)  # they belong to the batches that follow
-        self.start_offset = start
+        self.start_offset = self.whole_start = start
         self.save_manifest()
 
     def note_producer(self, header: BatchHeader, control: ControlRecord | None, first_offset: int) -> None:
@@ -363,7 +391,7 @@ class LogContent:
     def replace_epochs(self, epochs: EpochCache) -> None:
         """Replace leader epochs that the batches contradict."""
         self.epochs = epochs
-        epochs.truncate_start(self.start_offset)
+        epochs.truncate_start(self.whole_start)
         self.epochs_unsaved = self.durability.epochs_changed = self.durability.names_changed = True
 
     def files_to_sync(self) -> list[Syncable]:
@@ -416,12 +444,15 @@ class LogContent:
                 self.last_written = None
                 self.durability.lower(offset)
                 kept = self.segments.all[: self.segments.holding(offset) + 1]
-                self._record(Listing.of(min(self.start_offset, offset), kept, self.purges.end))
+                self._record(
+                    Listing.of(min(self.start_offset, offset), kept, self.purges.end, self.whole_start)
+                )
                 self.segments.truncate(offset)
                 self.end_offset = self.segments.active.next_offset
                 self.durability.lower(self.end_offset)
                 self.cleaned_to = min(self.cleaned_to, self.end_offset)
                 self.start_offset = min(self.start_offset, self.end_offset)
+                self.whole_start = min(self.whole_start, self.end_offset)
                 self.save_manifest()
                 self.snapshots.remove_after(self.end_offset)
                 if self.producers.depends_on(self.end_offset):
@@ -447,7 +478,7 @@ class LogContent:
             self._mark_first(max(first, offset), offset)
             self.snapshots.remove_after(-1)
             self.producers = ProducerStates()
-            self.start_offset = self.end_offset = self.cleaned_to = offset
+            self.whole_start = self.start_offset = self.end_offset = self.cleaned_to = offset
             if self.purges.end and not keeps_purges:
                 self.purges.store(0)
             self.save_manifest()
@@ -455,17 +486,42 @@ class LogContent:
             self.epochs.truncate_end(0)
             self._save_epochs_if_room(durable=True)
 
+    def begin_after(self, remote: RemoteLog, producers: ProducerStates) -> None:
+        """See `Log.begin_at_remote_end`. The new segment comes last, since it makes the other files count."""
+        start, end = remote.start_offset, remote.end_offset
+        self.reset(start)
+        with self.all_or_failed():
+            sync_file(self._storage, self.snapshots.save(end, producers))
+            self.producers = producers
+            self.replace_epochs(EpochCache(remote.epochs))
+            self.epochs.truncate_end(end)
+            self.save_epochs(durable=True)
+            if start < end:
+                self._record(NEW_LOG)
+                self._mark_first(start, end)
+                self.segments.reset(end, self.config, self.now_ms)
+                self.start_offset = self.end_offset = end
+            self.cleaned_to = min(remote.compacted_to, end)
+            if remote.compacted_to:
+                self.purges.store(min(remote.purged_to, end))
+            self.save_manifest(durable=True)
+            self.sync_names()
+            self.durability.recovery_point = end
+
     def advance_start(self, offset: int) -> None:
         """Advance the log start offset, durably if the log promises syncs. Raises StorageError."""
-        if offset > self.start_offset:
+        if offset > self.whole_start:
             with self.all_or_failed():
-                self.start_offset = offset
+                self.whole_start, self.start_offset = offset, max(offset, self.start_offset)
                 self.save_manifest(durable=self.config.flush_messages == 1)
                 if self.epochs.truncate_start(offset):
                     self._save_epochs_if_room()
 
-    def remove_segments(self, count: int, high_watermark: int) -> None:
-        """Delete the oldest segments, which must be closed. Raises StorageError."""
+    def remove_segments(self, count: int, high_watermark: int, *, offloads: bool = False) -> None:
+        """Delete the oldest segments, which must be closed. Raises StorageError.
+
+        With `offloads` their records stay in the log, as a part of the remote head.
+        """
         end = self.segments.all[count - 1].next_offset
         if end > high_watermark:
             violated(
@@ -474,8 +530,16 @@ class LogContent:
                 end=end,
                 high_watermark=high_watermark,
             )
-        self.advance_start(self.segments.all[count].base_offset)  # records the removal
-        self._mark_first(self.segments.first_offset, self.segments.all[count].base_offset)
+        first = self.segments.all[count].base_offset
+        if first > self.start_offset and offloads:
+            with self.all_or_failed():
+                self.start_offset = first
+                self.save_manifest()
+        elif first > self.start_offset:
+            if self.whole_start < self.start_offset:
+                violated("a remote head expires before the local segments", log=self.directory, first=first)
+            self.advance_start(first)  # records the removal
+        self._mark_first(self.segments.first_offset, first)
         self.segments.remove_first(count)
         self.producers.forget_deleted_gap(self.segments.first_offset)
 

@@ -30,10 +30,12 @@ from logstore.content import AppendObserver, LogContent
 from logstore.disk.storage import Storage, StorageError, Syncable
 from logstore.epochs import EpochEnd, EpochStart
 from logstore.invariants import violated
+from logstore.manifest import read_manifest
 from logstore.moving import LogCopy
 from logstore.preparation import LongPreparation, prepare_at_once
 from logstore.producers.producers import NO_EPOCH, ProducerState, ProducerStates, RememberedBatch
 from logstore.producers.replay import control_of
+from logstore.producers.snapshots import decode_snapshot
 from logstore.recovery.integrity import MAX_VERIFIED_BYTES, Integrity
 from logstore.recovery.recovery import LoadedLog, LogLoader
 from logstore.recovery.summary import LogSummary, has_valid_end, prepare, restore, summarize
@@ -132,12 +134,11 @@ class Log:
             loaded = loader.load(
                 recovery_point, clean=clean, log_start=log_start, start_is_exact=start_is_exact
             )
-        if loaded.listing is not None:
-            log_start = max(log_start, loaded.listing.start)
+        local_start = log_start if loaded.listing is None else max(log_start, loaded.listing.start)
         content = LogContent(storage, directory, config, loaded, recovery_point=recovery_point, now_ms=now_ms)
-        if log_start > content.end_offset:
-            content.reset(log_start)
-        content.start_offset = max(log_start, content.start_offset)
+        if local_start > content.end_offset:
+            content.reset(local_start)
+        content.resume_starts(log_start, loaded.listing)
         content.save_manifest()
         return cls(directory, content, loaded)
 
@@ -166,7 +167,6 @@ class Log:
         if high_watermark < end and not has_valid_end(content):
             content.close(clean=False)
             return None
-        content.start_offset = max(start, content.start_offset)
         content.prepared = content.version
         content.find_manifest()
         if summary.checksum is not None:
@@ -174,18 +174,31 @@ class Log:
         if end:  # an empty log was not synced
             content.durability.names_changed = False
             content.durability.epochs_changed = summary.epochs_unsaved
+        content.resume_starts(
+            start, read_manifest(storage, directory) if start < content.start_offset else None
+        )
         return cls(directory, content, loaded)
 
     # Properties.
 
     @property
     def start_offset(self) -> int:
-        """The first offset that may be read."""
+        """The first offset that may be read, from the disk or from the bucket."""
+        return self._content.whole_start
+
+    @property
+    def local_start_offset(self) -> int:
+        """The first offset that may be read from the disk."""
         return self._content.start_offset
 
     @property
+    def has_remote_head(self) -> bool:
+        """Whether the log begins with records that only the bucket has."""
+        return self._content.whole_start < self._content.start_offset
+
+    @property
     def first_segment_offset(self) -> int:
-        """The base offset of the first segment, at or below `start_offset`."""
+        """The base offset of the first segment, at or below `local_start_offset`."""
         return self._content.segments.first_offset
 
     @property
@@ -220,7 +233,7 @@ class Log:
 
     @config.setter
     def config(self, config: LogConfig) -> None:
-        self._content.config = config
+        self._content.configure(config)
 
     @property
     def failed(self) -> str | None:
@@ -322,7 +335,7 @@ class Log:
         content.end_offset, content.last_written = next_offset, header
         if header.producer_id >= 0:
             content.note_producer(header, marker, first_offset)
-        return LogAppendInfo(first_offset, next_offset - 1, append_time_ms, content.start_offset, False)
+        return LogAppendInfo(first_offset, next_offset - 1, append_time_ms, content.whole_start, False)
 
     def _duplicate_result(self, known: RememberedBatch) -> LogAppendInfo:
         append_time = known.timestamp if self.config.message_timestamp_type == LOG_APPEND_TIME else -1
@@ -346,10 +359,10 @@ class Log:
         content = self._content
         content.check_usable()
         end = content.end_offset
-        empty = end == content.start_offset
+        empty = end == content.whole_start
         batches = check_leader_batches(records, end, gaps=gaps, inside_first=empty, newest_epoch=newest_epoch)
         if not batches:
-            return LogAppendInfo(end, end - 1, -1, content.start_offset, False)
+            return LogAppendInfo(end, end - 1, -1, content.whole_start, False)
         first_offset = batches[0].header.base_offset
         if first_offset < end:  # only in an empty log, whose start lies inside the leader's batch
             content.begin_inside_batch(first_offset)
@@ -368,7 +381,7 @@ class Log:
             run.append(batch)
             run_size += size
         content.write_run(view, run, epoch_starts)
-        return LogAppendInfo(first_offset, content.end_offset - 1, -1, content.start_offset, False)
+        return LogAppendInfo(first_offset, content.end_offset - 1, -1, content.whole_start, False)
 
     def assign_epoch(self, epoch: int) -> None:
         """Start a leader epoch at the log end offset; raises StorageError if the log has failed."""
@@ -457,7 +470,7 @@ class Log:
         unstable = self.producers.first_unstable(high_watermark)
         if unstable is None or unstable >= high_watermark:
             return high_watermark
-        return max(unstable, self._content.start_offset)
+        return max(unstable, self._content.whole_start)
 
     def aborted_transactions(self, start: int, end: int) -> list[tuple[int, int]]:
         """(producer id, first offset) of the aborted transactions with records in [start, end).
@@ -498,9 +511,12 @@ class Log:
     def truncate_to(self, offset: int) -> None:
         """Truncate the log, epochs and producer state from `offset` on.
 
-        `end_offset` is then at most the start of that offset's batch. Raises StorageError, KafkaError.
+        `end_offset` is then at most the start of that offset's batch. An offset in the remote head empties
+        the log at its start, since the producers' state there is unknown. Raises StorageError, KafkaError.
         """
-        if offset < self._content.segments.first_offset:
+        if self.has_remote_head and offset < self.local_start_offset:
+            self.reset_to(min(offset, self.start_offset))
+        elif offset < self._content.segments.first_offset:
             self.reset_to(offset)
         elif offset <= self._content.end_offset:
             gap = self.producers.gap
@@ -513,6 +529,15 @@ class Log:
     def reset_to(self, offset: int) -> None:
         """Drop everything and start empty at `offset`; raises StorageError."""
         self._content.reset(offset)
+        self.integrity.forget_truncated()
+
+    def begin_at_remote_end(self, remote: RemoteLog, producers: bytes | None) -> None:
+        """Drop everything, and take all of `remote` as the remote head. `producers` is its snapshot.
+
+        The change is synced. A crash leaves the result, a prefix of the old log, or an empty log that ends
+        earlier. Raises CorruptSnapshotError before any change; StorageError.
+        """
+        self._content.begin_after(remote, ProducerStates(decode_snapshot(producers) if producers else ()))
         self.integrity.forget_truncated()
 
     def advance_start(self, offset: int) -> None:

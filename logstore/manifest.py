@@ -45,19 +45,21 @@ class ListedSegment(NamedTuple):
         return self.size == _SHORT
 
 
-class Listing(msgspec.Struct, frozen=True):
-    """The log start offset, the closed segments, the active segment's base offset, and the purge offset.
+class Listing(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The local start offset, the closed segments, the active segment's base offset, and the purge offset.
 
-    Segments below the log start offset may be gone.
+    Segments below the local start offset may be gone.
     """
 
     start: int
     closed: tuple[ListedSegment, ...]
     active: int
     purged_to: int | None
+    whole_start: int | None = None
+    """The log start offset, if the log has a remote head (see `LogContent`)."""
 
     @classmethod
-    def of(cls, start: int, segments: Sequence[Segment], purged_to: int | None) -> Listing:
+    def of(cls, start: int, segments: Sequence[Segment], purged_to: int | None, whole_start: int) -> Listing:
         """The listing of a log with these segments."""
         closed = tuple(
             ListedSegment(
@@ -65,7 +67,9 @@ class Listing(msgspec.Struct, frozen=True):
             )
             for each in segments[:-1]
         )
-        return cls(start, closed, segments[-1].base_offset, purged_to)
+        return cls(
+            start, closed, segments[-1].base_offset, purged_to, whole_start if whole_start < start else None
+        )
 
 
 NEW_LOG: Final = Listing(0, (), 0, None)

@@ -36,7 +36,9 @@ def delete_expired_segments(
     """
     content.check_usable()
     content.now_ms = now_ms
-    count = _expired_segments(
+    if content.whole_start < content.start_offset:  # the remote head expires first
+        high_watermark = min(high_watermark, content.start_offset)
+    count = expired_segments(
         content.segments.all,
         content.config,
         now_ms=now_ms,
@@ -58,7 +60,7 @@ def delete_expired_segments(
     return count
 
 
-def _expired_segments(
+def expired_segments(
     segments: Sequence[Segment],
     config: LogConfig,
     *,

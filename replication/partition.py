@@ -89,7 +89,7 @@ class LocalReplica:
         self._follows_unclean_election = False
         self.outbox = outbox
         self.role: ReplicaRole = OfflineRole(-1)
-        self.high_watermark = min(max(high_watermark, log.start_offset), log.end_offset)
+        self.high_watermark = min(max(high_watermark, log.local_start_offset), log.end_offset)
         """The offset below which records are committed. Only `_set_high_watermark` changes it."""
         self.partition_epoch = -1
         self.is_electable = False

@@ -119,7 +119,8 @@ class LogLoader:
         self._storage.make_directory(self._directory)
         self._listing = read_manifest(self._storage, self._directory)
         known = read_epochs(self._storage, self._directory)
-        removed_to = log_start if start_is_exact else self._removed_to(known)
+        may_be_tiered = self._config.remote_storage_enable or self._config.remote_log_delete_on_disable
+        removed_to = log_start if start_is_exact and not may_be_tiered else self._removed_to(known)
         self._expected = Expected(self._listing, log_start, removed_to)
         lost_start_to = self._open_segments()
         if not clean:  # no power cut takes a whole file, so the segments after a missing start stay

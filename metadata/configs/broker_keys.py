@@ -29,7 +29,7 @@ from metadata.configs.restore_keys import RESTORE
 from metadata.configs.sasl_keys import LOGINS
 from metadata.configs.share_keys import SHARE_GROUPS
 from metadata.configs.tls_keys import TLS
-from metadata.configs.topic_keys import RECORDS, REPLICATION, RETENTION, SEGMENTS, UNUSED
+from metadata.configs.topic_keys import RECORDS, REPLICATION, RETENTION, SEGMENTS, TIERING
 from metadata.configs.types import (
     INT_MAX,
     LONG_MAX,
@@ -397,7 +397,7 @@ _MORE: Final = {
 def _topic_key_synonyms(own: frozenset[str]) -> tuple[ConfigKey, ...]:
     """The first broker synonym of each topic key. Further synonyms are in `own`."""
     keys = []
-    for topic_key in (*RETENTION, *SEGMENTS, *RECORDS, *REPLICATION, *UNUSED):
+    for topic_key in (*RETENTION, *SEGMENTS, *RECORDS, *REPLICATION, *TIERING):
         for synonym in topic_key.synonyms[:1]:
             if synonym.name in own:
                 continue

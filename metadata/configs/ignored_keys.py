@@ -30,7 +30,10 @@ IGNORED_KEYS: Final[dict[str, tuple[KafkaKey, ...]]] = {
         KafkaKey("ssl.secure.random.implementation", ConfigType.STRING, None, dynamic=True),
         KafkaKey("ssl.trustmanager.algorithm", ConfigType.STRING, "PKIX", dynamic=True),
     ),
-    "Tunes tiered storage, which is always off.": (
+    "Topics can be tiered whenever the cluster has an `object.storage.url`.": (
+        KafkaKey("remote.log.storage.system.enable", ConfigType.BOOLEAN, False),
+    ),
+    "Tunes Kafka's tiered storage. Tiered topics here use the objects of the backup.": (
         KafkaKey("follower.fetch.last.tiered.offset.enable", ConfigType.BOOLEAN, False, dynamic=True),
         KafkaKey("log.remote.copy.lag.bytes", ConfigType.LONG, -1, dynamic=True),
         KafkaKey("log.remote.copy.lag.ms", ConfigType.LONG, 0, dynamic=True),

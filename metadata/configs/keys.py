@@ -20,7 +20,7 @@ from metadata.configs.foreign_keys import find_broker_key, plugin_key
 from metadata.configs.group_keys import CONSUMER
 from metadata.configs.near_names import near_name
 from metadata.configs.share_keys import SHARE, SHARE_LIMITS
-from metadata.configs.topic_keys import DEAD_LETTERS, RECORDS, REPLICATION, RETENTION, SEGMENTS, UNUSED
+from metadata.configs.topic_keys import DEAD_LETTERS, RECORDS, REPLICATION, RETENTION, SEGMENTS, TIERING
 from metadata.configs.types import (
     ConfigKey,
     ConfigSource,
@@ -75,7 +75,7 @@ TOPIC_KEY_GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
     ("Segments and files", SEGMENTS),
     ("Records", RECORDS),
     ("Replication", REPLICATION),
-    ("Tiered storage", UNUSED),
+    ("Tiered storage", TIERING),
     ("Dead letters", DEAD_LETTERS),
     ("Schema validation", VALIDATION),
 )

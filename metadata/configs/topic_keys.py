@@ -16,7 +16,6 @@ from metadata.configs.types import (
     SomeOf,
     Synonym,
     ThrottledReplicas,
-    Unsupported,
 )
 
 _BOOLEAN, _STRING, _INT, _LONG = ConfigType.BOOLEAN, ConfigType.STRING, ConfigType.INT, ConfigType.LONG
@@ -287,21 +286,51 @@ REPLICATION: Final = (
     ),
 )
 
-_NO_TIERS: Final = "Tiered storage is not supported. Remove the key, and limit disk use with retention.bytes."
-_TUNES_TIERS: Final = f"Tunes tiered storage, which is always off. {NO_EFFECT}"
+REMOTE_STORAGE: Final = "remote.storage.enable"
+COPY_DISABLE: Final = "remote.log.copy.disable"
+DELETE_ON_DISABLE: Final = "remote.log.delete.on.disable"
+_DELAYS_UPLOADS: Final = f"Delays uploads in Kafka. Here the backup uploads all records at once. {NO_EFFECT}"
 
-UNUSED: Final = (
-    ConfigKey("remote.storage.enable", _BOOLEAN, False, _NO_TIERS, Unsupported(False, _NO_TIERS)),
-    *(
-        ConfigKey(name, _LONG, -2, _TUNES_TIERS, Between(-2, LONG_MAX), synonyms=(Synonym(f"log.{name}"),))
-        for name in ("local.retention.ms", "local.retention.bytes")
+TIERING: Final = (
+    ConfigKey(
+        REMOTE_STORAGE,
+        _BOOLEAN,
+        False,
+        "Lets uploaded records leave the disks, and serves them from the bucket. Needs `object.storage.url`.",
     ),
-    ConfigKey("remote.log.copy.disable", _BOOLEAN, False, _TUNES_TIERS),
-    ConfigKey("remote.log.delete.on.disable", _BOOLEAN, False, _TUNES_TIERS),
-    ConfigKey("remote.copy.lag.ms", _LONG, 0, _TUNES_TIERS, Between(-1, LONG_MAX)),
-    ConfigKey("remote.copy.lag.bytes", _LONG, -1, _TUNES_TIERS, Between(-1, LONG_MAX)),
+    ConfigKey(
+        "local.retention.ms",
+        _LONG,
+        -2,
+        "Time that the records of a tiered topic stay on disk; -2 is `retention.ms`, and -1 is no limit.",
+        Between(-2, LONG_MAX),
+        synonyms=(Synonym("log.local.retention.ms"),),
+    ),
+    ConfigKey(
+        "local.retention.bytes",
+        _LONG,
+        -2,
+        "Size on disk above which a tiered partition drops its oldest uploaded segments; -2 is "
+        "`retention.bytes`, and -1 is no limit.",
+        Between(-2, LONG_MAX),
+        synonyms=(Synonym("log.local.retention.bytes"),),
+    ),
+    ConfigKey(
+        COPY_DISABLE,
+        _BOOLEAN,
+        False,
+        "Keeps all further records of a tiered topic on disk. Older records stay readable in the bucket, and "
+        "the backup goes on.",
+    ),
+    ConfigKey(
+        DELETE_ON_DISABLE,
+        _BOOLEAN,
+        False,
+        "Must be true to switch tiering off, which deletes the records that only the bucket has.",
+    ),
+    ConfigKey("remote.copy.lag.ms", _LONG, 0, _DELAYS_UPLOADS, Between(-1, LONG_MAX)),
+    ConfigKey("remote.copy.lag.bytes", _LONG, -1, _DELAYS_UPLOADS, Between(-1, LONG_MAX)),
 )
-"""Keys of missing features. Tools that copy a topic's whole configuration send them."""
 
 DEAD_LETTERS: Final = (
     ConfigKey(

@@ -53,9 +53,6 @@ UNSUPPORTED_KEYS: Final[dict[str, tuple[KafkaKey, ...]]] = {
             dynamic=True,
         ),
     ),
-    "Tiered storage is not supported. Remove the key, and size log.dirs for the whole retention.": (
-        KafkaKey("remote.log.storage.system.enable", ConfigType.BOOLEAN, False),
-    ),
     "Two-phase commit (KIP-939) is not supported. Remove the key, and use ordinary transactions.": (
         KafkaKey("transaction.two.phase.commit.enable", ConfigType.BOOLEAN, False),
     ),

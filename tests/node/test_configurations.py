@@ -262,11 +262,11 @@ def test_two_listeners_on_one_port_are_one_line(
 
 
 def test_check_lists_all_mistakes_of_a_topic(capsys: pytest.CaptureFixture[str]) -> None:
-    keys = ["log.retention.ms=1", "remote.storage.enable=true", "local.retention.ms=1", "segment.byte=1"]
+    keys = ["log.retention.ms=1", "remote.storage.enable=maybe", "local.retention.ms=1", "segment.byte=1"]
     assert check(ConfigsOptions(None, {}, keys, topic=True)) == 2
-    synonym, unsupported, typo = capsys.readouterr().err.splitlines()
+    synonym, wrong_value, typo = capsys.readouterr().err.splitlines()
     assert synonym.endswith("Did you mean retention.ms?")
-    assert "Tiered storage is not supported" in unsupported
+    assert "remote.storage.enable" in wrong_value
     assert typo.endswith("Did you mean segment.bytes?")
 
 

@@ -226,4 +226,6 @@ class BrokerConfiguration:
             value = values[field.name.replace("_", ".")]
             settings[field.name] = format_value(value) if isinstance(value, tuple) else value
         settings["segment_bytes"] = values["internal.segment.bytes"] or settings["segment_bytes"]
+        if settings["remote_storage_enable"]:  # a broker's default may have changed since the topic's check
+            settings["cleanup_policy"] = "delete" if "delete" in str(settings["cleanup_policy"]) else ""
         return LogConfig(**settings)  # type: ignore[arg-type]

@@ -30,7 +30,7 @@ from metadata.configs.keys import (
 )
 from metadata.configs.network_keys import parse_address_limits
 from metadata.configs.sponsors import SPONSOR_KEY, note_sponsor
-from metadata.configs.topic_keys import KEEPS_UNFINISHED_TASKS
+from metadata.configs.topic_keys import KEEPS_UNFINISHED_TASKS, REMOTE_STORAGE
 from metadata.configs.types import INT_MAX
 from metadata.configs.validation_keys import VALIDATION
 from metadata.controller.bucket.urls import check_move
@@ -53,6 +53,7 @@ from metadata.controller.decision import (
 from metadata.controller.partitions.bulk_changes import AT_ONCE
 from metadata.controller.partitions.partitions import elect_for_leaderless
 from metadata.controller.settings.min_isr import MIN_ISR, clear_elrs_ahead, outdated_elrs, with_cleared_elrs
+from metadata.controller.settings.tiering import check_tiered, check_untiered, is_tiered
 from metadata.image import SCHEMAS, ConfigResource
 from metadata.levels import Level, allows, require
 from metadata.records import CLUSTER_DEFAULT, ConfigRecord, ConfigResourceType, MetadataRecord
@@ -165,7 +166,7 @@ def _alter(
         if len(after) > MAX_KEYS:
             raise KafkaError(ErrorCode.INVALID_CONFIG, f"A resource can have at most {MAX_KEYS} configs.")
     if target.type is ConfigResourceType.TOPIC:
-        check_topic_configs(view, after)
+        check_topic_configs(view, target.name, after)
         if target.name == SCHEMAS and after.get("cleanup.policy") != before.get("cleanup.policy"):
             raise KafkaError(ErrorCode.INVALID_CONFIG, f"{SCHEMAS} stays compacted, or schemas would expire.")
         if target.name not in view.image.topics:  # Kafka reports a bad value first
@@ -216,7 +217,7 @@ def _check_cordons(view: View, target: ConfigResource, values: Mapping[str, str]
     _require_level(view, Level.SELF_MANAGEMENT, CORDONED_LOG_DIRS)
 
 
-def check_topic_configs(view: View, overrides: Mapping[str, str]) -> None:
+def check_topic_configs(view: View, topic: str, overrides: Mapping[str, str]) -> None:
     """Raise KafkaError(INVALID_CONFIG) for a wrong override, or for a key that some node may not obey."""
     validate_topic_configs(overrides)
     if KEEPS_UNFINISHED_TASKS in overrides:
@@ -224,6 +225,11 @@ def check_topic_configs(view: View, overrides: Mapping[str, str]) -> None:
     for key in VALIDATION:
         if key.name in overrides:
             _require_level(view, Level.SCHEMAS, key.name)
+    if is_tiered(overrides):
+        _require_level(view, Level.BUCKET, REMOTE_STORAGE)
+        check_tiered(view, topic, overrides)
+    else:
+        check_untiered(view, topic, overrides)
 
 
 def _require_level(view: View, level: Level, name: str) -> None:

@@ -415,7 +415,7 @@ def _overrides(view: View, topic: NewTopic) -> dict[str, str]:
         if value is None:
             raise KafkaError(ErrorCode.INVALID_CONFIG, f"Null value not supported for topic configs: {name}")
         overrides[name] = value
-    check_topic_configs(view, overrides)
+    check_topic_configs(view, topic.name, overrides)
     return overrides
 
 

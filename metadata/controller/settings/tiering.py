@@ -1,0 +1,68 @@
+"""Checks the configs of tiered topics, by the rules of Kafka's `LogConfig` (KIP-405, 950 and 1241)."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from kafkawire.errors import ErrorCode, KafkaError
+from metadata.configs.bucket_keys import STORE_URL
+from metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, ConfigLayers, value_of
+from metadata.configs.topic_keys import COPY_DISABLE, DELETE_ON_DISABLE, REMOTE_STORAGE
+from metadata.configs.types import invalid_value
+from metadata.controller.decision import View
+from metadata.image import INTERNAL_TOPICS
+
+
+def is_tiered(overrides: Mapping[str, str]) -> bool:
+    """Whether a topic with these valid overrides is tiered."""
+    return REMOTE_STORAGE in overrides and bool(_number(REMOTE_STORAGE, ConfigLayers(overrides)))
+
+
+def check_tiered(view: View, topic: str, overrides: Mapping[str, str]) -> None:
+    """Raise KafkaError(INVALID_CONFIG) unless a tiered topic may have these overrides."""
+    layers = view.layers(overrides)
+    if not (view.image.bucket.url or value_of(BROKER_KEYS[STORE_URL], layers)):
+        raise _invalid(f"Tiered Storage functionality is disabled in the broker. Set {STORE_URL} first.")
+    if topic in INTERNAL_TOPICS:
+        raise _invalid(f"The internal topic {topic} cannot be tiered.")
+    policy = value_of(TOPIC_KEYS["cleanup.policy"], layers)
+    if isinstance(policy, tuple) and "compact" in policy:
+        raise _invalid("A compacted topic cannot be tiered: cleanup.policy must be delete, or empty.")
+    for unit in ("bytes", "ms"):
+        _check_limits(unit, layers)
+
+
+def check_untiered(view: View, topic: str, overrides: Mapping[str, str]) -> None:
+    """Raise KafkaError(INVALID_CONFIG) if the overrides would delete remote records without consent."""
+    if is_tiered(view.image.configs.topic(topic)) and not _number(DELETE_ON_DISABLE, ConfigLayers(overrides)):
+        raise _invalid(
+            "It is invalid to disable remote storage without deleting remote data. To keep the records, set "
+            f"{COPY_DISABLE}=true instead. To delete them, also set {DELETE_ON_DISABLE}=true."
+        )
+
+
+def _check_limits(unit: str, layers: ConfigLayers) -> None:
+    names = whole_key, local_key, lag_key = (
+        f"retention.{unit}",
+        f"local.retention.{unit}",
+        f"remote.copy.lag.{unit}",
+    )
+    whole, local, lag = (_number(name, layers) for name in names)
+    if local == TOPIC_KEYS[local_key].default:
+        local = whole
+    if whole >= 0 and not 0 <= local <= whole:
+        raise invalid_value(TOPIC_KEYS[local_key], str(local), f"must not exceed {whole_key} ({whole})")
+    if 0 <= local < lag:
+        raise invalid_value(TOPIC_KEYS[lag_key], str(lag), f"must not exceed {local_key} ({local})")
+    if local != whole and _number(COPY_DISABLE, layers):
+        raise _invalid(f"With {COPY_DISABLE}=true, {local_key} must be -2 or equal to {whole_key}.")
+
+
+def _number(name: str, layers: ConfigLayers) -> int:
+    value = value_of(TOPIC_KEYS[name], layers)
+    assert isinstance(value, int), name
+    return value
+
+
+def _invalid(message: str) -> KafkaError:
+    return KafkaError(ErrorCode.INVALID_CONFIG, message)
