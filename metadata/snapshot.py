@@ -6,7 +6,7 @@ n, "records": [[type, version, {field: value}], ...]}`.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from struct import Struct
 from typing import Final
 
@@ -51,16 +51,19 @@ _ARRAY: Final = Struct(">BI")
 
 def encode_snapshot(image: MetadataImage) -> bytes:
     """Encode the whole image. Safe on another thread, since an image never changes."""
-    records = [encode_record(record) for record in snapshot_records(image)]
+    return encode_snapshot_of(snapshot_records(image), image.offset)
+
+
+def encode_snapshot_of(chosen: Iterable[MetadataRecord], offset: int) -> bytes:
+    """Encode a snapshot with some of an image's `snapshot_records`."""
+    records = [encode_record(record) for record in chosen]
     # Assembled in pieces, because one large `dumps` would block all other threads.
-    head = b"\xa3" + b"".join(
-        map(cbor2.dumps, ("version", SNAPSHOT_VERSION, "offset", image.offset, "records"))
-    )
+    head = b"\xa3" + b"".join(map(cbor2.dumps, ("version", SNAPSHOT_VERSION, "offset", offset, "records")))
     return b"".join((head, _ARRAY.pack(0x9A, len(records)), *records))
 
 
-def decode_snapshot(data: bytes) -> MetadataImage:
-    """Decode an image. Raises MalformedError, or UnknownRecordError for a later release's snapshot."""
+def decode_snapshot(data: bytes, base: MetadataImage = EMPTY_IMAGE) -> MetadataImage:
+    """Decode an image onto `base`. Raises MalformedError, or UnknownRecordError for a later release's."""
     body = load_cbor(data)
     if not isinstance(body, dict) or not isinstance(body.get("records"), list):
         raise MalformedError("a metadata snapshot is a map with a list of records")
@@ -74,7 +77,7 @@ def decode_snapshot(data: bytes) -> MetadataImage:
     for number, each in enumerate(records):
         records[number] = record_from_wire(each)
     try:
-        return rebuild(EMPTY_IMAGE, records, offset)
+        return rebuild(base, records, offset)
     except ValueError as error:
         raise MalformedError(
             f"the records of the metadata snapshot contradict each other: {error}"

@@ -87,6 +87,8 @@ class Replicas:
         self.outbox = outbox
         self.fetchers: dict[int, ReplicaFetcher] = {}
         self.leaderless = LeaderlessReplicas()
+        self.on_added: list[Callable[[LocalReplica], None]] = []
+        """Observers of each new replica, which are called before the replica has a role."""
         self.is_cut_off = False
         """Whether other brokers have probably taken over the replicated partitions; see `set_cut_off`."""
         self._absent: set[int] = set()
@@ -391,6 +393,8 @@ class Replicas:
         else:
             partition.log.config = self._settings.log_config(self._image, opened.topic)
             self._note_disk(partition)
+            for observer in self.on_added:
+                observer(partition)
             self._give_role(partition, wanted.new, self._now)
 
     def _of_topics(self, topics: Iterable[str]) -> Iterator[LocalReplica]:

@@ -12,6 +12,8 @@ _ENDINGS: Final = (
     ".secret.previous",
     ".jaas.config",
     ".keystore.key",
+    ".secrets.key",
+    ".storage.options",
 )
 
 

@@ -513,7 +513,9 @@ class Node:
         clients = ClientSecurity(config.network.protocols, authenticator if config.sasl.listeners else None)
         broker = BrokerServer(
             identity,
-            BrokerConfiguration(config.node_id, config.static, self._tls, config.sasl.token_key),
+            BrokerConfiguration(
+                config.node_id, config.static, self._tls, config.sasl.token_key, config.secrets
+            ),
             LogDirectories(
                 self._storage,
                 config.log_dirs,

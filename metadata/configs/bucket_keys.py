@@ -2,14 +2,71 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Callable
 from typing import Final
 
-from metadata.configs.node_keys import broker_setting
-from metadata.configs.types import LONG_MAX, Between, ConfigType, UpdateMode
+import msgspec
 
+from metadata.configs.node_keys import broker_setting
+from metadata.configs.store_urls import StoreUrl
+from metadata.configs.types import LONG_MAX, Between, ConfigType, ConfigValue, UpdateMode
+
+STORE_PREFIX: Final = "object.storage."
 STORE_URL: Final = "object.storage.url"
+STORE_ENDPOINT: Final = "object.storage.endpoint"
+STORE_REGION: Final = "object.storage.region"
+ACCESS_KEY: Final = "object.storage.access.key"
+ACCESS_SECRET: Final = "object.storage.access.secret"
+STORE_OPTIONS: Final = "object.storage.options"
+SECRETS_KEY: Final = "object.storage.secrets.key"
 BACKUP_INTERVAL: Final = "backup.interval.ms"
 BACKUP_RETENTION: Final = "backup.retention.ms"
+
+SHORTEST_SECRETS_KEY: Final = 16
+
+
+def parse_options(text: str) -> dict[str, str]:
+    """The pairs of `object.storage.options`. A value may have commas. Raises ValueError."""
+    pairs = [each.partition("=") for each in re.split(r",(?=\s*\w+=)", text) if each]
+    if not all(equals and name.strip().isidentifier() for name, equals, _ in pairs):
+        raise ValueError("Write the options as name=value,name=value")
+    return {name.strip().lower(): value.strip() for name, _, value in pairs}
+
+
+def check_endpoint(text: str) -> None:
+    """Raise ValueError unless the text is the URL of a server."""
+    found = re.fullmatch(r"(?a)https?://(?:[\w.-]+|\[[0-9a-fA-F:.]+\])(?::(\d{1,5}))?(?:/[\w./-]*)?", text)
+    if found is None or int(found[1] or 0) > 65535:
+        raise ValueError("Write the endpoint as https://host or http://host:port, without credentials")
+
+
+def _check_word(text: str) -> None:
+    if not re.fullmatch(r"[!-~]+", text):
+        raise ValueError("Value must be ASCII, without spaces")
+
+
+def _check_secrets_key(text: str) -> None:
+    if len(text) < SHORTEST_SECRETS_KEY:
+        raise ValueError(f"Use {SHORTEST_SECRETS_KEY} characters or more, as from `openssl rand -hex 32`")
+
+
+class _Parsed(msgspec.Struct, frozen=True):
+    """An empty text, or a text for which `parse` raises no ValueError."""
+
+    parse: Callable[[str], object]
+
+    def problem(self, value: ConfigValue) -> str | None:
+        try:
+            if value:
+                self.parse(str(value))
+        except ValueError as error:
+            return str(error)
+        return None
+
+    def __str__(self) -> str:
+        return ""
+
 
 BUCKET: Final = (
     broker_setting(
@@ -17,6 +74,54 @@ BUCKET: Final = (
         ConfigType.STRING,
         None,
         "Ours. The cluster's bucket and prefix: `s3://`, `gs://`, `az://` or `file://`. Turns backups on.",
+        _Parsed(StoreUrl.parse),
+        update=UpdateMode.CLUSTER_WIDE,
+    ),
+    broker_setting(
+        STORE_ENDPOINT,
+        ConfigType.STRING,
+        None,
+        "Ours. The URL of the store's server, unless it is the cloud's own.",
+        _Parsed(check_endpoint),
+        update=UpdateMode.CLUSTER_WIDE,
+    ),
+    broker_setting(
+        STORE_REGION,
+        ConfigType.STRING,
+        None,
+        "Ours. The region of an S3 bucket.",
+        _Parsed(_check_word),
+        update=UpdateMode.CLUSTER_WIDE,
+    ),
+    broker_setting(
+        ACCESS_KEY,
+        ConfigType.STRING,
+        None,
+        "Ours. S3's access key id, or Azure's account name.",
+        _Parsed(_check_word),
+        update=UpdateMode.CLUSTER_WIDE,
+    ),
+    broker_setting(
+        ACCESS_SECRET,
+        ConfigType.PASSWORD,
+        None,
+        "Ours. S3's secret access key, Azure's account key, or the JSON key of a Google service account.",
+        update=UpdateMode.CLUSTER_WIDE,
+    ),
+    # Options can name files and programs of a broker, so no client may set them.
+    broker_setting(
+        STORE_OPTIONS,
+        ConfigType.PASSWORD,
+        None,
+        "Ours. Further options of the library obstore, as `name=value,name=value`.",
+        _Parsed(parse_options),
+    ),
+    broker_setting(
+        SECRETS_KEY,
+        ConfigType.PASSWORD,
+        None,
+        "Ours. Encrypts users and other secrets in the bucket. Without the key, backups lack them.",
+        _Parsed(_check_secrets_key),
         update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(
@@ -36,3 +141,5 @@ BUCKET: Final = (
         update=UpdateMode.CLUSTER_WIDE,
     ),
 )
+
+STORE_KEYS: Final = tuple(key.name for key in BUCKET if key.name.startswith(STORE_PREFIX))

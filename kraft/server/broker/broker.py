@@ -13,6 +13,7 @@ from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.access.rights import ClientRights
 from kraft.server.broker.base import BrokerBase
+from kraft.server.broker.bucket.bucket import Bucket
 from kraft.server.broker.client_service import ClientSecurity, ClientService
 from kraft.server.broker.cluster.broker_links import BrokerLinks
 from kraft.server.broker.cluster.contact_watch import ContactWatch
@@ -76,6 +77,7 @@ from kraft.server.broker.shares.context import ShareContext
 from kraft.server.broker.shares.shares import Shares
 from kraft.server.broker.transactions.producer_ids import ProducerIds
 from kraft.server.broker.transactions.wiring import TransactionContext, Transactions
+from kraft.server.object_store.store import OpenStore
 from kraft.server.security.access_control import AccessControl
 from kraft.server.stepping.loading import start_load
 from kraft.server.stepping.turns import Turns
@@ -379,6 +381,7 @@ def _context(
             MirrorContext(base, coordination.groups, shares.groups, topics, registry, network.dial)
         ),
         registry=registry,
+        bucket=Bucket(base, network.open_store),
     )
 
 
@@ -392,6 +395,8 @@ class BrokerNetwork(msgspec.Struct, frozen=True):
     """Connects to the source of a mirror. None stands for TCP."""
     run_schema_job: RunJob | None = None
     """Parses for the registry. None stands for child processes."""
+    open_store: OpenStore | None = None
+    """Opens a bucket. None stands for the real stores."""
 
 
 class BrokerServer:
@@ -464,6 +469,7 @@ class BrokerServer:
             replication.copy_server,
             replication.followers,
             self._liveness.contact,
+            self.context.bucket,
             replication.changes,  # may publish an image at once, so the parts that prepare stand before
             replication.isr_updates,
             maintenance.durability,

@@ -10,6 +10,7 @@ from msgspec.structs import fields, replace
 from kraft.server.config.values import Secret
 from kraft.server.security.tls.node_tls import NodeTls
 from logstore.config import LogConfig
+from metadata.configs.bucket_keys import STORE_KEYS
 from metadata.configs.keys import (
     ConfigLayers,
     ConfigValue,
@@ -78,7 +79,8 @@ class _Resolved(msgspec.Struct, frozen=True):
 class BrokerConfiguration:
     """A broker's settings. `static` holds the text of every key that the node was given.
 
-    `tls` has the TLS settings, which include secrets. `token_key` is `delegation.token.secret.key`.
+    `tls` has the TLS settings, which include secrets. `token_key` is `delegation.token.secret.key`. `secrets`
+    has the sensitive keys that `static` lacks.
     """
 
     def __init__(
@@ -87,7 +89,9 @@ class BrokerConfiguration:
         static: Mapping[str, str],
         tls: NodeTls | None = None,
         token_key: Secret | None = None,
+        secrets: Mapping[str, Secret] | None = None,
     ) -> None:
+        self._secrets = secrets or {}
         self.tls = tls
         self.token_key = token_key
         self._node_id = node_id
@@ -122,6 +126,14 @@ class BrokerConfiguration:
     def current_value(self, image: MetadataImage, name: str) -> ConfigValue:
         """The current value of a dynamic key."""
         return value_of(broker_key(name), self.layers(image))
+
+    def store_settings(self, image: MetadataImage) -> dict[str, str]:
+        """The current `object.storage.*` keys that are not empty, with their secrets."""
+        layers = self.layers(image)
+        hidden = {name: secret.reveal().decode() for name, secret in self._secrets.items()}
+        sources = (layers.broker, layers.cluster, hidden, layers.static)
+        texts = {name: next((each[name] for each in sources if name in each), "") for name in STORE_KEYS}
+        return {name: text.strip() for name, text in texts.items() if text.strip()}
 
     def seconds(self, name: str) -> float:
         """The static value of a millisecond key, in seconds."""

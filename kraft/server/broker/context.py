@@ -8,6 +8,7 @@ import msgspec
 
 from kraft.process.clock import Clock
 from kraft.server.broker.access.rights import ClientRights
+from kraft.server.broker.bucket.bucket import Bucket
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.coordination.internal_topics import InternalTopics
@@ -55,6 +56,7 @@ class BrokerContext(AdminContext, frozen=True):
     shares: Shares
     mirrors: Mirrors
     registry: Registry
+    bucket: Bucket
     transactions: Transactions
     traffic: BrokerTraffic
     quotas: ClientQuotas

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from typing import NamedTuple, Protocol
 
 from kafkawire.aliases import Buffer
+from logstore.remote.extents import BucketError
 
 
 class StoredObject(NamedTuple):
@@ -35,3 +36,9 @@ class ObjectStore(Protocol):
 
 OpenStore = Callable[[str, Mapping[str, str]], Awaitable[ObjectStore]]
 """Opens a URL without a request. The mapping has the node's `object.storage.*` keys that are set."""
+
+
+def check_name(name: str) -> None:
+    """Raise BucketError for a name that could leave the prefix. Names come from catalogs, which are input."""
+    if not name.isprintable() or not {"", ".", ".."}.isdisjoint(name.split("/")):
+        raise BucketError(f"{name[:100]!r} is not the name of an object")

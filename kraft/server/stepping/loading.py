@@ -28,7 +28,7 @@ MAX_KEPT_BYTES: Final = 64 << 20
 _kept: WeakKeyDictionary[Load, int] = WeakKeyDictionary()
 
 
-def _give_way() -> None:
+def give_way() -> None:
     """Keep this thread's wake-ups from preempting the event loop (sched(7))."""
     if hasattr(os, "SCHED_BATCH"):
         with contextlib.suppress(OSError):
@@ -37,7 +37,7 @@ def _give_way() -> None:
 
 @cache
 def _threads(log_directory: str) -> ThreadPoolExecutor:
-    return ThreadPoolExecutor(THREADS_PER_DISK, f"read {log_directory}", _give_way)
+    return ThreadPoolExecutor(THREADS_PER_DISK, f"read {log_directory}", give_way)
 
 
 def log_directory_of(load: Load) -> str:

@@ -1,0 +1,155 @@
+"""The bucket, as the parts of a broker use it. Each coroutine but `run` raises BucketError."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from hashlib import blake2b
+from itertools import count
+from typing import Final, TypeVar
+from uuid import UUID
+
+from kafkawire.aliases import Buffer, TopicIdPartition
+from kraft.process.events import Events
+from kraft.server.broker.base import BrokerBase
+from kraft.server.broker.bucket.store.catalogs import CatalogFollower
+from kraft.server.broker.bucket.store.pages import PageCache
+from kraft.server.broker.bucket.store.stores import OpenStores
+from kraft.server.broker.part import Part
+from kraft.server.object_store.opening import parse_url
+from kraft.server.object_store.owners import owner_name
+from kraft.server.object_store.reading import finish_reading, read_extent
+from kraft.server.object_store.store import ObjectStore, OpenStore
+from logstore.remote.extents import BucketError, Extent, Reading
+from logstore.remote.remote_log import RemoteLog
+from metadata.configs.bucket_keys import SECRETS_KEY, STORE_URL
+from metadata.image import EMPTY_IMAGE, MetadataImage
+from replication.backups.catalog import Catalog
+
+T = TypeVar("T")
+
+MAX_PROBLEMS: Final = 100
+
+_NO_BUCKET: Final = f"the cluster has no bucket. Set {STORE_URL}"
+
+
+class BucketAccess(Part):
+    """The stores, the committed catalog, and the problems that this broker has with them."""
+
+    def __init__(self, base: BrokerBase, open_store: OpenStore | None) -> None:
+        self.base = base
+        self.image = EMPTY_IMAGE
+        """The newest image, which may not be published yet."""
+        self.problems: dict[str, str] = {}
+        """A line for each subject that fails now."""
+        self.damaged: dict[TopicIdPartition, int] = {}
+        """The offsets from which remote logs are to be uploaded again."""
+        self._stores = OpenStores(open_store, base.directories.paths)
+        self._stores.configure(base.configuration.store_settings(self.image))
+        self._catalogs = CatalogFollower(base, self._stores, self.note_problem)
+        self._pages = PageCache()
+        self._tokens = count()
+        self._events = Events("broker")
+        self.counters = self._stores.counters
+        self.on_catalog = self._catalogs.observers
+        """Observers that are called when the local logs have new remote logs."""
+
+    def metadata_received(self, image: MetadataImage) -> None:
+        """See `Part`."""
+        self.image = image
+        self._stores.configure(self.base.configuration.store_settings(image))
+        self._catalogs.follow(image)
+
+    async def run(self) -> None:
+        """See `Part`."""
+        await self._catalogs.run()
+
+    @property
+    def settings(self) -> Mapping[str, str]:
+        """The `object.storage.*` keys that are set."""
+        return self._stores.settings
+
+    @property
+    def configured_url(self) -> str:
+        """This broker's `object.storage.url` in normal form, or empty. `image.bucket.url` counts."""
+        try:
+            return str(parse_url(self.settings.get(STORE_URL, "")))
+        except BucketError:
+            return ""
+
+    @property
+    def secrets_key(self) -> str | None:
+        return self.settings.get(SECRETS_KEY)
+
+    @property
+    def _owner(self) -> str:
+        return owner_name(self.base.identity.cluster_id, self.image.metadata_id)
+
+    async def claim(self, url: str) -> None:
+        """Mark a prefix as this cluster's, before the metadata name it. A claim may be repeated."""
+        await self._stores.claim(url, self._owner)
+
+    async def store(self) -> ObjectStore:
+        """The cluster's own store, for writes. Ask again for each piece of work: the settings may change."""
+        if not self.image.bucket.url:
+            raise BucketError(_NO_BUCKET)
+        return await self._stores.owned(self.image.bucket.url, self._owner)
+
+    async def open(self, url: str) -> ObjectStore:
+        """Any store, for reads."""
+        return await self._stores.open(url)
+
+    async def read(self, extent: Extent, topic_id: bytes | UUID) -> Buffer:
+        """The verified bytes of an extent, from the own bucket or else from the topic's origins."""
+        topic = self.image.topics.find(topic_id if isinstance(topic_id, bytes) else topic_id.bytes)
+        origins = topic.restored.urls if topic is not None and topic.restored is not None else ()
+        stores = [await self.open(url) for url in dict.fromkeys((self.image.bucket.url, *origins)) if url]
+        if not stores:
+            raise BucketError(_NO_BUCKET)
+        return await read_extent(stores, extent)
+
+    async def finish(self, reading: Reading[T], topic_id: bytes | UUID) -> T:
+        """The result of a reading. Small extents, such as index pages, are cached."""
+
+        async def read(extent: Extent) -> Buffer:
+            if (data := self._pages.get(extent)) is None:
+                self._pages.keep(extent, data := await self.read(extent, topic_id))
+            return data
+
+        return await finish_reading(read, reading)
+
+    @property
+    def catalog(self) -> Catalog | None:
+        """The newest committed catalog that is loaded."""
+        return self._catalogs.catalog
+
+    async def current_catalog(self) -> Catalog | None:
+        """The catalog that `image` names, if any. `remote_log` then agrees; `Log.remote` follows in steps."""
+        await self._catalogs.load()
+        return self._catalogs.catalog
+
+    def offer(self, catalog: Catalog) -> None:
+        """Spare the request for a catalog that this broker has written. Call it before the commit."""
+        self._catalogs.offer(catalog)
+
+    def remote_log(self, key: TopicIdPartition) -> RemoteLog | None:
+        """A partition's remote log, which may be empty. None while it is unknown, or without a bucket.
+
+        A restored tiered topic has the remote logs of its source, until the own catalog has some.
+        """
+        return self._catalogs.remote_log(key)
+
+    def token(self) -> str:
+        """A part of an object's name that no broker uses again. The time separates copies of a machine."""
+        identity = self.base.identity
+        seed = f"{identity.cluster_id} {identity.node_id} {identity.incarnation} {self.base.clock.wall_ms()}"
+        return blake2b(f"{seed} {next(self._tokens)}".encode(), digest_size=10).hexdigest()
+
+    def note_problem(self, subject: str, message: str | None) -> None:
+        """Note that some work fails, or with None that the work succeeds. Only a change is logged."""
+        if message is None:
+            if self.problems.pop(subject, None) is not None:
+                self._events.info("bucket.recovered", subject=subject)
+        elif subject in self.problems or len(self.problems) < MAX_PROBLEMS:
+            if self.problems.get(subject) != message:
+                self._events.warning("bucket.problem", subject=subject, reason=message)
+            self.problems[subject] = message

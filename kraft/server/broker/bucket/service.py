@@ -1,0 +1,35 @@
+"""Assembles the parts that work with the bucket."""
+
+from __future__ import annotations
+
+import asyncio
+
+from kraft.server.broker.base import BrokerBase
+from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.part import Part, Stage
+from kraft.server.object_store.store import OpenStore
+
+
+class BucketService:
+    """The one list of these parts. `Bucket` calls them in its order, as the broker calls its own parts."""
+
+    def __init__(self, base: BrokerBase, open_store: OpenStore | None) -> None:
+        access = self.access = BucketAccess(base, open_store)
+        self.parts: tuple[Part, ...] = (
+            access,  # first, so that the other parts find the new image there
+        )
+
+    async def run(self) -> None:
+        """Run the parts. Those of the stages after REGISTERED begin when the broker is first unfenced."""
+        async with asyncio.TaskGroup() as group:
+            for part in self.parts:
+                group.create_task(self._run(part))
+
+    async def _run(self, part: Part) -> None:
+        base = self.access.base
+        while part.runs_from in {Stage.UNFENCED, Stage.SERVING}:
+            own = base.metadata.image.brokers.get(base.identity.node_id)
+            if own is not None and not own.fenced:
+                break
+            await base.metadata.changed()
+        await part.run()

@@ -1,0 +1,1 @@
+"""The pieces of `BucketAccess`: open stores, loaded catalogs and index pages."""

@@ -1,0 +1,158 @@
+"""Loads the catalogs that the metadata name, and gives each local log its remote log."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from kafkawire.aliases import TopicIdPartition
+from kraft.server.broker.base import BrokerBase
+from kraft.server.broker.bucket.store.stores import OpenStores
+from kraft.server.object_store.reading import read_catalog
+from kraft.server.stepping.backoff import Backoff
+from kraft.server.stepping.pace import apply_in_turns
+from logstore.remote.extents import BucketError
+from logstore.remote.remote_log import RemoteLog
+from metadata.image import EMPTY_IMAGE, MetadataImage
+from metadata.records import RestoredTopicRecord
+from replication.backups.catalog import Catalog
+from replication.partition import LocalReplica
+
+FIRST_PAUSE: Final = 0.2
+LONGEST_PAUSE: Final = 10.0
+
+_EMPTY: Final = RemoteLog()
+
+
+class CatalogFollower:
+    """Follows the cluster's own catalog, and the source catalogs of restored tiered topics."""
+
+    def __init__(
+        self, base: BrokerBase, stores: OpenStores, note_problem: Callable[[str, str | None], None]
+    ) -> None:
+        self.catalog: Catalog | None = None
+        self.observers: list[Callable[[], None]] = []
+        self._base = base
+        self._stores = stores
+        self._note_problem = note_problem
+        self._image = EMPTY_IMAGE
+        self._offered: Catalog | None = None
+        self._restored: dict[bytes, RestoredTopicRecord] = {}
+        self._sources: dict[bytes, tuple[RemoteLog, ...]] = {}
+        self._loading = asyncio.Lock()
+        self._own_due, self._sources_due, self._logs_due = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        base.replicas.on_added.append(self._update)
+
+    @property
+    def _is_current(self) -> bool:
+        return self._image.bucket.catalog == (str(self.catalog.name) if self.catalog else "")
+
+    def follow(self, image: MetadataImage) -> None:
+        """Follow an image, before the replicas do."""
+        before, self._image = self._image, image
+        if image.topics is not before.topics:
+            records = (topic.restored for topic in image.topics if topic.restored)
+            self._restored = {each.topic_id.bytes: each for each in records if each.needs_objects}
+            if self._restored.keys() != self._sources.keys():
+                self._sources_due.set()
+        if image.bucket.url != before.bucket.url or (before.bucket.catalog and not image.bucket.catalog):
+            self.catalog = None
+            self._loading = asyncio.Lock()  # the former store may hang
+            for replica in self._base.replicas:  # at once, or records would leave that the new bucket lacks
+                replica.log.remote = None
+            self._logs_due.set()
+        if image.bucket != before.bucket or image.configs is not before.configs:
+            self._take_offered()
+            self._own_due.set()
+
+    def offer(self, catalog: Catalog) -> None:
+        """Keep a catalog for the moment at which the metadata name it."""
+        self._offered = catalog
+        self._take_offered()
+
+    def _take_offered(self) -> None:
+        if self._offered is not None and str(self._offered.name) == self._image.bucket.catalog:
+            self.catalog, self._offered = self._offered, None
+            self._logs_due.set()
+
+    def remote_log(self, key: TopicIdPartition) -> RemoteLog | None:
+        """See `BucketAccess`."""
+        bucket = self._image.bucket
+        if self.catalog is None and bucket.catalog:
+            return None
+        own = self.catalog.remote_log(key) if self.catalog else None
+        if own is not None and own.end_offset:
+            return own
+        if (source := self._sources.get(key[0])) is not None:
+            return source[key[1]] if key[1] < len(source) else _EMPTY
+        return None if key[0] in self._restored or not bucket.url else own or _EMPTY
+
+    async def run(self) -> None:
+        """Follow until cancelled. An origin that is away does not delay the own catalog."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._repeat("catalog", self._own_due, self.load))
+            group.create_task(self._repeat("source catalog", self._sources_due, self._load_sources))
+            group.create_task(self._update_logs())
+
+    async def _repeat(self, subject: str, due: asyncio.Event, load: Callable[[], Awaitable[None]]) -> None:
+        backoff = Backoff(FIRST_PAUSE, LONGEST_PAUSE)
+        while True:
+            due.clear()
+            problem, pause = None, None
+            try:
+                await load()
+            except BucketError as error:
+                problem, pause = str(error), backoff.next()
+            else:
+                backoff.reset()
+            self._note_problem(subject, problem)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(pause):
+                    await due.wait()
+
+    async def load(self) -> None:
+        """Load the catalog that the metadata name. Raises BucketError."""
+        while not self._is_current:
+            async with (lock := self._loading):
+                if self._is_current or lock is not self._loading:
+                    continue
+                bucket, before = self._image.bucket, self.catalog
+                catalog = await read_catalog(await self._stores.open(bucket.url), bucket.catalog)
+                if lock is self._loading and self.catalog is before:  # else the result is stale
+                    self.catalog = catalog
+                    self._logs_due.set()
+
+    async def _load_sources(self) -> None:
+        self._logs_due.set()
+        wanted: dict[tuple[str, str], list[RestoredTopicRecord]] = {}
+        for topic_id, record in self._restored.items():
+            if topic_id not in self._sources:
+                wanted.setdefault((record.urls[0], record.catalog), []).append(record)
+        problem = None
+        for (url, name), records in wanted.items():
+            try:
+                catalog = await read_catalog(await self._stores.open(url), name)
+            except BucketError as error:
+                problem = str(error)
+                continue
+            for record in records:
+                topic = catalog.topics.get(record.source_topic_id.bytes)
+                self._sources[record.topic_id.bytes] = topic.partitions if topic else ()
+            self._logs_due.set()
+        if problem is not None:
+            raise BucketError(problem)
+
+    async def _update_logs(self) -> None:
+        while True:
+            await self._logs_due.wait()
+            self._logs_due.clear()
+            if self._is_current:  # an older catalog may lack a topic whose restore has ended
+                self._sources = {key: logs for key, logs in self._sources.items() if key in self._restored}
+            await apply_in_turns(map(self._update, self._base.replicas), self._base.clock)
+            for observer in self.observers:
+                observer()
+
+    def _update(self, replica: LocalReplica) -> None:
+        replica.log.remote = self.remote_log(replica.key)

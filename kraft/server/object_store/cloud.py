@@ -1,0 +1,129 @@
+"""The stores of `s3://`, `gs://` and `az://` URLs, by obstore. Only this module imports the library."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
+from datetime import timedelta
+from functools import cache
+from typing import Any, Final, TypeVar
+
+from obstore.exceptions import BaseError
+from obstore.store import AzureStore, GCSStore, MemoryStore, S3Store
+
+from kafkawire.aliases import Buffer
+from kraft.server.object_store.cloud_errors import CloudFailure
+from kraft.server.object_store.cloud_options import cloud_options
+from kraft.server.object_store.store import StoredObject, check_name
+from logstore.remote.extents import BucketError, MissingObjectError
+from metadata.configs.store_urls import StoreUrl
+
+T = TypeVar("T")
+
+THREADS: Final = 2
+TIMEOUT = 180.0
+"""Seconds for a call with all its attempts, whatever the options say."""
+NAMES_PER_CALL: Final = 1000
+
+_STORES: Final[Mapping[str, Any]] = {"s3": S3Store, "gs": GCSStore, "az": AzureStore}
+_RETRIES: Final = {
+    "max_retries": 3,
+    "retry_timeout": timedelta(seconds=10),
+    "backoff": {"init_backoff": timedelta(seconds=0.1), "max_backoff": timedelta(seconds=2), "base": 3},
+}
+"""Covers a single bad response. Callers outlast a longer outage, and report it meanwhile."""
+
+
+class _PastEndError(BucketError):
+    """A range begins at or after the object's end."""
+
+
+class CloudStore:
+    """See `ObjectStore`. Create the store in a thread: the library's threads inherit that thread's policy."""
+
+    def __init__(self, url: StoreUrl, settings: Mapping[str, str]) -> None:
+        self.url = str(url)
+        if _start_threads() != os.getpid():  # each request would hang
+            raise BucketError(
+                f"cannot open {url}: this process was forked after its parent had used a bucket"
+            )
+        try:
+            options = cloud_options(url.scheme, settings, os.environ)
+        except ValueError as error:
+            raise BucketError(f"cannot open {url}: {error}") from None
+        self._endpoint = options.endpoint
+        try:
+            self._store: S3Store | GCSStore | AzureStore = _STORES[url.scheme](
+                url.bucket,
+                prefix=url.prefix or None,
+                config=options.store,
+                client_options=options.client,
+                retry_config=_RETRIES,
+            )
+        except (BaseError, OSError, ValueError) as error:
+            reason = str(error)
+            for value in (*options.store.values(), *options.client.values()):
+                reason = reason.replace(value.strip('"'), "***") if len(value) > 5 else reason
+            raise BucketError(f"cannot open {url}: {reason.splitlines()[0][:200]}") from None
+
+    async def put(self, name: str, data: Buffer) -> None:
+        """See `ObjectStore`. One request, since the parts of an abandoned upload would be billed for ever."""
+        check_name(name)
+        await self._call("write to", self._store.put_async(name, data, use_multipart=False))
+
+    async def get(self, name: str, position: int = 0, size: int | None = None) -> Buffer:
+        """See `ObjectStore`."""
+        check_name(name)
+        try:
+            return (await self._call("read", self._get(name, position, size), name))[:size]
+        except _PastEndError:
+            return b""
+
+    async def _get(self, name: str, position: int, size: int | None) -> memoryview:
+        if size is not None:
+            return memoryview(await self._store.get_range_async(name, start=position, length=max(1, size)))
+        found = await self._store.get_async(name, options={"range": {"offset": position}} if position else {})
+        return memoryview(await found.buffer_async())
+
+    async def list(self, folder: str) -> AsyncIterator[StoredObject]:
+        """See `ObjectStore`."""
+        check_name(folder)
+        pages = self._store.list(folder, chunk_size=NAMES_PER_CALL)
+        while page := await self._call("list", anext(pages, None)):
+            for each in page:
+                yield StoredObject(each["path"], each["size"])
+
+    async def delete(self, names: Sequence[str]) -> None:
+        """See `ObjectStore`."""
+        for at in range(0, len(names), NAMES_PER_CALL):
+            some = names[at : at + NAMES_PER_CALL]
+            for name in some:
+                check_name(name)
+            try:
+                await self._call("delete in", self._store.delete_async(some), some[0])
+            except MissingObjectError:  # Google and Azure stop at a missing object
+                for name in some:
+                    with contextlib.suppress(MissingObjectError):
+                        await self._call("delete in", self._store.delete_async(name), name)
+
+    async def _call(self, verb: str, request: Awaitable[T], name: str | None = None) -> T:
+        """Await a request. `name` is the object that the request expects."""
+        try:
+            async with asyncio.timeout(TIMEOUT):
+                return await request
+        except Exception as error:  # noqa: BLE001 - a panic of the library has no class that can be imported
+            failure = CloudFailure.of(error)
+        if name is not None and failure.is_missing_object:
+            raise MissingObjectError(f"{name} is missing in {self.url}")
+        kind = _PastEndError if failure.is_past_end else BucketError
+        raise kind(f"cannot {verb} {self.url}: {failure.cause(self._endpoint)}")
+
+
+@cache
+def _start_threads() -> int:
+    """Start the library's threads, and return the id of the process that has them."""
+    os.environ.setdefault("TOKIO_WORKER_THREADS", str(THREADS))  # the default is a thread for each core
+    asyncio.run(MemoryStore().put_async("start", b""))
+    return os.getpid()

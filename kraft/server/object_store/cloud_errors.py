@@ -1,0 +1,74 @@
+"""Finds the cause in an error of obstore. Its text is never passed on: URLs and bodies have secrets."""
+
+from __future__ import annotations
+
+import re
+from typing import Final, NamedTuple
+
+from metadata.configs.bucket_keys import ACCESS_KEY, ACCESS_SECRET, STORE_ENDPOINT, STORE_REGION
+
+_CREDENTIALS: Final = f"{ACCESS_KEY} and {ACCESS_SECRET}"
+_NO_BUCKET: Final = "NoSuchBucket|ContainerNotFound"
+
+_REFUSALS: Final = (
+    (_NO_BUCKET, "the bucket does not exist. Create it, or correct the URL"),
+    (
+        "InvalidAccessKeyId|SignatureDoesNotMatch|AuthenticationFailed|InvalidToken|ExpiredToken|401",
+        f"the credentials are wrong or have expired. Check {_CREDENTIALS}",
+    ),
+    ("RequestTimeTooSkewed", "this machine's clock is wrong"),
+    ("AuthorizationHeaderMalformed|PermanentRedirect", f"the region is wrong. Set {STORE_REGION}"),
+    ("QuotaExceeded|StorageFull|507", "the store is full"),
+    ("InvalidObjectState|BlobArchived", "the object is archived. Remove the bucket's lifecycle rule"),
+    ("AccessDenied|403", "the credentials have no permission for that"),
+    ("SlowDown|ServerBusy|429", "the store throttles requests"),
+    (r"^5\d\d", "the store is out of service"),
+    ("", "the store refuses the request"),
+)
+"""Patterns for a response's status and code. The first match counts."""
+_NO_RESPONSE: Final = (
+    ("redirect", f"the region is wrong. Set {STORE_REGION}"),
+    ("certificate", "the certificate of {} is not trusted. Name its authority in SSL_CERT_FILE"),
+    ("dns error", f"the host of {{}} is unknown. Check {STORE_ENDPOINT}"),
+    ("timed ?out", "{} does not respond in time"),
+    ("connect|sending request|body", "{} is unreachable, or has closed the connection"),
+    ("", f"{{}} does not respond like an object store. Check {STORE_ENDPOINT}"),
+)
+_TOKEN_REQUEST: Final = re.compile(r"/latest/(api/token|meta-data)|/computeMetadata/|/oauth2/|token request")
+
+
+class CloudFailure(NamedTuple):
+    """An error of obstore. `status` is that of the response, or 0. `code` is the store's name for it."""
+
+    status: int
+    code: str
+    text: str
+
+    @classmethod
+    def of(cls, error: BaseException) -> CloudFailure:
+        """Read an error's text."""
+        text = "timed out" if isinstance(error, TimeoutError) else str(error)
+        status = re.search(r"status(?: code)?: (\d{3})", text)
+        code = re.search(r"(?:<Code>|\(code: )(\w{1,60})", text)
+        return cls(int(status[1]) if status else 0, code[1] if code else "", text)
+
+    @property
+    def is_missing_object(self) -> bool:
+        is_other = re.search(_NO_BUCKET, self.code) or _TOKEN_REQUEST.search(self.text)
+        return self.status == 404 and not is_other
+
+    @property
+    def is_past_end(self) -> bool:
+        return self.status == 416
+
+    def cause(self, endpoint: str) -> str:
+        """The cause, with the remedy if there is one."""
+        if _TOKEN_REQUEST.search(self.text):
+            return f"this machine gets no credentials from its cloud. Set {_CREDENTIALS}"
+        if response := f"{self.status or ''} {self.code}".strip():
+            return next(
+                f"{cause} ({response})" for pattern, cause in _REFUSALS if re.search(pattern, response)
+            )
+        text = re.sub(r'https?://\S+|(?:path|uri): .*|"/.*"', "", self.text).lower()  # names are no evidence
+        found = next(cause for pattern, cause in _NO_RESPONSE if re.search(pattern, text))
+        return found.format(endpoint or "the store")

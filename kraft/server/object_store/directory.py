@@ -1,0 +1,170 @@
+"""The store of a `file://` URL. Unlike obstore's `LocalStore`, it syncs its files, and keeps them private."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import os
+import tempfile
+import time
+from collections.abc import AsyncIterator, Callable, Generator, Sequence
+from functools import partial
+from itertools import islice
+from typing import Any, Final, TypeVar
+
+from kafkawire.aliases import Buffer
+from kraft.server.object_store.store import StoredObject, check_name
+from kraft.server.object_store.threads import in_own_thread
+from logstore.remote.extents import BucketError, MissingObjectError
+
+T = TypeVar("T")
+
+MAX_THREADS: Final = 8
+TIMEOUT = 60.0
+NAMES_PER_CALL: Final = 1000
+ABANDONED_AFTER: Final = 86_400
+"""Seconds after which a deletion also removes the file of a put that has not ended."""
+
+_UNFINISHED: Final = ".unfinished"
+
+
+class DirectoryStore:
+    """See `ObjectStore`. The directory's parent stands for the bucket, and must exist."""
+
+    def __init__(self, url: str, directory: str) -> None:
+        self.url = url
+        self._root = directory
+        self._threads = asyncio.Semaphore(MAX_THREADS)
+        self._made: set[str] = set()
+        """A folder is made only once. If it vanishes, the volume is no longer mounted."""
+
+    async def put(self, name: str, data: Buffer) -> None:
+        """See `ObjectStore`."""
+        await self._call("write to", partial(self._put, self._path(name), data))
+
+    async def get(self, name: str, position: int = 0, size: int | None = None) -> Buffer:
+        """See `ObjectStore`."""
+        return await self._call("read", partial(self._get, name, position, size))
+
+    async def list(self, folder: str) -> AsyncIterator[StoredObject]:
+        """See `ObjectStore`."""
+        found = self._walk(folder)
+        while some := await self._call("list", lambda: tuple(islice(found, NAMES_PER_CALL))):
+            for each in some:
+                yield each
+
+    async def delete(self, names: Sequence[str]) -> None:
+        """See `ObjectStore`."""
+        for at in range(0, len(names), NAMES_PER_CALL):
+            await self._call("delete in", partial(self._delete, names[at : at + NAMES_PER_CALL]))
+
+    async def _call(self, verb: str, work: Callable[[], T]) -> T:
+        try:
+            async with asyncio.timeout(TIMEOUT):
+                await self._threads.acquire()
+                running = in_own_thread(work)
+                running.add_done_callback(self._ended)
+                await asyncio.wait([running])  # a hanging thread keeps its place
+                return running.result()
+        except OSError as error:
+            raise BucketError(f"cannot {verb} {self.url}: {_cause(error)}") from None
+
+    def _ended(self, running: asyncio.Future[Any]) -> None:
+        self._threads.release()
+        running.exception()  # the caller may have left
+
+    def _path(self, name: str) -> str:
+        check_name(name)
+        return f"{self._root}/{name}"
+
+    def _put(self, path: str, data: Buffer) -> None:
+        folder, unfinished = os.path.dirname(path), f"{self._root}/{_UNFINISHED}"
+        self._make(unfinished)
+        descriptor, draft = tempfile.mkstemp(dir=unfinished)
+        try:
+            with open(descriptor, "wb") as file:
+                file.write(data)
+                file.flush()
+                os.fsync(descriptor)
+            self._make(folder)
+            os.rename(draft, path)
+        except OSError:
+            with contextlib.suppress(OSError):
+                os.unlink(draft)
+            raise
+        _sync(folder)
+
+    def _make(self, folder: str) -> None:
+        if folder in self._made:
+            return
+        if folder != self._root:
+            self._make(os.path.dirname(folder))
+        with contextlib.suppress(FileExistsError):
+            os.mkdir(folder, 0o700)
+        with contextlib.suppress(PermissionError):  # the root's parent may be closed to readers
+            _sync(os.path.dirname(folder))
+        self._made.add(folder)
+
+    def _get(self, name: str, position: int, size: int | None) -> bytes:
+        try:
+            with open(self._path(name), "rb") as file:
+                rest = max(0, os.fstat(file.fileno()).st_size - position)
+                file.seek(position)
+                return file.read(rest if size is None else min(size, rest))
+        except FileNotFoundError:
+            self._check_mounted()
+            raise MissingObjectError(f"{name} is missing in {self.url}") from None
+
+    def _walk(self, folder: str) -> Generator[StoredObject, None, None]:
+        try:
+            entries = os.scandir(self._path(folder))
+        except FileNotFoundError:
+            self._check_mounted()
+            return
+        with entries:
+            for entry in entries:
+                if entry.is_dir(follow_symlinks=False):
+                    yield from self._walk(f"{folder}/{entry.name}")
+                    continue
+                with contextlib.suppress(FileNotFoundError):
+                    yield StoredObject(f"{folder}/{entry.name}", entry.stat().st_size)
+
+    def _delete(self, names: Sequence[str]) -> None:
+        self._check_mounted()
+        paths = [self._path(name) for name in names]
+        with contextlib.suppress(FileNotFoundError), os.scandir(f"{self._root}/{_UNFINISHED}") as drafts:
+            paths += [each.path for each in drafts if time.time() - each.stat().st_mtime > ABANDONED_AFTER]
+        for path in paths:
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink(path)
+        for folder in set(map(os.path.dirname, paths)):
+            with contextlib.suppress(FileNotFoundError):
+                _sync(folder)
+
+    def _check_mounted(self) -> None:
+        os.stat(self._root if self._made else os.path.dirname(self._root))
+
+
+def _sync(folder: str) -> None:
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    except OSError as error:
+        if error.errno not in {errno.EINVAL, errno.ENOTSUP}:  # some network volumes sync no directory
+            raise
+    finally:
+        os.close(descriptor)
+
+
+def _cause(error: OSError) -> str:
+    match error:
+        case TimeoutError():
+            return "the volume does not respond"
+        case FileNotFoundError():
+            return "the directory does not exist. Mount the volume, or create the directory"
+        case PermissionError():
+            return f"the user {os.geteuid()} has no permission"
+        case OSError(errno=errno.ENOSPC | errno.EDQUOT):
+            return "the volume is full"
+    return (error.strerror or str(error)).lower()

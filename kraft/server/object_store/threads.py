@@ -1,0 +1,29 @@
+"""Threads for calls that may never return, as on a lost network volume. An exit does not wait for them."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import TypeVar
+
+from kraft.server.stepping.loading import give_way
+
+T = TypeVar("T")
+
+
+def in_own_thread(work: Callable[[], T]) -> asyncio.Future[T]:
+    """Run `work` in a new thread that gives way to the event loop. The caller limits the number."""
+    result: Future[T] = Future()
+    result.set_running_or_notify_cancel()
+
+    def run(result: Future[T]) -> None:
+        give_way()
+        try:
+            result.set_result(work())
+        except Exception as error:  # noqa: BLE001 - the caller gets the error through the future
+            result.set_exception(error)
+
+    threading.Thread(target=run, args=(result,), name="bucket", daemon=True).start()
+    return asyncio.wrap_future(result)
