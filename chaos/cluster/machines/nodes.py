@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import random
 import uuid
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from types import SimpleNamespace
@@ -36,11 +36,13 @@ from kraft.server.controller.quorum_entry import EntrySettings
 from kraft.server.controller.quorum_member import QuorumMember, VoterSetup
 from kraft.server.data_directories import DirectoryIds, FormatError, claim_directories, id_text
 from kraft.server.discovery import discover_voters
+from kraft.server.object_store.store import ObjectStore
 from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.storage.disk import DiskJob, DiskWorkDone
 from kraft.server.transport.client.client import PeerOptions
 from logstore.checkpoints import META_PROPERTIES, MetaProperties, write_meta_properties
 from logstore.disk.storage import StorageError
+from logstore.remote.extents import BucketError
 from metadata.controller.decision import ControllerConfig
 from metadata.delta import MetadataDelta
 from metadata.levels import Level
@@ -80,6 +82,10 @@ class LateBroker(BrokerServer):
             super().on_metadata(delta)
 
 
+async def _refuse_store(_node_id: int, url: str, _settings: Mapping[str, str]) -> ObjectStore:
+    raise BucketError(f"{url} cannot be reached from this simulation")
+
+
 @dataclass(frozen=True, slots=True)
 class Site:
     """State shared by all nodes of one history."""
@@ -103,6 +109,8 @@ class Site:
     """The node of each broker that is a further process, as with `--processes`."""
     storage_class: type[CuttableStorage] = CuttableStorage
     cluster_id: str = CLUSTER_ID
+    open_store: Callable[[int, str, Mapping[str, str]], Awaitable[ObjectStore]] = _refuse_store
+    """Like `OpenStore`, with the node's id as the first argument."""
 
     @property
     def founders(self) -> dict[int, Address]:
@@ -417,7 +425,13 @@ class NodeProcess:
                 machine.storage, machine.log_dirs, machine.clock, reserve=self.reserve, states=states
             ),
             machine.clock,
-            BrokerNetwork(self._peer, controllers, dial=self._dial, run_schema_job=_run_schema_job),
+            BrokerNetwork(
+                self._peer,
+                controllers,
+                dial=self._dial,
+                run_schema_job=_run_schema_job,
+                open_store=partial(site.open_store, self.node_id),
+            ),
             self._fail,
         )
 

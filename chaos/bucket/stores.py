@@ -1,0 +1,174 @@
+"""An object store in virtual time, which is slow, throttles, fails and goes away.
+
+A request takes effect on the store's side, so a put also lands after its sender has died or given up.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from enum import Enum
+from functools import partial
+
+from chaos.cluster.checks.invariants import ViolationError
+from chaos.cluster.machines.loops import Simulator
+from chaos.simulation.object_store import MemoryStore
+from chaos.simulation.trace import Trace
+from kafkawire.aliases import Buffer
+from kraft.server.object_store.store import ObjectStore, StoredObject
+from logstore.remote.extents import BucketError
+
+LATENCY = (0.002, 0.015)
+SLOW_LATENCY = (0.3, 1.5)
+"""Seconds each way. Most slow reads outlast the wait of a fetch."""
+TIMEOUT = 3.0
+"""Seconds after which a request to an absent store fails, unless the connection is refused."""
+LATE = (0.5, 8.0)
+"""Seconds between the failure of a request and its late effect."""
+LISTING_PAGE = 20
+
+
+class Trouble(Enum):
+    """The kinds of faults of a store."""
+
+    SLOW = "store-slow"
+    THROTTLES = "store-throttles"
+    """Requests fail without an effect."""
+    LOSES_REPLIES = "store-loses-replies"
+    """Requests fail after their effect."""
+    LATE = "store-late"
+    """Puts and deletes fail, and take effect later."""
+    FAILS_DELETES = "store-fails-deletes"
+    """A delete removes some of its objects, and fails."""
+    AWAY = "store-away"
+
+
+@dataclass(frozen=True, eq=False)
+class StoreFault:
+    """Meets a `share` of the requests of one node, or of all nodes."""
+
+    trouble: Trouble
+    node_id: int | None = None
+    share: float = 1.0
+
+
+class Stores:
+    """All prefixes of a history, by URL. A fault lasts while it is in `faults`."""
+
+    def __init__(self, simulator: Simulator, rng: random.Random, trace: Trace) -> None:
+        self.simulator = simulator
+        self.rng = rng
+        self.trace = trace
+        self.faults: list[StoreFault] = []
+        self.met = Counter[str]()
+        """The requests that have met each kind of trouble."""
+        self.writers: dict[str, set[int]] = {}
+        """The nodes that have put or deleted, by URL."""
+        self.on_delete: list[Callable[[str, str], None]] = []
+        """Observers get the URL and the name of each object that goes."""
+        self._prefixes: dict[str, MemoryStore] = {}
+        self._ever_put: dict[tuple[str, str], bytes] = {}
+
+    def __getitem__(self, url: str) -> MemoryStore:
+        if url not in self._prefixes:
+            self._prefixes[url] = MemoryStore(url)
+        return self._prefixes[url]
+
+    async def open(self, node_id: int, url: str, _settings: Mapping[str, str]) -> ObjectStore:
+        """`OpenStore` of a node."""
+        return _NodeStore(self, self[url], node_id)
+
+    def troubles(self, node_id: int) -> list[Trouble]:
+        """Draw the troubles of one request."""
+        found = [
+            each.trouble
+            for each in self.faults
+            if each.node_id in (None, node_id) and self.rng.random() < each.share
+        ]
+        self.met.update(f"requests under {each.value}" for each in found)
+        return found
+
+    def store(self, url: str, name: str, data: bytes) -> None:
+        """The effect of a put. Raises ViolationError, also for the name of a deleted object."""
+        self.trace.note("put", url, name, len(data))
+        if self._ever_put.setdefault((url, name), data) != data:
+            raise ViolationError(f"{name} is overwritten in {url}")
+        self[url].objects[name] = data
+
+    def remove(self, url: str, names: Sequence[str]) -> None:
+        """The effect of a delete."""
+        for name in names:
+            if self[url].objects.pop(name, None) is not None:
+                self.trace.note("delete", url, name)
+                for observer in self.on_delete:
+                    observer(url, name)
+
+
+class _NodeStore:
+    """See `ObjectStore`."""
+
+    def __init__(self, stores: Stores, prefix: MemoryStore, node_id: int) -> None:
+        self.url = prefix.url
+        self._stores = stores
+        self._prefix = prefix
+        self._node_id = node_id
+
+    async def put(self, name: str, data: Buffer) -> None:
+        self._prefix.requests.append(("put", name))
+        await self._change(await self._admit(), partial(self._stores.store, self.url, name, bytes(data)))
+
+    async def delete(self, names: Sequence[str]) -> None:
+        self._prefix.requests.append(("delete", ""))
+        troubles = await self._admit()
+        if Trouble.FAILS_DELETES in troubles:
+            names = [each for each in names if self._stores.rng.random() < 0.3]
+            troubles = (*troubles, Trouble.LOSES_REPLIES)
+        await self._change(troubles, partial(self._stores.remove, self.url, tuple(names)))
+
+    async def get(self, name: str, position: int = 0, size: int | None = None) -> Buffer:
+        troubles = await self._admit()
+        await asyncio.sleep(self._latency(troubles))
+        data = await self._prefix.get(name, position, size)
+        await self._reply(troubles)
+        return data
+
+    async def list(self, folder: str) -> AsyncIterator[StoredObject]:
+        """Each page is a request, and sees the objects of its own moment."""
+        after = ""
+        while True:
+            troubles = await self._admit()
+            page = sorted([each async for each in self._prefix.list(folder) if each.name > after])
+            await self._reply(troubles)
+            for each in reversed(page[:LISTING_PAGE]):
+                yield each
+            if len(page) <= LISTING_PAGE:
+                return
+            after = page[LISTING_PAGE - 1].name
+
+    def _latency(self, troubles: Sequence[Trouble]) -> float:
+        return self._stores.rng.uniform(*(SLOW_LATENCY if Trouble.SLOW in troubles else LATENCY))
+
+    async def _admit(self) -> Sequence[Trouble]:
+        troubles = self._stores.troubles(self._node_id)
+        if Trouble.AWAY in troubles:
+            await asyncio.sleep(self._stores.rng.choice((TIMEOUT / 20, TIMEOUT)))
+            raise BucketError(f"{self.url} cannot be reached")
+        if Trouble.THROTTLES in troubles:
+            await asyncio.sleep(10 * self._latency(()))
+            raise BucketError(f"{self.url} answers 503 SlowDown")
+        return troubles
+
+    async def _change(self, troubles: Sequence[Trouble], effect: Callable[[], None]) -> None:
+        stores, latency = self._stores, self._latency(troubles)
+        stores.writers.setdefault(self.url, set()).add(self._node_id)
+        delay = stores.rng.uniform(*LATE) if Trouble.LATE in troubles else 0.0
+        stores.simulator.call_at(stores.simulator.now + latency + delay, effect)
+        await self._reply((*troubles, Trouble.LOSES_REPLIES) if delay else troubles, latency)
+
+    async def _reply(self, troubles: Sequence[Trouble], after: float = 0.0) -> None:
+        await asyncio.sleep(after + self._latency(troubles))
+        if Trouble.LOSES_REPLIES in troubles:
+            raise BucketError(f"{self.url} has closed the connection")

@@ -1,0 +1,61 @@
+"""The time, the network, the object store and the clients that the clusters of a history share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from itertools import count
+
+from chaos.bucket.stores import Stores
+from chaos.cluster.checks.invariants import ViolationError
+from chaos.cluster.clients.clients import SimulatedClient
+from chaos.cluster.machines.loops import Simulator
+from chaos.cluster.machines.streams import Streams
+from chaos.cluster.plan import Plan
+from chaos.cluster.simulation import CONVERGENCE_TIMEOUT, MAX_CALLBACKS, POLL_INTERVAL
+from chaos.simulation.network import NetworkConditions
+from chaos.simulation.trace import Trace
+
+LATENCY = 0.005
+
+
+class World:
+    """The methods that let time pass raise ViolationError, and the errors of clients."""
+
+    def __init__(self, plan: Plan, *, printed: bool = False) -> None:
+        self.plan = plan
+        self.simulator = Simulator()
+        self.trace = Trace(self.simulator, printed=printed)
+        conditions = NetworkConditions(latency=(0.0002, LATENCY))
+        self.streams = Streams(self.simulator, plan.chance("network"), conditions, on_arrival=self.trace.add)
+        self.stores = Stores(self.simulator, plan.chance("store"), self.trace)
+        self.cluster_numbers = count()
+        self.client_numbers = count()
+        self.clients: list[SimulatedClient] = []
+        """The clients that run."""
+
+    def start(self, *clients: SimulatedClient) -> None:
+        """Start clients."""
+        self.clients += clients
+        for each in clients:
+            each.start()
+
+    def run_for(self, seconds: float) -> None:
+        """Let virtual time pass."""
+        self.simulator.run(self.simulator.now + seconds)
+        self.clients[:] = [each for each in self.clients if not each.done]
+        if self.simulator.callbacks_run > MAX_CALLBACKS:
+            raise ViolationError(f"more than {MAX_CALLBACKS} callbacks: a process is in a busy loop")
+
+    def until(
+        self, complaint: str, holds: Callable[[], object], timeout: float = CONVERGENCE_TIMEOUT
+    ) -> None:
+        """Run until a condition holds."""
+        self.overcome(lambda: () if holds() else (complaint,), timeout)
+
+    def overcome(self, obstacles: Callable[[], Iterable[str]], timeout: float = CONVERGENCE_TIMEOUT) -> None:
+        """Run until no obstacle is left."""
+        deadline = self.simulator.now + timeout
+        while obstacle := next(iter(obstacles()), None):
+            if self.simulator.now > deadline:
+                raise ViolationError(f"after {timeout:g} s: {obstacle}")
+            self.run_for(POLL_INTERVAL)
