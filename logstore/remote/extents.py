@@ -36,6 +36,10 @@ class Extent(msgspec.Struct, frozen=True, array_like=True, gc=False):
     size: int
     checksum: int
 
+    def beginning(self, data: Buffer) -> Extent:
+        """The extent of `data`, which are this extent's first bytes."""
+        return Extent(self.object_name, self.position, len(data), crc32c(data))
+
     def verify(self, data: Buffer) -> None:
         """Raise DamagedObjectError unless `data` are the extent's bytes."""
         if len(data) != self.size:

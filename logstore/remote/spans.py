@@ -12,7 +12,9 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from kafkawire.records import headers
 from logstore.remote.extents import AddExtent, Extent, Reading
+from logstore.segments.aborted import AbortedTransactions
 
 SPANS_PER_PAGE: Final = 32
 
@@ -20,8 +22,8 @@ SPANS_PER_PAGE: Final = 32
 class Span(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The batches in [base_offset, next_offset), which take `size` bytes.
 
-    At `height` 0, `content` is a remote segment: whole batches, as in Kafka's `.log` file. Batches from
-    `next_offset` on do not count. Above, `content` is an index page with the spans of the next lower height.
+    At `height` 0, `content` is a remote segment: whole batches, as in Kafka's `.log` file.
+    Above, `content` is an index page with the spans of the next lower height.
     """
 
     base_offset: int
@@ -74,13 +76,36 @@ def without_head(spans: Sequence[Span], start: int) -> Reading[tuple[Span, ...]]
 
 
 def without_tail(spans: Sequence[Span], end: int) -> Reading[tuple[Span, ...]]:
-    """The spans up to `end`, which lies between two batches. A cut segment keeps its other fields."""
+    """The spans with the batches that end at or before `end`."""
     kept = tuple(each for each in spans if each.base_offset < end)
     if not kept or kept[-1].next_offset <= end:
         return kept
     if kept[-1].height:
         return kept[:-1] + (yield from without_tail((yield from children(kept[-1])), end))
-    return (*kept[:-1], replace(kept[-1], next_offset=end))
+    return kept[:-1] + (yield from _shortened(kept[-1], end))
+
+
+def _shortened(span: Span, end: int) -> Reading[tuple[Span, ...]]:
+    """The first batches of a remote segment, as shorter extents of the same object."""
+    data = yield span.content
+    batches = [header for _, header in headers(data) if header.next_offset <= end]
+    if not batches:
+        return ()
+    aborted = AbortedTransactions()
+    if span.aborted is not None:
+        aborted = AbortedTransactions.decode(span.base_offset, bytes((yield span.aborted)))
+        aborted.truncate(end)
+    size = sum(each.size for each in batches)
+    shortened = replace(
+        span,
+        next_offset=batches[-1].next_offset,
+        size=size,
+        max_timestamp=max(each.largest_timestamp for each in batches),
+        content=span.content.beginning(memoryview(data)[:size]),
+        aborted_from=min((each.first_offset for each in aborted), default=None),
+        aborted=span.aborted.beginning(aborted.encode()) if span.aborted is not None and aborted else None,
+    )
+    return (shortened,)
 
 
 def folded(spans: Sequence[Span], add: AddExtent) -> tuple[Span, ...]:

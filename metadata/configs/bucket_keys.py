@@ -21,6 +21,7 @@ ACCESS_SECRET: Final = "object.storage.access.secret"
 STORE_OPTIONS: Final = "object.storage.options"
 SECRETS_KEY: Final = "object.storage.secrets.key"
 BACKUP_INTERVAL: Final = "backup.interval.ms"
+COPY_RATE: Final = "remote.log.manager.copy.max.bytes.per.second"
 BACKUP_RETENTION: Final = "backup.retention.ms"
 
 SHORTEST_SECRETS_KEY: Final = 16
@@ -130,6 +131,14 @@ BUCKET: Final = (
         30_000,
         "Ours. Time between restore points, while the cluster changes.",
         Between(100, LONG_MAX),
+        update=UpdateMode.CLUSTER_WIDE,
+    ),
+    broker_setting(
+        COPY_RATE,
+        ConfigType.LONG,
+        LONG_MAX,
+        "Limit of each broker's uploads of records to the bucket.",
+        Between(1, LONG_MAX),
         update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(

@@ -44,7 +44,6 @@ IGNORED_KEYS: Final[dict[str, tuple[KafkaKey, ...]]] = {
         ),
         KafkaKey("remote.log.index.file.cache.ttl.ms", ConfigType.LONG, 900_000),
         KafkaKey("remote.log.manager.copier.thread.pool.size", ConfigType.INT, 10, dynamic=True),
-        KafkaKey("remote.log.manager.copy.max.bytes.per.second", ConfigType.LONG, LONG_MAX, dynamic=True),
         KafkaKey("remote.log.manager.copy.quota.window.num", ConfigType.INT, 11),
         KafkaKey("remote.log.manager.copy.quota.window.size.seconds", ConfigType.INT, 1),
         KafkaKey("remote.log.manager.expiration.thread.pool.size", ConfigType.INT, 10, dynamic=True),

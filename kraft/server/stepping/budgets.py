@@ -32,6 +32,9 @@ BACKGROUND_TURN: Final = 0.002
 BACKGROUND_PAUSE: Final = 0.004
 """The pause after each turn of the upkeep of logs."""
 
+SHORTEST_UPLOAD_TURN: Final = 0.0002
+"""One turn of the uploads to the bucket. On a saturated node, turns grow up to BACKGROUND_TURN."""
+
 SHORTEST_SCRAPE_TURN: Final = 0.001
 LONGEST_SCRAPE_TURN: Final = 0.004
 """One turn of a scrape of the metrics. Turns grow on a saturated node, where the scrape would time out."""

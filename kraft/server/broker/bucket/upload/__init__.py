@@ -1,0 +1,1 @@
+"""A leader's uploads. Begin with `uploader`; `logstore.remote.upload` has the rules."""

@@ -1,0 +1,137 @@
+"""Runs the steps of one log's upload, for as long as the replica leads as it did at the cut."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Mapping
+from functools import partial
+from typing import Final, NamedTuple, TypeVar
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.upload.puts import Puts
+from kraft.server.stepping.disk_threads import in_disk_thread
+from kraft.server.stepping.loading import in_read_thread
+from kraft.server.stepping.pace import Pace
+from logstore.producers.producers import ProducerStates
+from logstore.producers.snapshots import decode_snapshot
+from logstore.remote.extents import Extent
+from logstore.remote.remote_log import RemoteLog
+from logstore.remote.upload.basis import OvertakenError, bridged, kept_end, trimmed
+from logstore.remote.upload.drafts import Drafts
+from logstore.remote.upload.growth import Growth
+from logstore.remote.upload.local_reads import producers_at
+from logstore.segments.loads import Load
+from logstore.steps import LogSteps
+from replication.backups.cuts import PartitionCut
+from replication.leader import LeaderRole
+from replication.partition import LocalReplica
+
+T = TypeVar("T")
+
+_DECODED_AT_ONCE: Final = 32 << 10
+"""Bytes of a producer snapshot that the event loop decodes."""
+
+
+class Round(NamedTuple):
+    """The means that the logs of a round share. `snapshots` are the known bytes of producers' states."""
+
+    access: BucketAccess
+    puts: Puts
+    pace: Pace
+    snapshots: Mapping[Extent, bytes]
+
+
+def leads_as_cut(replica: LocalReplica, cut: PartitionCut) -> bool:
+    """Whether the log still has the records of the cut. A leader never truncates, and a deletion deposes."""
+    log, role = replica.log, replica.role
+    is_same_epoch = role.epoch == log.latest_epoch == cut.leader_epoch
+    return isinstance(role, LeaderRole) and is_same_epoch and log.failed is None
+
+
+class LogUpload:
+    """The way from the remote log `previous` to the cut. The bucket is damaged from `damaged_at` on."""
+
+    def __init__(
+        self,
+        shared: Round,
+        replica: LocalReplica,
+        cut: PartitionCut,
+        previous: RemoteLog,
+        damaged_at: int | None = None,
+    ) -> None:
+        self._round = shared
+        self._content = replica.log.integrity.content
+        self._previous = previous
+        self._growth: Growth | None = None
+        self.replica = replica
+        self.cut = cut
+        self.damaged_at = damaged_at
+        self.drafts = Drafts(shared.puts.packer, shared.puts.stored)
+        self.is_done = False
+
+    async def advance(self, most_bytes: int) -> int:
+        """Add a remote segment to `drafts`, and return its size.
+
+        Raises OvertakenError, BucketError, StorageError, and KafkaError if the local log is damaged.
+        """
+        growth = self._growth = self._growth or await self._begin()
+        span = None
+        if growth.remote.end_offset < self.cut.end_offset:
+            span = await self._run(growth.add_segment(self._round.puts.packer, most_bytes))
+        self.drafts.add(await self._run(growth.draft()), None if span is None else span.content.object_name)
+        if growth.remote.end_offset == self.cut.end_offset:
+            self.is_done, self._growth = True, None
+        return 0 if span is None else span.size
+
+    async def _begin(self) -> Growth:
+        content, previous, (_, start, end) = self._content, self._previous, self.cut
+        trusted_end = previous.end_offset if self.damaged_at is None else self.damaged_at
+        kept = await self._run(kept_end(content, previous, start, trusted_end))
+        remote = await self._round.access.finish(trimmed(content, previous, start, kept), self.replica.key[0])
+        remote = bridged(content, remote, start)
+        if remote.end_offset > end:  # a later cut is in the catalog
+            raise OvertakenError
+        producers = await self._producers(remote)
+        self._check()
+        return Growth(self.replica.log.integrity, remote, producers, end)
+
+    async def _producers(self, remote: RemoteLog) -> ProducerStates:
+        """The state at the end of `remote`. A new leader prefers its own log, which costs no request."""
+        offset, extent = remote.end_offset, remote.producers
+        local = partial(producers_at, self._content, offset)
+        if not remote.spans or offset != self._previous.end_offset or self.damaged_at is not None:
+            states = await self._run(local())
+            states.forget_deleted_gap(max(remote.start_offset, self._content.segments.first_offset))
+            if states.incomplete:
+                raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"a batch before offset {offset} is damaged")
+            return states
+        if extent is None:
+            return ProducerStates()
+        data = self._round.snapshots.get(extent)
+        # Compaction may have removed the local batches of a transaction that is open in the bucket.
+        if data is None and remote.undecided_from is None:
+            states = await self._run(local())
+            if not states.incomplete and states.first_undecided() is None:
+                return states
+        data = data or bytes(await self._round.access.read(extent, self.replica.key[0]))
+        decode = partial(decode_snapshot, data)
+        return ProducerStates(decode() if len(data) <= _DECODED_AT_ONCE else await in_disk_thread(decode))
+
+    def _check(self) -> None:
+        if not leads_as_cut(self.replica, self.cut):
+            raise OvertakenError
+
+    async def _run(self, steps: LogSteps[T]) -> T:
+        with contextlib.closing(steps):
+            while True:
+                self._check()
+                try:
+                    step = next(steps)
+                except StopIteration as end:
+                    result: T = end.value
+                    return result
+                if step is None:
+                    await self._round.pace.pause()
+                else:
+                    await (in_read_thread(step) if isinstance(step, Load) else in_disk_thread(step))

@@ -1,0 +1,170 @@
+"""Uploads a broker's share of a round.
+
+1. Retention is held at the cut, since DeleteRecords may pass records that the restore point needs.
+2. The logs take turns until each has reached its cut, or the time is over.
+3. Compacted logs that have grown in the bucket go on with their `renewal`, which takes over at the cut.
+4. A log whose put has failed keeps the segments before that put.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from kafkawire.aliases import TopicIdPartition
+from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.upload.log_upload import LogUpload, Round, leads_as_cut
+from kraft.server.broker.bucket.upload.puts import Puts
+from kraft.server.broker.bucket.upload.turns import UploadTurns
+from kraft.server.stepping.budgets import BACKGROUND_TURN, SHORTEST_UPLOAD_TURN
+from kraft.server.stepping.pace import Pace, in_turns
+from logstore.disk.storage import StorageError
+from logstore.remote.extents import BucketError, Extent
+from logstore.remote.remote_log import RemoteLog
+from logstore.remote.upload.basis import is_current, needs_renewal
+from logstore.remote.upload.drafts import Drafts
+from logstore.remote.upload.packing import Packer
+from replication.backups.cuts import PartitionCut, Uploaded
+from replication.backups.names import data_name
+from replication.partition import LocalReplica
+
+RENEWED_BYTES: Final = 64 << 20
+"""Bytes that renewals may add to a round, beyond twice its new records."""
+PROBLEM: Final = "upload"
+
+
+class _Work(NamedTuple):
+    """The uploads of one partition, and its result if they fail."""
+
+    before: Uploaded
+    upload: LogUpload | None = None
+    renewal: LogUpload | None = None
+
+
+class Uploader:
+    """The uploads of one broker, a round at a time."""
+
+    def __init__(self, access: BucketAccess) -> None:
+        self._access = access
+        self._clock = access.base.clock
+        self._turns = UploadTurns(access)
+        self._lock = asyncio.Lock()
+        self._snapshots: dict[Extent, bytes] = {}
+        """The producers' states of the last results."""
+        self._attempt: tuple[str, str, int] | None = None
+        """The bucket, its catalog, and the next catalog's number in the last round."""
+        self._uncommitted: dict[TopicIdPartition, RemoteLog] = {}
+        """The results of that round, from which another attempt at the same catalog goes on."""
+
+    def has_work(self, replica: LocalReplica) -> bool:
+        """Whether a cut would change the remote log of a partition that this broker leads."""
+        remote, log = self._access.remote_log(replica.key), replica.log
+        return (
+            remote is None
+            or replica.key in self._access.damaged
+            or not is_current(log.integrity.content, remote, log.start_offset, replica.high_watermark)
+            or needs_renewal(log.integrity.content, remote)
+        )
+
+    async def upload(
+        self, number: int, cuts: Mapping[TopicIdPartition, PartitionCut], budget_seconds: float
+    ) -> Mapping[TopicIdPartition, Uploaded]:
+        """The remote logs for the catalog `number`, whose predecessor is loaded.
+
+        No segment is begun after the budget, but puts may outlast it. A partition that the result lacks
+        keeps its remote log, and is behind. Failures go to `BucketAccess.note_problem`.
+        """
+        access, hold = self._access, object()
+        deadline = self._clock.monotonic() + budget_seconds
+        attempt = access.image.bucket.url, access.image.bucket.catalog, number
+        found = ((access.base.replicas.by_key(key), access.remote_log(key)) for key in cuts)
+        logs = {replica: remote for replica, remote in found if replica is not None and remote is not None}
+        results: Mapping[TopicIdPartition, Uploaded] = {}
+        try:
+            for replica, remote in logs.items():
+                needed = access.damaged.get(replica.key, remote.end_offset)
+                replica.retention_holds[hold] = max(cuts[replica.key].start_offset, needed)
+            store = await access.store()
+            async with self._lock, asyncio.TaskGroup() as group:
+                if attempt != self._attempt:
+                    self._attempt, self._uncommitted = attempt, {}
+                puts = Puts(store, Packer(lambda: data_name(number, access.token())), group)
+                pace = Pace(self._clock.monotonic, SHORTEST_UPLOAD_TURN, BACKGROUND_TURN)
+                shared = Round(access, puts, pace, self._snapshots)
+                works = {
+                    replica.key: self._plan(shared, replica, cuts[replica.key], remote)
+                    async for replica, remote in in_turns(logs.items(), self._clock)
+                }
+                await self._run(shared, works, deadline)
+                results = await self._collect(works)
+        except* BucketError as errors:
+            access.note_problem(PROBLEM, str(errors.exceptions[0]))
+        except* StorageError as errors:
+            access.base.on_failure(errors.exceptions[0])
+        finally:
+            for replica in logs:
+                replica.retention_holds.pop(hold, None)
+        return results
+
+    def _plan(self, shared: Round, replica: LocalReplica, cut: PartitionCut, committed: RemoteLog) -> _Work:
+        if not leads_as_cut(replica, cut):
+            return _Work(Uploaded(committed, is_complete=False))
+        content, damaged_at = replica.log.integrity.content, self._access.damaged.get(replica.key)
+        remote = self._uncommitted.get(replica.key, committed)
+        if remote.start_offset > max(cut.start_offset, committed.start_offset):  # from a later cut
+            remote = committed
+        is_complete = damaged_at is None and is_current(content, remote, cut.start_offset, cut.end_offset)
+        upload = None if is_complete else LogUpload(shared, replica, cut, remote, damaged_at)
+        if not needs_renewal(content, remote):
+            return _Work(Uploaded(replace(remote, renewal=None), is_complete), upload)
+        # Even an empty renewal holds back the purges that would make a copy start again.
+        renewal = remote.renewal if remote.renewal is not None and damaged_at is None else RemoteLog()
+        before = Uploaded(replace(remote, renewal=renewal), is_complete)
+        return _Work(before, upload, LogUpload(shared, replica, cut, renewal))
+
+    async def _run(self, shared: Round, works: Mapping[TopicIdPartition, _Work], deadline: float) -> None:
+        uploads = [each.upload for each in works.values() if each.upload is not None]
+        renewals = [each.renewal for each in works.values() if each.renewal is not None]
+        puts, turns = shared.puts, self._turns
+        turns.begin_round(works)
+        size = await turns.serve(shared, uploads, deadline)
+        if (now := self._clock.monotonic()) < deadline:
+            await turns.serve(shared, renewals, (now + deadline) / 2, RENEWED_BYTES + 2 * size)
+        for place in (Drafts.place, Drafts.fall_back):
+            for upload in uploads + renewals:
+                place(upload.drafts)
+                await puts.send()
+                await shared.pace.pause()
+            await puts.finish()
+        self._access.note_problem(PROBLEM, puts.failure or min(turns.failures, default=None))
+
+    async def _collect(self, works: Mapping[TopicIdPartition, _Work]) -> dict[TopicIdPartition, Uploaded]:
+        results, snapshots = {}, {}
+        async for key, work in in_turns(works.items(), self._clock):
+            remote, _ = results[key] = self._result(work)
+            self._uncommitted[key] = remote
+            for log in filter(None, (remote, remote.renewal)):
+                if log.producers is not None and log.producers in self._snapshots:
+                    snapshots[log.producers] = self._snapshots[log.producers]
+        self._snapshots = snapshots
+        return results
+
+    def _result(self, work: _Work) -> Uploaded:
+        remote, is_complete = self._outcome(work.upload) or work.before
+        renewed = self._outcome(work.renewal)
+        if renewed is not None and renewed.is_complete:
+            return renewed
+        renewal = work.before.remote_log.renewal if renewed is None else renewed.remote_log
+        return Uploaded(replace(remote, renewal=renewal), is_complete)
+
+    def _outcome(self, upload: LogUpload | None) -> Uploaded | None:
+        if upload is None or (draft := upload.drafts.outcome) is None:
+            return None
+        if draft.remote.producers is not None:
+            self._snapshots[draft.remote.producers] = draft.snapshot
+        if self._access.damaged.get(upload.replica.key) == upload.damaged_at:
+            self._access.damaged.pop(upload.replica.key, None)
+        return Uploaded(draft.remote, draft.remote.end_offset == upload.cut.end_offset)

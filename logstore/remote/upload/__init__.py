@@ -1,0 +1,1 @@
+"""The way from a local log to its next remote log. Begin with `growth`."""

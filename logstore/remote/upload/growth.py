@@ -1,0 +1,185 @@
+"""Extends a remote log by the batches of the local log, a remote segment at a time.
+
+1. `basis` decides where the upload goes on.
+2. Each batch is verified, and applied to the producers' state. The aborted transactions come from this state:
+   compaction drops an entry of the local index while the bucket still has the transaction's records.
+3. Each new segment gives a `Draft`, which counts once its objects are stored.
+
+A remote segment lies within one local segment, so `segment.ms` limits the time that it covers.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final, NamedTuple
+
+from crc32c import crc32c
+from msgspec.structs import replace
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.records import BatchHeader, check_crc, read_header
+from logstore.epochs import NO_EPOCH
+from logstore.producers.producers import ProducerStates
+from logstore.producers.replay import control_of, note_batch
+from logstore.producers.snapshots import encode_snapshot
+from logstore.recovery.integrity import Integrity
+from logstore.remote.remote_log import RemoteLog
+from logstore.remote.spans import Span
+from logstore.remote.upload.basis import OvertakenError, epochs_after, epochs_within, has_missed_purges
+from logstore.remote.upload.drafts import Draft
+from logstore.remote.upload.local_reads import confirm_gap, find_batches, read_range
+from logstore.remote.upload.merging import Merged, choose_merged, small_tail
+from logstore.remote.upload.packing import Packer
+from logstore.segments.aborted import AbortedTransactions
+from logstore.segments.segment import Segment
+from logstore.steps import LogSteps, in_thread
+from logstore.validation import comparable_checksum
+
+SEGMENT_BYTES: Final = 4 << 20
+"""Limit of a remote segment, which one batch may exceed."""
+PRODUCERS_PER_STEP: Final = 1000
+_BYTES_PER_STEP: Final = 1 << 20
+_BATCH_COST: Final = 16 << 10
+"""The work for a batch's header, in bytes of a checksum."""
+
+
+class _Verified(NamedTuple):
+    """The facts of new batches. `last_gap` is an offset that is missing before the last batch, if any."""
+
+    base_offset: int
+    last: BatchHeader
+    last_gap: int | None
+    max_timestamp: int
+    aborted: AbortedTransactions
+
+
+class Growth:
+    """The growth of `remote` up to the offset `end`. `producers` is the state at the remote log's end.
+
+    The log must keep its leader epoch between steps. After an error, only the earlier drafts are of use.
+    """
+
+    def __init__(self, integrity: Integrity, remote: RemoteLog, producers: ProducerStates, end: int) -> None:
+        self._integrity = integrity
+        self._content = integrity.content
+        self._producers = producers
+        self._epochs = epochs_after(self._content, remote)
+        self._end = end
+        self.remote = remote
+
+    def draft(self) -> LogSteps[Draft]:
+        """The present state, without the producers that the log has expired."""
+        known, producers, remote = self._content.producers, self._producers, self.remote
+        producers.forget_replicated(remote.end_offset)
+
+        def encode() -> bytes:
+            kept = [
+                each
+                for each in producers
+                if each.transaction_start is not None or known.get(each.producer_id) is not None
+            ]
+            return encode_snapshot(kept) if kept else b""
+
+        snapshot = encode() if len(producers) <= PRODUCERS_PER_STEP else (yield from in_thread(encode))
+        epochs = epochs_within(self._epochs, remote.start_offset, remote.end_offset)
+        return Draft(replace(remote, epochs=epochs, undecided_from=producers.first_undecided()), snapshot)
+
+    def add_segment(self, packer: Packer, most_bytes: int) -> LogSteps[Span | None]:
+        """Add a segment with up to `most_bytes` of new batches; None if compaction has left no batch.
+
+        Raises StorageError, OvertakenError, and KafkaError for damage, which is reported to the log.
+        """
+        content, offset = self._content, self.remote.end_offset
+        floor = content.segments.all[content.segments.holding(offset)].base_offset
+        tail = small_tail(self.remote.spans, max(floor, self.remote.start_offset))
+        most_bytes = max(1, min(most_bytes, SEGMENT_BYTES - sum(each.size for each in tail)))
+        segment, found = yield from content.segments.files.loads.in_steps(
+            partial(find_batches, self._integrity, offset, most_bytes, self._end)
+        )
+        self._note_cleanings()
+        if not found.size:
+            yield from confirm_gap(self._integrity, offset, self._end)
+            self.remote = replace(self.remote, end_offset=self._end, last_checksum=None)
+            return None
+        merged = choose_merged(tail, segment, found.position, found.size)
+        data, checksum = yield from read_range(
+            segment, found.position - merged.size, merged.size + found.size
+        )
+        if not merged.begins(data):
+            data = data[merged.size :]
+            merged, checksum = Merged(), crc32c(data)
+        try:
+            batches = yield from self._verify(memoryview(data)[merged.size :], found.size, segment)
+        except KafkaError:
+            segment.file.report_damage()
+            raise
+        if batches.base_offset > offset:
+            yield from confirm_gap(self._integrity, offset, self._end)
+        if batches.last_gap is not None:  # only its successor shows that a batch's offset is too high
+            yield from confirm_gap(self._integrity, batches.last_gap, self._end)
+        extent, aborted = packer.add_segment(data, checksum, merged.aborted + batches.aborted.encode())
+        ends = batches.base_offset, batches.last.next_offset
+        span = Span(*ends, len(data), batches.max_timestamp, segment.written_ms, extent, aborted=aborted)
+        return self._append(span, merged, batches)
+
+    def _note_cleanings(self) -> None:
+        """Record what compaction has done to the batches that are read next."""
+        content, remote = self._content, self.remote
+        if has_missed_purges(content, remote):
+            raise OvertakenError
+        if content.compacted_to > remote.end_offset:
+            self.remote = replace(
+                remote,
+                compacted_to=max(remote.compacted_to, content.compacted_to),
+                purged_to=max(remote.purged_to, content.purged_to),
+            )
+
+    def _verify(self, data: memoryview, size: int, segment: Segment) -> LogSteps[_Verified]:
+        """Verify the `size` bytes of new batches, and apply the batches to the producers' state."""
+        offset, limit = self.remote.end_offset, min(self._end, segment.next_offset)
+        header = first = read_header(data)
+        # Only the log start may lie inside a batch.
+        lowest = offset if self.remote.spans else segment.base_offset
+        position, work, timestamp, gap, aborted = 0, 0, -1, None, AbortedTransactions()
+        while position < size:
+            header = read_header(data, position)
+            base_offset, next_offset = header.base_offset, header.next_offset
+            is_in_order = lowest <= base_offset and offset < next_offset <= limit
+            if not (is_in_order and check_crc(data, position, header)):
+                raise _damaged(offset)
+            if self._epochs.epoch_at(next_offset - 1) not in (header.partition_leader_epoch, NO_EPOCH):
+                raise OvertakenError if offset < self._content.whole_start else _damaged(offset)
+            if header.producer_id >= 0:
+                marker = control_of(data, position, header)
+                if ended := note_batch(self._producers, header, marker, base_offset, segment.written_ms):
+                    aborted.append(ended)
+            gap = offset if base_offset > offset else None
+            timestamp = max(timestamp, header.largest_timestamp)
+            lowest = offset = next_offset
+            position += header.size
+            if (work := work + header.batch_length + _BATCH_COST) >= _BYTES_PER_STEP:
+                work = 0
+                yield None
+        return _Verified(first.base_offset, header, gap, timestamp, aborted)
+
+    def _append(self, span: Span, merged: Merged, batches: _Verified) -> Span:
+        """Put the span of the new batches in the place of the merged spans."""
+        parts, spans = (*merged.spans, span), self.remote.spans
+        aborted_from = [each.aborted_from for each in merged.spans if each.aborted_from is not None]
+        span = replace(
+            span,
+            base_offset=parts[0].base_offset,
+            max_timestamp=max(each.max_timestamp for each in parts),
+            aborted_from=min((*aborted_from, *(each.first_offset for each in batches.aborted)), default=None),
+        )
+        self.remote = replace(
+            self.remote,
+            end_offset=span.next_offset,
+            spans=(*spans[: len(spans) - len(merged.spans)], span),
+            last_checksum=comparable_checksum(batches.last),
+        )
+        return span
+
+
+def _damaged(offset: int) -> KafkaError:
+    return KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the batch at offset {offset} is damaged")
