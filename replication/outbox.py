@@ -35,6 +35,8 @@ class PendingWork(Generic[P]):
         self.unsynced: dict[P, None] = {}
         self.awake: dict[P, bool | None] = {}
         """True marks a partition without an event since its last idle check."""
+        self.held: dict[P, None] | None = None
+        """While a backup's cut holds all high watermarks, the partitions whose commits wait."""
         self._wake = wake
         self.on_truncated = on_truncated
         self.keep_cut = keep_cut

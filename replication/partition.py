@@ -546,6 +546,9 @@ class LocalReplica:
         end = leader.committed_end(self.durable_end(), now, settings.replica_lag_time_max, settings.join_wait)
         if end <= self.high_watermark:
             return
+        if (held := self.outbox.held) is not None:
+            held[self] = None
+            return
         for broker, follower in leader.followers.items():
             if follower.end_offset < end and broker in leader.maximal:
                 violated(
@@ -559,6 +562,11 @@ class LocalReplica:
         self.purgatory.release(self, end)
         if self.watchers:
             self.notify_watchers()
+
+    def resume_commits(self, now: float) -> None:
+        """Raise the high watermark after a hold (see `PendingWork.held`)."""
+        if isinstance(self.role, LeaderRole):
+            self._advance_high_watermark(self.role, now)
 
     def _is_under_min_isr(self, leader: LeaderRole) -> bool:
         """Whether the ISR is too small. An ISR of all replicas is enough, whatever min.insync.replicas is."""

@@ -117,6 +117,11 @@ class Replicas:
         return len(self._by_key)
 
     @property
+    def image(self) -> MetadataImage:
+        """The newest image."""
+        return self._image
+
+    @property
     def image_offset(self) -> int:
         """The offset of the newest image, whose logs may not be open yet."""
         return self._image.offset
@@ -304,6 +309,10 @@ class Replicas:
     @property
     def unopened_logs(self) -> int:
         return len(self._unopened)
+
+    def keys_without_log(self) -> set[TopicIdPartition]:
+        """The partitions whose log this process has yet to open."""
+        return {*self._unopened, *self.postponed}
 
     def unopened_topics(self) -> KeysView[str]:
         """The names of topics with a partition here whose log is not open yet.

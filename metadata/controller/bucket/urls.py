@@ -9,12 +9,17 @@ from __future__ import annotations
 
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.bucket_keys import STORE_URL
+from metadata.configs.store_urls import StoreUrl
+from metadata.controller.settings.tiering import is_tiered
 from metadata.image import MetadataImage
 
 
 def plain_url(text: str) -> str:
     """The one spelling of a configured URL."""
-    return text.strip().rstrip("/")
+    try:
+        return str(StoreUrl.parse(text.strip()))
+    except ValueError:  # empty, or stored unchecked by an earlier release; the claim names the mistake
+        return text.strip()
 
 
 def wanted_url(image: MetadataImage, static: str) -> str:
@@ -25,8 +30,7 @@ def wanted_url(image: MetadataImage, static: str) -> str:
 def dependent_topic(image: MetadataImage) -> str | None:
     """A topic whose records may be only in the cluster's bucket."""
     for topic in image.topics if image.bucket.url else ():
-        is_tiered = image.configs.topic(topic.name).get("remote.storage.enable", "").strip().lower() == "true"
-        if is_tiered or topic.restored is not None:
+        if is_tiered(image.configs.topic(topic.name)) or topic.restored is not None:
             return topic.name
     return None
 

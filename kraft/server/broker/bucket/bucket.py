@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
+from kafkawire.private.backups import BackupStatus
 from kraft.server.broker.base import BrokerBase
+from kraft.server.broker.bucket.problems import PROBLEMS, gather_problems
 from kraft.server.broker.part import Part
 from kraft.server.object_store.store import OpenStore
 from kraft.server.transport.messages import CallResult
@@ -22,7 +24,14 @@ from metadata.image import EMPTY_IMAGE, MetadataImage
 if TYPE_CHECKING:
     from kraft.server.broker.bucket.service import BucketService
 
-PEER_CALLS: Final[tuple[str, ...]] = ()
+PEER_CALLS: Final[tuple[str, ...]] = (
+    "backup.poll",
+    "backup.hold",
+    "backup.release",
+    "backup.upload",
+    "backup.report",
+    "backup.create",
+)
 """The calls of other brokers that the service's parts register. Such a call loads the service."""
 
 
@@ -55,9 +64,19 @@ class Bucket(Part):
 
     def register(self, handlers: Handlers) -> None:
         """See `Part`."""
+        handlers.handle(PROBLEMS, self._problems)
         of_parts = replace(handlers, calls={})
         for method in PEER_CALLS:
             handlers.handle(method, partial(self._answer, of_parts, method))
+
+    def _problems(self, _link: Link, _value: Any) -> CallResult:
+        return CallResult(list(self.loaded.access.problems.values()) if self.loaded else [])
+
+    async def describe(self, is_visible: Callable[[str], bool]) -> BackupStatus:
+        """Answer DESCRIBE_BACKUPS, for a caller that may describe the visible topics."""
+        if self.loaded is not None:
+            return await self.loaded.backup.describe(is_visible)
+        return BackupStatus(problems=tuple(await gather_problems(self._base, ())))
 
     def _answer(
         self, of_parts: Handlers, method: str, link: Link, value: Any

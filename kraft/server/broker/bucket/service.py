@@ -6,6 +6,12 @@ import asyncio
 
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.rounds.calls import Calls
+from kraft.server.broker.bucket.rounds.claiming import Claiming
+from kraft.server.broker.bucket.rounds.coordinator import BackupCoordinator
+from kraft.server.broker.bucket.rounds.member import RoundMember
+from kraft.server.broker.bucket.rounds.status import BackupState
+from kraft.server.broker.bucket.upload.uploader import Uploader
 from kraft.server.broker.part import Part, Stage
 from kraft.server.object_store.store import OpenStore
 
@@ -15,8 +21,14 @@ class BucketService:
 
     def __init__(self, base: BrokerBase, open_store: OpenStore | None) -> None:
         access = self.access = BucketAccess(base, open_store)
+        calls = Calls(base)
+        self.backup = BackupState(access, calls)
         self.parts: tuple[Part, ...] = (
             access,  # first, so that the other parts find the new image there
+            calls,
+            Claiming(access, calls),
+            RoundMember(access, calls, Uploader(access)),
+            BackupCoordinator(access, calls),
         )
 
     async def run(self) -> None:

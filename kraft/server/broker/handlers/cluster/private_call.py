@@ -1,7 +1,7 @@
 """PrivateCall (key 10000): the calls of `kafkawire.private`. Version 0.
 
-The broker answers the calls in `_OWN_CALLS`, MIRROR_CALLS, DESCRIBE_TASKS and ASK_REGISTRY. It forwards every
-other call to the active controller.
+The broker answers the calls in `_OWN_CALLS`, MIRROR_CALLS, DESCRIBE_TASKS, ASK_REGISTRY and those of backups.
+It forwards every other call to the active controller.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import msgspec
 
 from kafkawire.access.acls import ResourceType
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.private.backups import CREATE_BACKUP, DESCRIBE_BACKUPS, CreateBackup
 from kafkawire.private.call import Nothing
 from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS, UnsupportedClient
 from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
@@ -71,6 +72,8 @@ class PrivateCallHandler:
             return msgspec.json.encode(
                 await self._context.registry.service.request(caller_of(request), asked)
             )
+        if call in (DESCRIBE_BACKUPS, CREATE_BACKUP):
+            return msgspec.json.encode(await self._backups(request, call.decode_argument(argument)))
         if call in MIRROR_CALLS:
             calls = MirrorCalls(self._context, request)
             return msgspec.json.encode(await calls.answer(call.name, call.decode_argument(argument)))
@@ -78,6 +81,12 @@ class PrivateCallHandler:
             return msgspec.json.encode(await answer(self._context, call.decode_argument(argument)))
         timeout = min(MAX_TIMEOUT, max(1.0, message.timeout_ms / 1000))
         return await self._context.controller.forward_private(call.name, argument, timeout)
+
+    async def _backups(self, request: Request, asked: Nothing | CreateBackup) -> object:
+        bucket, is_visible = self._context.bucket, self._context.rights.topic_filter(request)
+        if isinstance(asked, CreateBackup):
+            return await bucket.service.backup.create(asked.ticket, is_visible)
+        return await bucket.describe(is_visible)
 
     async def _tasks(self, request: Request, group_ids: list[str]) -> list[GroupTasks]:
         if len(group_ids) > MAX_GROUPS:

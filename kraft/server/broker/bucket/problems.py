@@ -1,0 +1,36 @@
+"""Gathers the brokers' problems with the bucket. A broker without a bucket answers too, and loads nothing."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from typing import Final
+
+from kafkawire.errors import KafkaError
+from kafkawire.private.backups import BackupProblem
+from kraft.server.broker.base import BrokerBase
+from kraft.server.transport.errors import PeerError
+from metadata.levels import Level, allows
+
+PROBLEMS: Final = "bucket.problems"
+"""The call that returns a broker's lines."""
+TIMEOUT: Final = 2.0
+
+
+async def gather_problems(base: BrokerBase, own: Iterable[str]) -> list[BackupProblem]:
+    """The lines of this broker, and of the other active brokers."""
+    image, own_id = base.metadata.image, base.identity.node_id
+
+    async def ask(broker_id: int) -> Iterable[str]:
+        if broker_id == own_id:
+            return own
+        if not allows(image, Level.BUCKET) or (peer := base.broker_links.peer(broker_id)) is None:
+            return ()
+        try:
+            return list((await peer.call(PROBLEMS, None, timeout=TIMEOUT)).value)
+        except (PeerError, KafkaError):
+            return [f"broker {broker_id} does not reply to broker {own_id}"] if image.bucket.url else ()
+
+    brokers = sorted({own_id, *(each.broker_id for each in image.active_brokers())})
+    replies = zip(brokers, await asyncio.gather(*map(ask, brokers)), strict=True)
+    return [BackupProblem(each, line) for each, lines in replies for line in dict.fromkeys(lines)]

@@ -1,0 +1,73 @@
+"""Gives the cluster the bucket that its settings name, by the rules of `metadata.controller.bucket.urls`."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import Final
+
+from kafkawire.errors import KafkaError
+from kraft.process.events import Events
+from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.rounds.calls import Calls
+from kraft.server.broker.part import Part, Stage
+from kraft.server.stepping.backoff import Backoff
+from logstore.remote.extents import BucketError
+from metadata.configs.bucket_keys import STORE_URL
+from metadata.controller.bucket.urls import check_move, wanted_url
+from metadata.controller.commands.bucket_commands import SetBucket
+from metadata.levels import Level, require
+
+FIRST_PAUSE: Final = 0.25
+LONGEST_PAUSE: Final = 30.0
+
+
+class Claiming(Part):
+    """Claims a prefix before the metadata name it. So a mistyped URL changes nothing."""
+
+    runs_from = Stage.UNFENCED
+
+    def __init__(self, access: BucketAccess, calls: Calls) -> None:
+        self._access = access
+        self._calls = calls
+
+    async def run(self) -> None:
+        """See `Part`."""
+        backoff = Backoff(FIRST_PAUSE, LONGEST_PAUSE)
+        while True:
+            seen, pause = self._inputs(), None
+            try:
+                problem = await self._settle()
+                backoff.reset()
+            except (BucketError, KafkaError) as error:
+                problem, pause = (
+                    error.message if isinstance(error, KafkaError) else str(error),
+                    backoff.next(),
+                )
+            self._access.note_problem(STORE_URL, problem)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(pause):
+                    while self._inputs() == seen:
+                        await self._access.base.metadata.changed()
+
+    def _inputs(self) -> object:
+        image = self._access.image
+        return image.bucket.url, image.configs.cluster_defaults, image.features, self._access.settings
+
+    async def _settle(self) -> str | None:
+        """Set the bucket if that is due. Returns a line if this broker's own value does not count."""
+        image, own = self._access.image, self._access.configured_url
+        url = wanted_url(image, own)
+        if url != image.bucket.url:
+            require(image, Level.BUCKET, STORE_URL)
+            check_move(image, url)
+            if url:
+                await self._access.claim(url)
+            await self._calls.command(SetBucket(url))
+            Events("broker").info("bucket.changed", url=url, before=image.bucket.url)
+        if own in ("", url):
+            return None
+        return (
+            f"this broker has {STORE_URL}={own}, but the cluster's bucket stays {url}. "
+            "Correct the key, or move the backup by setting the key as a dynamic default of all brokers"
+        )

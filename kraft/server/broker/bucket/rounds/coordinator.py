@@ -1,0 +1,173 @@
+"""The backup coordinator: runs a round in each `backup.interval.ms`, and on request.
+
+Two coordinators at once are harmless, since the controller commits one catalog for each number.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from math import inf
+from typing import Final
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.private.backups import CreatedBackup
+from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.rounds.calls import CREATE, REPORT, Calls, Outcome, serving_brokers
+from kraft.server.broker.bucket.rounds.round import Result, Rounds
+from kraft.server.broker.bucket.rounds.status import STATUS_TIMEOUT, restore_point
+from kraft.server.broker.bucket.rounds.takeover import adopt_newer_catalog
+from kraft.server.broker.part import Part, Stage
+from kraft.server.stepping.backoff import Backoff
+from logstore.remote.extents import BucketError
+from metadata.configs.bucket_keys import BACKUP_INTERVAL
+from metadata.delta import MetadataDelta
+from replication.backups.rounds import is_coordinator
+
+FIRST_PAUSE: Final = 0.25
+LONGEST_PAUSE: Final = 30.0
+"""Seconds between failing rounds."""
+CREATE_WAIT: Final = 3.0
+"""Seconds for which a call waits for its restore point."""
+ABANDONED_AFTER: Final = 20.0
+
+
+class BackupCoordinator(Part):
+    """Runs a `Tenure` while this broker is the coordinator."""
+
+    runs_from = Stage.UNFENCED
+
+    def __init__(self, access: BucketAccess, calls: Calls) -> None:
+        self._access = access
+        self._calls = calls
+        self._tenure: Tenure | None = None
+        calls.serve(CREATE, self._create)
+
+    async def run(self) -> None:
+        """See `Part`."""
+        async with asyncio.TaskGroup() as group:
+            while True:
+                url = self._coordinated_url()
+                self._tenure = Tenure(self._access, self._calls) if url else None
+                task = group.create_task(self._tenure.run()) if self._tenure else None
+                while self._coordinated_url() == url:
+                    await self._access.base.metadata.changed()
+                if task is not None:
+                    task.cancel()
+                    await asyncio.wait([task])
+
+    def _coordinated_url(self) -> str:
+        image = self._access.image
+        return image.bucket.url if is_coordinator(image, self._access.base.identity.node_id) else ""
+
+    def metadata_changed(self, delta: MetadataDelta) -> None:
+        """See `Part`."""
+        if self._tenure is not None and delta.old.configs is not delta.new.configs:
+            self._tenure.woken.set()
+
+    async def _create(self, ticket: str) -> CreatedBackup:
+        if self._tenure is None:
+            raise KafkaError(ErrorCode.NOT_COORDINATOR, "the backup coordinator is changing")
+        return await self._tenure.create(ticket)
+
+
+class Tenure:
+    """The time of one coordinator with one bucket. Tickets count the requests for a restore point."""
+
+    def __init__(self, access: BucketAccess, calls: Calls) -> None:
+        self.woken = asyncio.Event()
+        """Set to have the time of the next round reconsidered."""
+        self._access = access
+        self._calls = calls
+        self._now = access.base.clock.monotonic
+        self._rounds = Rounds(access, calls)
+        self._token = access.token()
+        self._asked = self._serving = self._served = 0
+        self._asked_at = -inf
+        self._round_ended = asyncio.Condition()
+        self._has_adopted = False
+        self._problems: dict[str, str] = {}
+
+    async def create(self, ticket: str) -> CreatedBackup:
+        """Wait a little for the ticket's restore point. Another tenure's ticket counts as a new request."""
+        token, _, text = ticket.partition("-")
+        number = int(text) if token == self._token and text.isdecimal() and len(text) < 20 else 0
+        if not 0 < number <= self._asked:
+            number = self._asked = self._asked + 1
+        self._asked_at = self._now()
+        self.woken.set()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(CREATE_WAIT), self._round_ended:
+                await self._round_ended.wait_for(lambda: self._served >= number)
+        point = restore_point(self._access.image) if self._served >= number else None
+        return CreatedBackup(f"{self._token}-{number}", point)
+
+    @property
+    def _is_asked(self) -> bool:
+        return self._served < self._asked and self._now() < self._asked_at + ABANDONED_AFTER
+
+    async def run(self) -> None:
+        """Run rounds until cancelled."""
+        backoff = Backoff(FIRST_PAUSE, LONGEST_PAUSE)
+        try:
+            while True:
+                began = self._now()
+                result = await self._serve(began)
+                if result.has_backlog or (result.is_current and not result.lags):
+                    backoff.reset()
+                    await self._rest(began, 0.0 if result.has_backlog else None)
+                else:
+                    await self._rest(began, backoff.next())
+        finally:
+            self._note({})
+
+    async def _serve(self, began: float) -> Result:
+        is_asked = self._is_asked
+        if self._serving == self._served:  # until then, later requests must not move the awaited log ends
+            self._serving = self._asked
+        result = await self._round(f"{self._token}-{self._serving}" if is_asked else "")
+        outcome = Outcome(self._now() - began if result.is_current else None, result.lags)
+        reports = dict.fromkeys(serving_brokers(self._access.image), outcome)
+        await self._calls.ask_each(REPORT, reports, STATUS_TIMEOUT)
+        if is_asked and result.is_current and not result.lags:
+            self._served = self._serving
+            async with self._round_ended:
+                self._round_ended.notify_all()
+        return result
+
+    async def _round(self, ticket: str) -> Result:
+        try:
+            if not self._has_adopted:
+                await adopt_newer_catalog(self._access, self._calls)
+                self._has_adopted = True
+            result = await self._rounds.run(ticket)
+        except (BucketError, KafkaError) as error:
+            cause = error.message if isinstance(error, KafkaError) else str(error)
+            self._note(self._rounds.problems | {"backup": f"no new restore point: {cause}"})
+            return Result()
+        self._note(self._rounds.problems)
+        return result
+
+    def _note(self, problems: dict[str, str]) -> None:
+        for subject in self._problems | problems:
+            self._access.note_problem(subject, problems.get(subject))
+        self._problems = problems
+
+    async def _rest(self, began: float, retry_after: float | None) -> None:
+        ended = self._now()
+        with contextlib.suppress(TimeoutError):
+            while True:
+                self.woken.clear()
+                pause = self._pause(ended - began, retry_after)
+                async with asyncio.timeout(max(0.0, ended + pause - self._now())):
+                    await self.woken.wait()
+
+    def _pause(self, duration: float, retry_after: float | None) -> float:
+        access = self._access
+        interval = (
+            0 if self._is_asked else access.base.configuration.current(access.image, BACKUP_INTERVAL) / 1000
+        )
+        if retry_after is not None:
+            return min(retry_after, max(interval, CREATE_WAIT))
+        # A restore point is as old as its round was long, and ages until the next round has ended.
+        return max(interval - 2 * duration, interval / 10)

@@ -1,0 +1,131 @@
+"""A broker's answers to the backup coordinator."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from typing import Final
+
+import msgspec
+
+from kafkawire.aliases import TopicIdPartition
+from kafkawire.errors import ErrorCode, KafkaError
+from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.rounds.calls import (
+    HOLD,
+    POLL,
+    RELEASE,
+    UPLOAD,
+    Calls,
+    Hold,
+    Poll,
+    Polled,
+    Upload,
+    Uploads,
+)
+from kraft.server.broker.bucket.rounds.hold import WatermarkHold
+from kraft.server.broker.bucket.upload.uploader import Uploader
+from kraft.server.broker.part import Part
+from kraft.server.stepping.steps import Steps
+from replication.backups.cuts import Uploaded
+from replication.backups.moments import Moment, Notes
+from replication.leader import LeaderRole
+from replication.partition import LocalReplica
+
+UPLOAD_BUDGET: Final = 25.0
+"""Seconds after which a round's upload ends, so that its progress counts."""
+COMMIT_PAUSES: Final = (0.01, 0.04, 0.15, 0.3)
+"""Seconds between the looks at records that were acknowledged with acks=1, and are not committed yet."""
+
+
+class RoundMember(Part):
+    """Reports changes, holds and uploads."""
+
+    def __init__(self, access: BucketAccess, calls: Calls, uploader: Uploader) -> None:
+        self._access = access
+        self._base = access.base
+        self._calls = calls
+        self._uploader = uploader
+        self._uploading = asyncio.Lock()
+        self._hold = WatermarkHold(self._base.replicas, self._base.clock)
+        self._ticket = ""
+        self._log_ends: list[tuple[LocalReplica, int, int]] = []
+        """The uncommitted replicas at the ticket's first poll, each with its leader epoch and log end."""
+        calls.serve(POLL, self._poll)
+        calls.serve(HOLD, self._begin_hold)
+        calls.serve(RELEASE, self._release)
+        calls.serve(UPLOAD, self._upload)
+
+    async def close(self) -> None:
+        """See `Part`."""
+        self._hold.end()
+
+    async def _poll(self, poll: Poll) -> Polled:
+        base = self._base
+        await self._calls.image_from(poll.offset)
+        await self._access.current_catalog()
+        uncommitted = await self._await_commits(poll.ticket) if poll.ticket else []
+        notes = await base.turns.finish(Moment(base.replicas).notes())
+        has_work = await base.turns.finish(self._has_work(notes))
+        now_ms = base.directories.expiry.now_ms()
+        return Polled(has_work, notes, uncommitted, now_ms, bool(self._access.secrets_key))
+
+    async def _await_commits(self, ticket: str) -> list[TopicIdPartition]:
+        if ticket != self._ticket:
+            self._ticket = ticket
+            self._log_ends = [
+                (each, each.leader_epoch, each.log.end_offset)
+                for each in self._base.replicas
+                if isinstance(each.role, LeaderRole) and each.high_watermark < each.log.end_offset
+            ]
+        for pause in COMMIT_PAUSES:
+            if self._log_ends:
+                await asyncio.sleep(pause)
+            # The cut of a later epoch begins above all records that have survived the election.
+            self._log_ends = [
+                (each, epoch, end)
+                for each, epoch, end in self._log_ends
+                if isinstance(each.role, LeaderRole)
+                and each.leader_epoch == epoch
+                and each.high_watermark < end
+            ]
+        return [each.key for each, _, _ in self._log_ends]
+
+    def _has_work(self, notes: Notes) -> Steps[bool]:
+        for key, cut in notes.cuts.items():
+            replica = self._base.replicas.by_key(key)
+            if (
+                replica is None
+                or replica.leader_epoch != cut.leader_epoch
+                or self._uploader.has_work(replica)
+            ):
+                return True
+            yield
+        return False
+
+    async def _begin_hold(self, hold: Hold) -> int:
+        return self._hold.begin(hold.token, hold.limit).image.offset
+
+    async def _release(self, token: str) -> Notes:
+        moment = self._hold.release(token)
+        await asyncio.sleep(0)  # the released responses leave first
+        return await self._base.turns.finish(moment.notes())
+
+    async def _upload(self, upload: Upload) -> Uploads:
+        async with self._uploading:
+            await self._access.current_catalog()
+            if self._access.image.bucket.next_number != upload.number:
+                raise KafkaError(ErrorCode.INVALID_UPDATE_VERSION, "another round has ended meanwhile")
+            uploaded = await self._uploader.upload(upload.number, upload.cuts, UPLOAD_BUDGET)
+        return await self._base.turns.finish(self._changes(upload, uploaded))
+
+    def _changes(self, upload: Upload, uploaded: Mapping[TopicIdPartition, Uploaded]) -> Steps[Uploads]:
+        changes, catalog = Uploads(), self._access.catalog
+        for key in upload.cuts:
+            found = uploaded.get(key)
+            if found is None or not found.is_complete:
+                changes.unfinished.append(key)
+            if found is not None and (catalog is None or found.remote_log != catalog.remote_log(key)):
+                changes.logs[key] = msgspec.msgpack.encode(found.remote_log)
+            yield
+        return changes

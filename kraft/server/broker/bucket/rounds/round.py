@@ -1,0 +1,180 @@
+"""One round: poll, cut, upload, put the catalog, commit. An idle cluster's round ends after the poll."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from kafkawire.aliases import TopicIdPartition
+from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.rounds.calls import POLL, UPLOAD, Calls, Poll, Polled, Upload, serving_brokers
+from kraft.server.broker.bucket.rounds.cutter import Cutter
+from kraft.server.broker.bucket.rounds.member import UPLOAD_BUDGET
+from kraft.server.object_store.secrets import metadata_of, split_metadata
+from kraft.server.stepping.pace import in_turns
+from logstore.remote.extents import BucketError
+from logstore.remote.remote_log import RemoteLog
+from metadata.configs.bucket_keys import SECRETS_KEY
+from metadata.controller.commands.bucket_commands import CommitCatalog, ConfirmMetadata
+from metadata.image import MetadataImage
+from replication.backups import rounds
+from replication.backups.catalog import Catalog, CatalogTopic, encode_catalog
+from replication.backups.moments import Cut, Obstacle, judge
+from replication.backups.names import CatalogName
+
+UPLOAD_TIMEOUT: Final = UPLOAD_BUDGET + 155
+CUT_PAUSES: Final = (0.1, 0.4)
+"""Seconds before the further attempts at a cut that an election or a slow broker has spoilt."""
+
+_REMOTE_LOG: Final = msgspec.msgpack.Decoder(RemoteLog)
+
+
+class Result(NamedTuple):
+    """With `is_current`, the restore point has all that was committed when the round began.
+
+    Without `lags`, the restore point also has all that was acknowledged before the ticket.
+    """
+
+    is_current: bool = False
+    lags: tuple[rounds.Lag, ...] = ()
+    has_backlog: bool = False
+
+
+class Rounds:
+    """The rounds of one coordinator."""
+
+    def __init__(self, access: BucketAccess, calls: Calls) -> None:
+        self._access = access
+        self._base = access.base
+        self._calls = calls
+        self._cutter = Cutter(access, calls)
+        self._saved: tuple[CatalogName, str | None, object] | None = None
+        """A catalog, with the secrets key and the restorable metadata that it is known to match."""
+        self._clock_error_ms = 0
+        self.problems: dict[str, str] = {}
+        """The last round's lines, by subject."""
+
+    async def run(self, ticket: str) -> Result:
+        """One round. Raises BucketError and KafkaError."""
+        access, finish = self._access, self._base.turns.finish
+        self.problems = {}
+        if ticket:
+            await self._calls.command(ConfirmMetadata())
+        before = await access.current_catalog()
+        image = access.image
+        polled = await self._poll(image, ticket)
+        notes = {each: reply.notes for each, reply in polled.items()}
+        cut, has_backlog = await finish(judge(image, notes, notes)), False
+        if (
+            before is None
+            or any(each.has_work for each in polled.values())
+            or not (before.name.is_whole or cut.behind)
+            or not await self._has_metadata(before, image)
+        ):
+            cut, time_ms = await self._cutter.cut(notes)
+            for pause in CUT_PAUSES:
+                if rounds.may_pass(cut):
+                    await asyncio.sleep(pause)
+                    cut, time_ms = await self._cutter.cut(notes)
+            has_backlog = await self._save(before, image.bucket.next_number, cut, time_ms)
+        is_current = not cut.behind
+        waiting = (key for each in polled.values() for key in each.uncommitted)
+        cut.behind.update((key, Obstacle.UNCOMMITTED) for key in waiting if cut.image.topics.partition(*key))
+        return Result(is_current, await finish(rounds.lags(cut)), has_backlog)
+
+    async def _poll(self, image: MetadataImage, ticket: str) -> dict[int, Polled]:
+        polls = dict.fromkeys(serving_brokers(image), Poll(image.offset, ticket))
+        polled, failures = await self._calls.ask_each(POLL, polls)
+        self._note_failures(failures)
+        now_ms = self._base.directories.expiry.now_ms()
+        leads = {image.brokers[each].machine: reply.now_ms - now_ms for each, reply in polled.items()}
+        self._clock_error_ms = rounds.clock_error_ms(list(leads.values()))
+        if not self._access.secrets_key and any(each.has_secrets_key for each in polled.values()):
+            self.problems["secrets"] = f"this broker writes the catalogs, and lacks the others' {SECRETS_KEY}"
+        return polled
+
+    def _note_failures(self, failures: Mapping[int, str]) -> None:
+        for each, cause in sorted(failures.items()):
+            self.problems[f"broker {each}"] = f"broker {each} does not take part in the backup: {cause}"
+
+    async def _has_metadata(self, catalog: Catalog, image: MetadataImage) -> bool:
+        key = self._access.secrets_key
+        wanted = catalog.name, key, rounds.restorable(image)
+        is_unknown = self._saved is None or self._saved[0] != catalog.name
+        if is_unknown and await asyncio.to_thread(_restores_alike, catalog, image, key):
+            self._saved = wanted
+        return self._saved == wanted
+
+    async def _save(self, before: Catalog | None, number: int, cut: Cut, time_ms: int) -> bool:
+        """Upload, and write the catalog if it has news. Returns whether only the time was too short."""
+        began = self._base.clock.monotonic()
+        logs = await self._upload(number, cut)
+        is_late = self._base.clock.monotonic() - began >= UPLOAD_BUDGET
+        topics = await self._base.turns.finish(
+            rounds.catalog_topics(cut, lambda key: logs.get(key) or self._access.remote_log(key))
+        )
+        if (
+            before is None
+            or rounds.has_progress(before, topics)
+            or not (before.name.is_whole or cut.behind)
+            or not await self._has_metadata(before, cut.image)
+        ):
+            name = CatalogName(number, self._time(before, time_ms), self._access.token(), not cut.behind)
+            await self._write(before, name, cut.image, topics)
+        return is_late and any(cut.behind.get(key) is Obstacle.NOT_UPLOADED for key in logs)
+
+    async def _upload(self, number: int, cut: Cut) -> dict[TopicIdPartition, RemoteLog]:
+        """The changed remote logs. Adds the unfinished partitions to those that are behind."""
+        uploads = {each: Upload(number, cuts) for each, cuts in cut.by_leader.items()}
+        replies, failures = await self._calls.ask_each(UPLOAD, uploads, UPLOAD_TIMEOUT)
+        self._note_failures(failures)
+        for each, cuts in cut.by_leader.items():
+            unfinished = replies[each].unfinished if each in replies else cuts
+            cut.behind.update(dict.fromkeys(unfinished, Obstacle.NOT_UPLOADED))
+        encoded = (item for each in replies.values() for item in each.logs.items())
+        return {key: _REMOTE_LOG.decode(data) async for key, data in in_turns(encoded, self._base.clock)}
+
+    def _time(self, before: Catalog | None, own_ms: int) -> int:
+        time_ms, earliest = own_ms - self._clock_error_ms, before.name.time_ms + 1 if before else 0
+        if earliest - time_ms > rounds.CLOCK_TOLERANCE_MS:
+            self.problems["clock"] = (
+                "the newest catalog is ahead of the brokers' clocks, so new restore points keep its time. "
+                "Check the clocks, and choose restore points by number"
+            )
+        return max(time_ms, earliest)
+
+    async def _write(
+        self,
+        before: Catalog | None,
+        name: CatalogName,
+        image: MetadataImage,
+        topics: dict[bytes, CatalogTopic],
+    ) -> None:
+        access, key = self._access, self._access.secrets_key
+        metadata, secrets = await asyncio.to_thread(split_metadata, image, key)
+        cluster_id = self._base.identity.cluster_id
+        catalog = Catalog(name, cluster_id, topics, metadata, secrets, rounds.origins(image))
+        data, store = await asyncio.to_thread(encode_catalog, catalog), await access.store()
+        # Readers trust each stored catalog, and the uploads rest on the predecessor of this number.
+        if (await self._calls.command(ConfirmMetadata())).bucket.next_number != name.number:
+            raise BucketError("another coordinator has written the catalog")
+        await store.put(str(name), data)
+        access.offer(catalog)
+        self._saved = name, key, rounds.restorable(image)
+        point, revives = str(name) if name.is_whole else "", rounds.revives(image, before, catalog)
+        await self._calls.command(CommitCatalog(name.number, str(name), name.number + 1, point, revives))
+
+
+def _restores_alike(catalog: Catalog, image: MetadataImage, key: str | None) -> bool:
+    """Whether a catalog of `image` would restore the same metadata."""
+    metadata, secrets = split_metadata(image, key)
+    try:
+        saved = metadata_of(catalog, key)
+    except BucketError:  # the key has changed
+        return False
+    fresh = metadata_of(replace(catalog, metadata=metadata, secrets=secrets), key)
+    return rounds.restorable(saved) == rounds.restorable(fresh)

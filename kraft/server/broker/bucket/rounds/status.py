@@ -1,0 +1,143 @@
+"""The state of the backup, as any broker gives it to clients and metrics."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from math import inf
+from typing import Final
+
+from msgspec.structs import replace
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.private.backups import BackupProblem, BackupStatus, CreatedBackup, RestorePoint, TopicInBucket
+from kraft.process.events import Events
+from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.problems import gather_problems
+from kraft.server.broker.bucket.rounds.calls import CREATE, REPORT, Calls, Outcome
+from kraft.server.stepping.steps import Steps
+from logstore.remote.extents import BucketError
+from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION, STORE_URL
+from metadata.controller.commands.bucket_commands import ConfirmMetadata
+from metadata.image import MetadataImage
+from metadata.levels import Level, require
+from replication.backups.names import CatalogName
+from replication.backups.rounds import Lag, coordinator_of, is_coordinator
+
+STATUS_TIMEOUT: Final = 2.0
+RETRY_PAUSE: Final = 0.2
+"""Seconds before a client learns that no coordinator has taken its request."""
+LOG_AFTER: Final = 10.0
+LOG_EVERY: Final = 600.0
+"""Seconds until partitions that stay behind are logged, and between such lines."""
+
+IsVisible = Callable[[str], bool]
+
+
+def restore_point(image: MetadataImage) -> RestorePoint | None:
+    """The newest restore point."""
+    name = CatalogName.parse(image.bucket.restore_point)
+    return None if name is None else RestorePoint(name.number, name.time_ms)
+
+
+class BackupState:
+    """Keeps the coordinator's last report, and gathers the brokers' problems on request."""
+
+    def __init__(self, access: BucketAccess, calls: Calls) -> None:
+        self._access = access
+        self._base = access.base
+        self._calls = calls
+        self._current_at: float | None = None
+        self._lags: tuple[Lag, ...] = ()
+        self._log_at = inf
+        calls.serve(REPORT, self._note)
+
+    @property
+    def age_ms(self) -> int | None:
+        """As in `BackupStatus`. Until the first report, the age follows from the restore point's time."""
+        if (point := restore_point(self._access.image)) is None:
+            return None
+        if self._current_at is None:
+            return max(0, self._base.directories.expiry.now_ms() - point.time_ms)
+        return round((self._base.clock.monotonic() - self._current_at) * 1000)
+
+    async def _note(self, outcome: Outcome) -> None:
+        now, self._lags = self._base.clock.monotonic(), outcome.lags
+        if outcome.age is not None:
+            self._current_at, self._log_at = now - outcome.age, inf
+        elif self._log_at == inf:
+            self._log_at = now + LOG_AFTER
+        elif (
+            now >= self._log_at
+            and self._lags
+            and is_coordinator(self._access.image, self._base.identity.node_id)
+        ):
+            self._log_at = now + LOG_EVERY
+            Events("broker").warning("backup.behind", reason=self._lags[0].line())
+
+    async def _problems(self, is_visible: IsVisible) -> tuple[BackupProblem, ...]:
+        problems, image = (
+            await gather_problems(self._base, self._access.problems.values()),
+            self._access.image,
+        )
+        if image.bucket.url and (coordinator := coordinator_of(image)) is not None:
+            for lag in self._lags:
+                problems.append(BackupProblem(coordinator, lag.line(names_topic=is_visible(lag.topic))))
+        return tuple(problems)
+
+    async def describe(self, is_visible: IsVisible) -> BackupStatus:
+        """Answer DESCRIBE_BACKUPS."""
+        problems = await self._problems(is_visible)
+        with contextlib.suppress(BucketError, TimeoutError):  # the problems have the cause
+            async with asyncio.timeout(STATUS_TIMEOUT):
+                await self._access.current_catalog()
+        image, catalog, current = self._access.image, self._access.catalog, self._base.configuration.current
+        return BackupStatus(
+            url=image.bucket.url or None,
+            restore_point=restore_point(image),
+            age_ms=self.age_ms,
+            interval_ms=current(image, BACKUP_INTERVAL),
+            retention_ms=current(image, BACKUP_RETENTION),
+            lacks_secrets=catalog is not None and catalog.secrets == b"",
+            problems=problems,
+            topics=tuple(await self._base.turns.finish(self._topics(image, is_visible))),
+        )
+
+    def _topics(self, image: MetadataImage, is_visible: IsVisible) -> Steps[list[TopicInBucket]]:
+        saved = self._access.catalog.topics if self._access.catalog else {}
+        topics = []
+        for topic in image.topics:
+            yield
+            restored, found, size = topic.restored, saved.get(topic.topic_id.bytes), 0
+            if not (image.bucket.url or restored) or not is_visible(topic.name):
+                continue
+            for log in found.partitions if found else ():
+                size += log.size
+                yield
+            origin = restored.urls[0] if restored and restored.urls[0] != image.bucket.url else None
+            behind, is_restoring = len(found.behind) if found else 0, bool(restored and restored.needs_logs)
+            topics.append(TopicInBucket(topic.name, size, behind, is_restoring, origin))
+        return topics
+
+    async def create(self, ticket: str, is_visible: IsVisible) -> CreatedBackup:
+        """Answer CREATE_BACKUP. Raises KafkaError if the cluster has no bucket, and is not about to."""
+        image, created = self._access.image, CreatedBackup(ticket)
+        if not image.bucket.url:
+            await self._check_wanted(is_visible)
+        try:
+            coordinator = coordinator_of(image)
+            created = await self._calls.ask(-1 if coordinator is None else coordinator, CREATE, ticket)
+        except KafkaError:
+            await asyncio.sleep(RETRY_PAUSE)
+        return (
+            created if created.restore_point else replace(created, problems=await self._problems(is_visible))
+        )
+
+    async def _check_wanted(self, is_visible: IsVisible) -> None:
+        require(self._access.image, Level.BUCKET, "A backup")
+        if self._access.configured_url:
+            return
+        image = await self._calls.command(ConfirmMetadata())
+        if not (image.bucket.url or self._access.configured_url or await self._problems(is_visible)):
+            raise KafkaError(ErrorCode.INVALID_REQUEST, f"The cluster has no bucket. Set {STORE_URL}.")

@@ -1,0 +1,131 @@
+"""Decides for which partitions the brokers' notes are from one moment.
+
+Every effect of a record passes through the high watermark: acks=all, reads, and the replies of coordinators.
+So the high watermarks of one moment are a state that a power cut could have left.
+
+1. Each other broker holds its high watermarks, and notes them with its metadata offset.
+2. The backup coordinator waits for the highest of these offsets, and takes its own notes and its image.
+3. The brokers release. Only the notes of a broker that has held until then are from the moment of step 2.
+4. A later image from the quorum shows whether a broker without a hold could have led a partition.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Generator, Mapping
+from enum import Enum
+from typing import NamedTuple
+
+import msgspec
+
+from kafkawire.aliases import TopicIdPartition
+from metadata.delta import MetadataDelta
+from metadata.image import MetadataImage, PartitionImage, TopicImage
+from replication.backups.cuts import PartitionCut
+from replication.leader import LeaderRole
+from replication.replicas import Replicas
+
+
+class Obstacle(Enum):
+    """The reason why a partition is behind. `{}` stands for the leader."""
+
+    LEADERLESS = "no replica can lead"
+    SILENT = "broker {} does not take part"
+    NOT_HELD = "broker {} has answered too slowly for a common moment"
+    NEW_LEADER = "the leadership is changing"
+    UNCOMMITTED = "broker {} waits for in-sync replicas"
+    RESTORING = "the topic is being restored"
+    NOT_UPLOADED = "broker {} has not finished the upload"
+
+
+class Notes(msgspec.Struct):
+    """The partitions that one broker leads or should lead. New partitions without a log are left out."""
+
+    cuts: dict[TopicIdPartition, PartitionCut] = {}
+    obstacles: dict[TopicIdPartition, Obstacle] = {}
+
+
+class Cut(NamedTuple):
+    """An image, the offsets for each leader to upload, and the partitions that miss the moment."""
+
+    image: MetadataImage
+    by_leader: dict[int, dict[TopicIdPartition, PartitionCut]]
+    behind: dict[TopicIdPartition, Obstacle]
+
+
+class Moment:
+    """A broker's replicas at one instant. The constructor does little, since producers wait for it."""
+
+    def __init__(self, replicas: Replicas) -> None:
+        self.image = replicas.image
+        self._local_id = replicas.local_id
+        self._unopened = replicas.keys_without_log()
+        self._led = {
+            each.key: (role.epoch, role.start_offset, each.log.start_offset, each.high_watermark)
+            for each in replicas
+            if isinstance(role := each.role, LeaderRole)
+        }
+
+    def notes(self) -> Generator[None, None, Notes]:
+        """The notes of that instant, in steps."""
+        notes = Notes()
+        for topic, index, partition in self.image.topics.partitions():
+            yield
+            if partition.leader != self._local_id:
+                continue
+            if (key := (topic.topic_id.bytes, index)) in self._led:
+                epoch, epoch_start, start, high_watermark = self._led[key]
+                if high_watermark >= epoch_start:
+                    notes.cuts[key] = PartitionCut(epoch, start, high_watermark)
+                else:  # an earlier leader may have committed more
+                    notes.obstacles[key] = Obstacle.UNCOMMITTED
+            elif key not in self._unopened:
+                notes.obstacles[key] = Obstacle.NEW_LEADER
+        return notes
+
+
+def judge(
+    image: MetadataImage, notes: Mapping[int, Notes], held: Collection[int]
+) -> Generator[None, None, Cut]:
+    """The cut that these notes give. The notes of the brokers in `held` are from the moment of `image`."""
+    cut = Cut(image, {}, {})
+    for topic, index, partition in image.topics.partitions():
+        key, leader = (topic.topic_id.bytes, index), partition.leader
+        found = _find(topic, key, partition, notes.get(leader))
+        if isinstance(found, PartitionCut):
+            cut.by_leader.setdefault(leader, {})[key] = found
+        if isinstance(found, Obstacle):
+            cut.behind[key] = found
+        elif leader not in held:
+            cut.behind[key] = Obstacle.NOT_HELD
+        yield
+    return cut
+
+
+def _find(
+    topic: TopicImage, key: TopicIdPartition, partition: PartitionImage, notes: Notes | None
+) -> PartitionCut | Obstacle | None:
+    """None stands for a partition whose first leader has yet to create the log."""
+    if not partition.has_leader:
+        return Obstacle.LEADERLESS
+    if notes is None:
+        return Obstacle.SILENT
+    if (found := notes.cuts.get(key)) is not None:
+        return found if found.leader_epoch == partition.leader_epoch else Obstacle.NEW_LEADER
+    if topic.restored is not None and topic.restored.needs_logs:
+        return Obstacle.RESTORING
+    return notes.obstacles.get(key, Obstacle.NEW_LEADER if partition.partition_epoch else None)
+
+
+def is_confirmed(image: MetadataImage, later: MetadataImage, held: Collection[int]) -> bool:
+    """Whether only brokers with a hold can have become leaders between the two images."""
+    delta = MetadataDelta(image, later)
+    replaced = {each for each, (old, new) in delta.brokers.items() if old and new and old.epoch != new.epoch}
+    steady = set(held) - replaced
+    for change in delta.partitions:
+        old, new = change.old, change.new
+        elections = new.partition_epoch + 1 if old is None else new.leader_epoch - old.leader_epoch
+        if elections and new.has_leader and new.leader not in steady:
+            return False
+        if elections > 1 and not steady.issuperset(new.replicas + (old or new).replicas):
+            return False
+    return True
