@@ -20,7 +20,7 @@ from logstore.config import LogConfig
 from logstore.disk.files import sync_file
 from logstore.disk.storage import Storage, StorageError, StorageFullError, Syncable
 from logstore.durability import LogSyncState
-from logstore.epochs import EpochCache, EpochStart
+from logstore.epochs import NO_EPOCH, EpochCache, EpochStart
 from logstore.invariants import violated
 from logstore.manifest import MANIFEST, NEW_LOG, Listing, mark_first, write_manifest
 from logstore.producers.producers import ProducerStates
@@ -394,6 +394,16 @@ class LogContent:
         epochs.truncate_start(self.whole_start)
         self.epochs_unsaved = self.durability.epochs_changed = self.durability.names_changed = True
 
+    def recall_epochs(self, remote: RemoteLog) -> None:
+        """Take the epochs of the remote head from the bucket, if they were lost with their checkpoint."""
+        if self.whole_start == self.start_offset or self.epochs.epoch_at(self.whole_start) != NO_EPOCH:
+            return
+        known = self.epochs.entries
+        first = known[0] if known else EpochStart(2**31, self.end_offset)
+        lost = [each for each in remote.epochs if each.start_offset < first.start_offset]
+        if lost and lost[-1].epoch <= first.epoch and remote.end_offset >= first.start_offset:
+            self.replace_epochs(EpochCache(lost + known))
+
     def files_to_sync(self) -> list[Syncable]:
         """See `Log.files_to_sync`."""
         if self.epochs_unsaved:
@@ -489,13 +499,21 @@ class LogContent:
     def begin_after(self, remote: RemoteLog, producers: ProducerStates) -> None:
         """See `Log.begin_at_remote_end`. The new segment comes last, since it makes the other files count."""
         start, end = remote.start_offset, remote.end_offset
-        self.reset(start)
-        with self.all_or_failed():
+        is_blank = self.epochs.latest == NO_EPOCH and not self.purges.end and not len(self.producers)
+        if not (is_blank and self.whole_start == self.segments.first_offset == self.end_offset == start):
+            self.reset(start)
+        epochs = EpochCache(remote.epochs)
+        epochs.truncate_start(start)
+        epochs.truncate_end(end)
+        try:
             sync_file(self._storage, self.snapshots.save(end, producers))
-            self.producers = producers
-            self.replace_epochs(EpochCache(remote.epochs))
-            self.epochs.truncate_end(end)
-            self.save_epochs(durable=True)
+            write_epochs(self._storage, self.directory, epochs.entries, durable=True)
+        except StorageFullError:
+            self.snapshots.remove(end)
+            raise
+        with self.all_or_failed():
+            self.truncations += 1
+            self.producers, self.epochs = producers, epochs
             if start < end:
                 self._record(NEW_LOG)
                 self._mark_first(start, end)

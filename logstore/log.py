@@ -448,7 +448,8 @@ class Log:
         return self._content.epochs.end_offset_for(epoch, self._content.end_offset)
 
     def agreed_end(self, remote: RemoteLog) -> int:
-        """See `RemoteLog.agreed_end`."""
+        """See `RemoteLog.agreed_end`. Lost epochs are recalled first, or they would pass for a divergence."""
+        self._content.recall_epochs(remote)
         return remote.agreed_end(self._content.epochs.entries, self._content.end_offset)
 
     def offset_for_time(self, timestamp_ms: int, *, up_to: int) -> TimeSearch:
@@ -535,7 +536,7 @@ class Log:
         """Drop everything, and take all of `remote` as the remote head. `producers` is its snapshot.
 
         The change is synced. A crash leaves the result, a prefix of the old log, or an empty log that ends
-        earlier. Raises CorruptSnapshotError before any change; StorageError.
+        earlier. Raises CorruptSnapshotError before any change; StorageError. A full disk leaves it empty.
         """
         self._content.begin_after(remote, ProducerStates(decode_snapshot(producers) if producers else ()))
         self.integrity.forget_truncated()

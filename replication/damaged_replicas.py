@@ -58,7 +58,7 @@ def is_stuck_at_uncommitted(leader: LeaderRole, log: Log, follower_id: int) -> b
     try:
         log.read(end, 1, up_to=log.end_offset)
     except KafkaError:
-        return end >= log.start_offset
+        return end >= log.local_start_offset
     return False
 
 

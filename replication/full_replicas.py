@@ -55,9 +55,9 @@ def replicas_to_drop(
 def withholds_records(leader: LeaderRole, min_isr: int, log: Log, follower_id: int, offset: int) -> bool:
     """Whether a full follower at `offset` gets no records. Raises StorageError, KafkaError.
 
-    A follower below the log start must learn of that, since it then drops its whole log.
+    A follower below the local start must learn of that, since it then drops its whole log.
     """
-    if offset < log.start_offset:
+    if offset < log.local_start_offset:
         return False
     if can_spare_full_replicas(leader, min_isr):
         return True

@@ -7,6 +7,7 @@ from typing import Generic, TypeVar
 
 from logstore.log import LogSlice
 from logstore.segments.loads import StartLoad, load_at_once
+from replication.follower import FollowerRole
 
 P = TypeVar("P")
 
@@ -37,6 +38,8 @@ class PendingWork(Generic[P]):
         """True marks a partition without an event since its last idle check."""
         self.held: dict[P, None] | None = None
         """While a backup's cut holds all high watermarks, the partitions whose commits wait."""
+        self.moved: dict[P, FollowerRole] = {}
+        """The followers whose fetch offsets have moved to tiered storage."""
         self._wake = wake
         self.on_truncated = on_truncated
         self.keep_cut = keep_cut

@@ -17,6 +17,7 @@ from logstore.epochs import EpochStart
 from logstore.invariants import violated
 from logstore.log import EMPTY_SLICE, EpochEnd, Log, LogAppendInfo, LogSlice, Origin
 from logstore.preparation import LongPreparation
+from logstore.remote.remote_log import RemoteLog
 from metadata.image import PartitionImage
 from replication.activity import PartitionActivity
 from replication.damaged_replicas import (
@@ -36,6 +37,7 @@ from replication.missed_purges import COPY_ANEW, has_missed_purges
 from replication.outbox import PendingWork
 from replication.settings import ReplicationSettings
 from replication.sync_schedule import SyncSchedule
+from replication.tiers.limits import covered_end, tail_start
 from replication.waiting import DelayedProduce, ProducePurgatory, Watcher
 
 
@@ -145,6 +147,10 @@ class LocalReplica:
         """The offset below which the committed catalog has this log's records; 0 if none is known there."""
         remote = self.log.remote
         return 0 if remote is None else self.log.agreed_end(remote)
+
+    def covered_end(self) -> int:
+        """See `replication.tiers.limits`."""
+        return covered_end(self.log, self.high_watermark, is_mirrored=self.settings.mirrored is not None)
 
     def notify_watchers(self) -> None:
         """Tell the followers' sessions and the waiting requests that this replica has changed.
@@ -403,10 +409,10 @@ class LocalReplica:
         """Truncate between two leader epochs. A log that would be incomplete afterwards is emptied."""
         log = self.log
         self._step_down(OfflineRole(self.role.epoch))
-        if log.start_offset < log.end_offset:
-            self.outbox.keep_cut(self, max(offset, log.start_offset))
+        if log.local_start_offset < log.end_offset:
+            self.outbox.keep_cut(self, max(offset, log.local_start_offset))
         compacted_to = log.compaction.compacted_to
-        if offset > log.start_offset and offset >= compacted_to:
+        if offset > log.start_offset and offset >= max(compacted_to, log.local_start_offset):
             log.truncate_to(offset)
             # Compaction has relied on the outcome of each transaction, so a cut marker counts too.
             if (reopened := log.first_undecided()) is None or reopened >= compacted_to:
@@ -473,6 +479,8 @@ class LocalReplica:
         end = self.log.end_offset
         if offset >= end:
             return EMPTY_SLICE
+        if offset < self.log.local_start_offset:
+            raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)  # the next fetch is judged again
         records = self.log.read_at_hand(offset, max_bytes, end, at_least_one)
         if records.is_old:
             self.outbox.read_ahead(records)
@@ -494,7 +502,7 @@ class LocalReplica:
         result is the diverging epoch (KIP-595).
 
         Raises KafkaError NOT_LEADER_OR_FOLLOWER (also for a non-replica or an old incarnation),
-        FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, OFFSET_OUT_OF_RANGE.
+        FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, OFFSET_OUT_OF_RANGE, OFFSET_MOVED_TO_TIERED_STORAGE.
         """
         leader = self.leads()
         if claimed_epoch != leader.epoch:
@@ -520,8 +528,8 @@ class LocalReplica:
                 raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)
             if agreed.epoch < last_epoch or agreed.end_offset < offset:
                 return agreed
-        if not log.start_offset <= offset <= end:
-            raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)
+        if not log.local_start_offset < offset <= end:
+            self._check_fetch_offset(offset, is_empty=last_epoch < 0 and follower_id not in leader.maximal)
         compaction = log.compaction
         is_behind_purges = 0 < offset < compaction.purged_to and last_epoch >= 0
         if is_behind_purges and has_missed_purges(leader, log, follower_id, broker_epoch):
@@ -536,6 +544,14 @@ class LocalReplica:
             self.outbox.want_isr_change(self)
         self._advance_high_watermark(leader, now)
         return None
+
+    def _check_fetch_offset(self, offset: int, *, is_empty: bool) -> None:
+        """Refuse an offset outside the log, or one that the follower skips (`replication.tiers.heads`)."""
+        log = self.log
+        if not log.start_offset <= offset <= log.end_offset:
+            raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)
+        if offset < (tail_start(log, self.covered_end()) if is_empty else log.local_start_offset):
+            raise KafkaError(ErrorCode.OFFSET_MOVED_TO_TIERED_STORAGE)
 
     def _advance_high_watermark(self, leader: LeaderRole, now: float) -> None:
         """Raise the high watermark to the smallest in-sync log end, and complete the requests below it."""
@@ -730,12 +746,20 @@ class LocalReplica:
         self._keep_committed(offset)
         self._empty(offset)
 
+    def restart_behind(self, remote: RemoteLog, producers: bytes) -> None:
+        """Empty the log, and copy from the end of `remote` on. Raises as `Log.begin_at_remote_end`."""
+        if isinstance(self.role, LeaderRole):
+            violated("a leader never empties its log", replica=self, offset=remote.end_offset)
+        self._empty(remote.start_offset)  # lowers the checkpoints first
+        self.log.begin_at_remote_end(remote, producers)
+        self._set_high_watermark(remote.end_offset)
+
     def _keep_committed(self, offset: int) -> None:
         """Have the records from `offset` on set aside, if any may have been committed.
 
         The high watermark lags, above all after a kill. So after an unclean election all records count.
         """
-        offset = max(offset, self.log.start_offset)
+        offset = max(offset, self.log.local_start_offset)
         if offset < (self.log.end_offset if self._follows_unclean_election else self.high_watermark):
             self.outbox.keep_cut(self, offset)
 

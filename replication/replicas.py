@@ -236,6 +236,10 @@ class Replicas:
             return
         partition.health = health
         partition.note_health(self.local_id, health, now)
+        self.fetch_again(partition)
+
+    def fetch_again(self, partition: LocalReplica) -> None:
+        """Have a follower report its state to the leader at once."""
         if isinstance(role := partition.role, FollowerRole):
             self.fetchers[role.leader_id].follow(partition)
             self._on_fetcher(self.fetchers[role.leader_id])

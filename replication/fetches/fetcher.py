@@ -391,13 +391,19 @@ class ReplicaFetcher:
             if fetched.error == ErrorCode.OFFSET_OUT_OF_RANGE:
                 self._recover_range(partition, fetched, now)
             else:
+                role = partition.role
+                if fetched.error == ErrorCode.OFFSET_MOVED_TO_TIERED_STORAGE and isinstance(
+                    role, FollowerRole
+                ):
+                    partition.outbox.moved[partition] = role
                 self._retry_later(key, now)
         elif fetched.diverging_epoch >= 0:
             self._asked.pop(key)
             partition.truncate_to_agreement(EpochEnd(fetched.diverging_epoch, fetched.adjust_to))
             self._changed[key] = None
         else:
-            self._retry_after.pop(key, None)
+            if self._retry_after.pop(key, None) is not None:
+                partition.outbox.moved.pop(partition, None)
             if partition.log.end_offset == asked.offset:
                 self._replicate(partition, fetched, records, now)
             else:

@@ -34,8 +34,12 @@ def read_headers(log: Log, start: int, end: int, max_bytes: int) -> list[BatchHe
 
 
 def batch_before(log: Log, offset: int) -> BatchHeader | None:
-    """The batch that ends at `offset`, unless it is deleted. Raises KafkaError, StorageError."""
-    return next(iter(read_headers(log, offset - 1, offset, 1)), None) if offset > log.start_offset else None
+    """The batch that ends at `offset`, if the disk has it. Raises KafkaError, StorageError."""
+    return (
+        next(iter(read_headers(log, offset - 1, offset, 1)), None)
+        if offset > log.local_start_offset
+        else None
+    )
 
 
 def are_equal(ours: BatchHeader, theirs: BatchHeader) -> bool | None:

@@ -355,6 +355,8 @@ def _context(
     registry = Registry(
         RegistryContext(base, access, topics, coordination.lease.has_lapsed, network.run_schema_job)
     )
+    bucket = Bucket(base, network.open_store)
+    maintenance.durability.after_retention.append(bucket.retain)
     return BrokerContext(
         node_id=base.identity.node_id,
         cluster_id=base.identity.cluster_id,
@@ -381,7 +383,7 @@ def _context(
             MirrorContext(base, coordination.groups, shares.groups, topics, registry, network.dial)
         ),
         registry=registry,
-        bucket=Bucket(base, network.open_store),
+        bucket=bucket,
     )
 
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.bucket_keys import STORE_URL
-from metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, ConfigLayers, value_of
+from metadata.configs.keys import TOPIC_KEYS, ConfigLayers, value_of
 from metadata.configs.topic_keys import COPY_DISABLE, DELETE_ON_DISABLE, REMOTE_STORAGE
 from metadata.configs.types import invalid_value
 from metadata.controller.decision import View
@@ -21,8 +21,9 @@ def is_tiered(overrides: Mapping[str, str]) -> bool:
 def check_tiered(view: View, topic: str, overrides: Mapping[str, str]) -> None:
     """Raise KafkaError(INVALID_CONFIG) unless a tiered topic may have these overrides."""
     layers = view.layers(overrides)
-    if not (view.image.bucket.url or value_of(BROKER_KEYS[STORE_URL], layers)):
-        raise _invalid(f"Tiered Storage functionality is disabled in the broker. Set {STORE_URL} first.")
+    url = view.image.bucket.url or layers.static.get(STORE_URL, "")  # a new URL counts before its claim
+    if not layers.cluster.get(STORE_URL, url).strip():
+        raise _invalid(f"Tiered storage needs a bucket. Set {STORE_URL} before {REMOTE_STORAGE}=true.")
     if topic in INTERNAL_TOPICS:
         raise _invalid(f"The internal topic {topic} cannot be tiered.")
     policy = value_of(TOPIC_KEYS["cleanup.policy"], layers)

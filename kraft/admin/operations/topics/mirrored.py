@@ -27,7 +27,9 @@ def read_only_topics(listing: MirrorListing) -> dict[str, ListedTopic]:
 
 
 def is_copied_config(key: str) -> bool:
-    """Whether a mirror gives its topics the source's value. The other keys depend on the copy's replicas."""
+    """Whether a mirror gives its topics the source's value. The other keys depend on the copy's cluster."""
+    if key.startswith(("remote.", "local.retention.")):
+        return False
     return key != "min.insync.replicas" and not key.endswith(".throttled.replicas")
 
 

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from kafkawire.private.backups import BackupStatus
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.bucket.problems import PROBLEMS, gather_problems
+from kraft.server.broker.disks.durability import SparedRecords, SyncLogs
 from kraft.server.broker.part import Part
 from kraft.server.object_store.store import OpenStore
 from kraft.server.transport.messages import CallResult
@@ -31,6 +32,7 @@ PEER_CALLS: Final[tuple[str, ...]] = (
     "backup.upload",
     "backup.report",
     "backup.create",
+    "replica.head",
 )
 """The calls of other brokers that the service's parts register. Such a call loads the service."""
 
@@ -118,6 +120,11 @@ class Bucket(Part):
         """See `Part`."""
         for part in self._parts:
             part.roles_changed()
+
+    async def retain(self, spared: SparedRecords, sync: SyncLogs) -> None:
+        """Do the tiered topics' share of a round of retention. Raises StorageError."""
+        if self.loaded is not None:
+            await self.loaded.retain(spared, sync)
 
     async def close(self) -> None:
         """See `Part`."""

@@ -11,7 +11,11 @@ from kraft.server.broker.bucket.rounds.claiming import Claiming
 from kraft.server.broker.bucket.rounds.coordinator import BackupCoordinator
 from kraft.server.broker.bucket.rounds.member import RoundMember
 from kraft.server.broker.bucket.rounds.status import BackupState
+from kraft.server.broker.bucket.tiers.followers import FollowerStarts
+from kraft.server.broker.bucket.tiers.local_retention import offload_segments
+from kraft.server.broker.bucket.tiers.log_starts import LogStarts
 from kraft.server.broker.bucket.upload.uploader import Uploader
+from kraft.server.broker.disks.durability import SparedRecords, SyncLogs
 from kraft.server.broker.part import Part, Stage
 from kraft.server.object_store.store import OpenStore
 
@@ -23,12 +27,15 @@ class BucketService:
         access = self.access = BucketAccess(base, open_store)
         calls = Calls(base)
         self.backup = BackupState(access, calls)
+        self._log_starts = LogStarts(access)
         self.parts: tuple[Part, ...] = (
             access,  # first, so that the other parts find the new image there
             calls,
             Claiming(access, calls),
             RoundMember(access, calls, Uploader(access)),
             BackupCoordinator(access, calls),
+            self._log_starts,
+            FollowerStarts(base),
         )
 
     async def run(self) -> None:
@@ -36,6 +43,11 @@ class BucketService:
         async with asyncio.TaskGroup() as group:
             for part in self.parts:
                 group.create_task(self._run(part))
+
+    async def retain(self, spared: SparedRecords, sync: SyncLogs) -> None:
+        """See `Bucket`."""
+        self._log_starts.expire(spared)
+        await offload_segments(self.access.base, sync)
 
     async def _run(self, part: Part) -> None:
         base = self.access.base

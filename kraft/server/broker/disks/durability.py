@@ -41,6 +41,8 @@ FREEING_SHARE = 0.05
 SEGMENTS_AT_ONCE = 8
 """Segments that retention deletes in one step. Each takes 0.6 ms, or more on a busy disk."""
 
+SyncLogs = Callable[[Iterable[LocalReplica]], Awaitable[None]]
+
 
 class DurabilitySettings(msgspec.Struct, frozen=True):
     """Seconds between two checkpoints of each kind, retention checks, file removals and producer expiries."""
@@ -98,6 +100,8 @@ class Durability(Part):
         self._events = Events("log")
         self._find_spared = find_spared
         """Asked before each round of retention."""
+        self.after_retention: list[Callable[[SparedRecords, SyncLogs], Awaitable[None]]] = []
+        """Further work of each round of retention."""
 
     @property
     def _outbox(self) -> PendingWork[LocalReplica]:
@@ -251,6 +255,8 @@ class Durability(Part):
                 )
             await asyncio.sleep(0)
         await self._remove_logs(self._directories.deleted.take())
+        for work in self.after_retention:
+            await work(spared, self.sync)
 
     async def _remove_logs(self, gone: list[Deleted]) -> None:
         await self._syncs.settled()  # an earlier sync may still use the files

@@ -121,7 +121,7 @@ class FutureLogs:
     def _prepare_swap(self, replica: LocalReplica, future: str) -> None:
         """Store the log start in the future log, as a stray log carries its checkpoints."""
         log = replica.log
-        if log.start_offset > log.first_segment_offset:
+        if log.start_offset != log.first_segment_offset:
             write_offsets(
                 self._storage, future, LOG_STARTS, {(replica.topic, replica.index): log.start_offset}
             )

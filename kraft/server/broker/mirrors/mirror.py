@@ -218,7 +218,7 @@ class Mirror:
         replicas = self._context.base.replicas
         replica = replicas.find(*key)
         end = min(asked.end, replica.latest_offset(read_committed=False))
-        first = min(asked.end, max(starts[key], replica.log.start_offset))
+        first = min(asked.end, max(starts[key], replica.log.local_start_offset))
         if asked.start < first or asked.start >= end:
             next_offset = first if asked.start < first else asked.end
             return RangeComparison(next_offset, skipped=max(0, next_offset - asked.start))

@@ -57,7 +57,7 @@ async def _damaged_logs(context: BrokerContext) -> list[tuple[str | None, Damage
         log = replica.log
         with contextlib.suppress(StorageError):  # the replica has left, or the scrubber reports the failure
             if (readable_from := log.integrity.readable_from()) is not None:
-                offset = max(min(log.integrity.damaged.values()), log.start_offset)
+                offset = max(min(log.integrity.damaged.values()), log.local_start_offset)
                 lacking = followers_without(replica.role, offset)
                 damaged = DamagedLog(replica.topic, replica.index, offset, readable_from, lacking)
                 found.append((states.path_of(log.directory), damaged))

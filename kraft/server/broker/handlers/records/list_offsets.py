@@ -1,8 +1,9 @@
 """ListOffsets (key 2): a partition's start, end, or offset for a timestamp. Versions 1-11.
 
-Negative timestamps mean positions: -1 the end, -2 the start, -3 the largest timestamp (KIP-734). Without
-tiered storage, -4 (local start) is the start and -5 (tiered end) finds nothing (KIP-405). A position that the
-request's version lacks gets UNSUPPORTED_VERSION. A repeated partition gets INVALID_REQUEST.
+Negative timestamps mean positions: -1 the end, -2 the start, -3 the largest timestamp (KIP-734), -4 the start
+on disk (KIP-405). Only a tiered topic has -5, the last uploaded offset (KIP-1005), and -6, the first offset
+to upload (KIP-1023). A position that the request's version lacks gets UNSUPPORTED_VERSION. A repeated
+partition gets INVALID_REQUEST.
 
 Consumers ask the leader. With the replica id -2, any replica answers about its whole log, committed or not.
 """
@@ -179,6 +180,19 @@ def _position(partition: LocalReplica, timestamp: int, message: ListOffsetsReque
     log = partition.log
     if timestamp == LATEST:
         return TimestampOffset(_UNKNOWN, _end(partition, message), partition.leader_epoch)
-    if timestamp in (EARLIEST, EARLIEST_LOCAL):
-        return TimestampOffset(_UNKNOWN, log.start_offset, log.epoch_at(log.start_offset))
-    return _NOTHING
+    offset = _boundary(partition, timestamp)
+    return TimestampOffset(_UNKNOWN, offset, log.epoch_at(offset))
+
+
+def _boundary(partition: LocalReplica, timestamp: int) -> int:
+    log = partition.log
+    if timestamp == EARLIEST:
+        return log.start_offset
+    if timestamp == EARLIEST_LOCAL:
+        return log.local_start_offset
+    if not log.config.remote_storage_enable:
+        return _UNKNOWN
+    uploaded = partition.uploaded_end()
+    if log.has_remote_head and uploaded < log.local_start_offset:  # the catalog is not loaded yet
+        return _UNKNOWN
+    return uploaded - 1 if timestamp == LATEST_TIERED else max(uploaded, log.start_offset)

@@ -1,0 +1,55 @@
+"""One round of the local retention of tiered topics; see `logstore.remote.offloading`."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+
+from kraft.process.events import Events
+from kraft.server.broker.base import BrokerBase
+from kraft.server.broker.disks.durability import SEGMENTS_AT_ONCE, SyncLogs
+from kraft.server.stepping.loading import when_at_hand
+from kraft.server.stepping.pace import in_turns
+from logstore.remote.offloading import DueSegments, close_due_segments, offload
+from logstore.segments.loads import Load
+from replication.partition import LocalReplica
+
+
+async def offload_segments(base: BrokerBase, sync: SyncLogs) -> None:
+    """Remove the due segments of all replicas. The round makes no request. Raises StorageError."""
+    due: dict[LocalReplica, DueSegments] = {}
+    async for replica in in_turns((each for each in base.replicas if each.log.config.offloads), base.clock):
+        found: DueSegments | None = await when_at_hand(partial(_choose, base, replica))
+        if found is not None:
+            due[replica] = found
+    await sync(due)
+    for replica, segments in due.items():
+        log, removed = replica.log, 0
+        while count := offload(log, segments, _limit(base, replica), SEGMENTS_AT_ONCE):
+            removed += count
+            await asyncio.sleep(0)
+        if removed:
+            Events("log").info(
+                "log.offloaded",
+                topic=replica.topic,
+                partition=replica.index,
+                segments=removed,
+                local_start=log.local_start_offset,
+            )
+
+
+def _limit(base: BrokerBase, replica: LocalReplica) -> int:
+    if base.replicas.by_key(replica.key) is not replica or replica.log.failed is not None:
+        return 0
+    return min((replica.covered_end(), *replica.retention_holds.values()))
+
+
+def _choose(base: BrokerBase, replica: LocalReplica) -> DueSegments | Load | None:
+    log, directories = replica.log, base.directories
+    if not (limit := _limit(base, replica)):
+        return None
+    is_tight = directories.reserve.volume_of(log.directory).is_tight
+    if not is_tight:  # as in Kafka, an open transaction stays on the disk
+        limit = min(limit, log.last_stable_offset(replica.high_watermark))
+    choose = partial(close_due_segments, log, limit, directories.expiry.now_ms(), urgently=is_tight)
+    return log.loads.attempt("local retention", choose)

@@ -1,0 +1,113 @@
+"""Lets a follower skip the records that the bucket has (KIP-405, KIP-1023).
+
+1. The leader refuses the follower's fetch with OFFSET_MOVED_TO_TIERED_STORAGE.
+2. The follower asks the leader for the `Head`.
+3. The follower empties its log, begins behind the head, and fetches again.
+
+Kafka's follower reads epochs and producers from the store. Here they come from the leader's own log. So they
+are of the leader's lineage after any election, and a follower gets in sync while the store is away.
+"""
+
+from __future__ import annotations
+
+from contextlib import closing
+from functools import partial
+from typing import Final, NamedTuple
+
+from kafkawire.errors import ErrorCode, KafkaError
+from logstore.epochs import EpochStart
+from logstore.log import Log
+from logstore.producers.producers import ProducerStates
+from logstore.producers.replay import load_producers, replay_range
+from logstore.producers.snapshots import encode_snapshot
+from logstore.remote.remote_log import RemoteLog
+from logstore.steps import LogSteps, guarded
+from replication.follower import FollowerRole
+from replication.leader import LeaderRole
+from replication.partition import LocalReplica
+from replication.tiers.limits import tail_start
+
+MAX_REPLAY_STEPS: Final = 2000
+"""Steps after which the head ends at the last producer snapshot instead. They take a few seconds."""
+
+
+class Head(NamedTuple):
+    """The records that a follower skips. `producers` is the snapshot at `end_offset`."""
+
+    start_offset: int
+    end_offset: int
+    epochs: tuple[EpochStart, ...]
+    compacted_to: int
+    purged_to: int
+    producers: bytes
+
+
+def find_head(leader: LocalReplica, leader_epoch: int) -> LogSteps[Head]:
+    """The head for a follower. Raises KafkaError, after which the follower fetches again; StorageError."""
+    leader.check_epoch(leader_epoch)
+    role, log = leader.leads(), leader.log
+    content, end = log.integrity.content, tail_start(log, leader.covered_end())
+    first = content.segments.all[content.segments.holding(end)]
+    replacements = content.replacements
+
+    def check() -> None:
+        if (
+            leader.role is not role
+            or content.replacements != replacements
+            or content.segments.has_deleted(first)
+        ):
+            raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE, "the leader's log has changed")
+
+    end, producers = yield from guarded(_producers_near(log, end), check)
+    if producers.incomplete:
+        first.file.report_damage()
+        raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"a batch before offset {end} is damaged")
+    if end <= log.start_offset or (end > log.local_start_offset and not log.config.offloads):
+        raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE, "the follower has nothing to skip")
+    epochs = tuple(each for each in content.epochs.entries if each.start_offset < end)
+    return Head(
+        log.start_offset, end, epochs, content.compacted_to, content.purged_to, encode_snapshot(producers)
+    )
+
+
+def _producers_near(log: Log, end: int) -> LogSteps[tuple[int, ProducerStates]]:
+    """An offset up to `end`, and the producers' state there."""
+    content = log.integrity.content
+    load = partial(load_producers, content.snapshots, content.segments.all, end)
+    start, states = yield from log.loads.in_steps(load)
+    may_end_early = start > max(log.start_offset, content.purged_to)
+    with closing(replay_range(states, tuple(content.segments.all), start, end, content.now_ms)) as steps:
+        for count, step in enumerate(steps):
+            if count >= MAX_REPLAY_STEPS and may_end_early and step is None:
+                return (yield from log.loads.in_steps(load))
+            yield step
+    return end, states
+
+
+def skip_head(follower: LocalReplica, role: FollowerRole, head: Head) -> bool:
+    """Begin behind the head that the leader of `role` has sent; False if it is stale. Raises StorageError."""
+    is_awaited = follower.outbox.moved.pop(follower, None) is role and follower.role is role
+    if not is_awaited or follower.log.end_offset >= head.end_offset:
+        return False
+    remote = RemoteLog(
+        head.start_offset,
+        head.end_offset,
+        epochs=head.epochs,
+        compacted_to=head.compacted_to,
+        purged_to=head.purged_to,
+    )
+    follower.restart_behind(remote, head.producers)
+    return True
+
+
+def adopt_start(replica: LocalReplica, remote: RemoteLog) -> None:
+    """Raise a leader's log start to that of the newest catalog. Raises StorageError.
+
+    An earlier leader may have deleted records just before its end, or this log may have lost its manifest.
+    The remote log of another history deletes nothing from the disk.
+    """
+    log = replica.log
+    if isinstance(replica.role, LeaderRole) and remote.start_offset > log.start_offset:
+        limit = replica.high_watermark if log.agreed_end(remote) else log.local_start_offset
+        log.advance_start(min(remote.start_offset, limit))
+        replica.notify_watchers()

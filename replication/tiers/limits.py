@@ -1,0 +1,33 @@
+"""The offsets below which a replica may leave its records to the bucket."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from logstore.log import Log
+
+SMALL_LOG: Final = 1 << 20
+"""Bytes of a log that a new follower copies whole. Skipping them would cost more, in syncs."""
+
+
+def covered_end(log: Log, high_watermark: int, *, is_mirrored: bool) -> int:
+    """The offset below which the bucket may stand in for the disk, from the log start on; else 0.
+
+    A mirror keeps the segment with its last batch, which the leader compares with the source.
+    """
+    remote = log.remote
+    if remote is None or not log.config.offloads or remote.start_offset > log.start_offset:
+        return 0
+    end = min(log.agreed_end(remote), high_watermark)
+    if is_mirrored and end == log.end_offset:
+        segments = log.integrity.content.segments
+        end = segments.all[segments.holding(end - 1)].base_offset
+    return end if end >= log.compaction.purged_to else 0  # a follower below the purges is copied anew
+
+
+def tail_start(log: Log, covered: int) -> int:
+    """The offset from which an empty follower copies the leader's `log`, given its `covered_end`."""
+    if covered <= log.local_start_offset or log.producers.incomplete or log.integrity.damaged:
+        return log.local_start_offset
+    is_small = not log.has_remote_head and log.size <= min(SMALL_LOG, log.config.segment_bytes)
+    return log.local_start_offset if is_small else covered
