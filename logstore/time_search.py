@@ -99,14 +99,15 @@ def _first_in(segment: Segment, timestamp: int, start: int) -> TimeSearch:
         for at, header in batches:
             if header.largest_timestamp >= timestamp:
                 batch = yield from segment.at_hand(partial(segment.read_batch, at, header))
-                if found := (yield from _first_in_batch(header, batch, timestamp, start)):
+                if found := (yield from first_in_batch(header, batch, timestamp, start)):
                     return found
             position = at + header.size
             yield None
     return None
 
 
-def _first_in_batch(header: BatchHeader, batch: bytes, timestamp: int, start: int) -> TimeSearch:
+def first_in_batch(header: BatchHeader, batch: bytes, timestamp: int, start: int) -> TimeSearch:
+    """The batch's first record from `start` on that is not older than `timestamp`."""
     found = None
 
     def matches(record: RawRecord) -> bool:
@@ -195,7 +196,7 @@ def _largest_from(segment: Segment, position: int, start: int, up_to: int) -> Lo
                 return largest
             if header.base_offset < start:
                 batch = yield from segment.at_hand(partial(segment.read_batch, at, header))
-                largest = max(largest, (yield from _largest_in_batch(header, batch, start)))
+                largest = max(largest, (yield from largest_in_batch(header, batch, start)))
             else:
                 largest = max(largest, header.largest_timestamp)
             position = at + header.size
@@ -203,7 +204,8 @@ def _largest_from(segment: Segment, position: int, start: int, up_to: int) -> Lo
     return largest
 
 
-def _largest_in_batch(header: BatchHeader, batch: bytes, start: int) -> LogSteps[int]:
+def largest_in_batch(header: BatchHeader, batch: bytes, start: int) -> LogSteps[int]:
+    """The largest timestamp of the batch's records from `start` on."""
     largest = NO_TIMESTAMP
 
     def note(record: RawRecord) -> None:

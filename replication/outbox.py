@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Generic, TypeVar
+from typing import TYPE_CHECKING, Generic, TypeVar
 
-from logstore.log import LogSlice
-from logstore.segments.loads import StartLoad, load_at_once
+from kafkawire.aliases import TopicIdPartition
+from logstore.log import Log, LogSlice
+from logstore.segments.loads import StartLoad, catalog_not_loaded, load_at_once
 from replication.follower import FollowerRole
+
+if TYPE_CHECKING:
+    from logstore.remote.reads.reader import RemoteReader
 
 P = TypeVar("P")
 
@@ -44,6 +48,8 @@ class PendingWork(Generic[P]):
         self.on_truncated = on_truncated
         self.keep_cut = keep_cut
         self.start_load = start_load
+        self.remote_readers: list[Callable[[Log, TopicIdPartition], RemoteReader]] = []
+        """Has one item once the broker has a bucket."""
 
     def want_isr_change(self, partition: P) -> None:
         self.isr_changes[partition] = None
@@ -53,6 +59,12 @@ class PendingWork(Generic[P]):
     def want_sync(self, partition: P) -> None:
         self.unsynced[partition] = None
         self._wake()
+
+    def remote_reader(self, log: Log, key: TopicIdPartition) -> RemoteReader:
+        """The reader of a log below its local start, for the present step. Raises RemoteReadError."""
+        if not self.remote_readers:
+            raise catalog_not_loaded()
+        return self.remote_readers[0](log, key)
 
     def read_ahead(self, records: LogSlice) -> None:
         """Have the records after these loaded while these are sent."""

@@ -324,7 +324,8 @@ class LocalReplica:
 
         `last_epoch` is the epoch of the consumer's last record. If that record is not in the leader's log,
         the result has the diverging epoch and no records. Raises KafkaError NOT_LEADER_OR_FOLLOWER,
-        FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, OFFSET_OUT_OF_RANGE. See also `Log.read_at_hand`.
+        FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, OFFSET_OUT_OF_RANGE; RemoteReadError. See also
+        `Log.read_at_hand`.
         """
         if claimed_epoch != -1:
             self.check_epoch(claimed_epoch)
@@ -347,6 +348,10 @@ class LocalReplica:
         limit = stable if read_committed else self.high_watermark
         if offset >= limit:
             return ClientRead(EMPTY_SLICE, self.high_watermark, stable, start, [] if read_committed else None)
+        if offset < log.local_start_offset:
+            reader = self.outbox.remote_reader(log, self.key)
+            records, aborted = reader.fetch(offset, max_bytes, limit, at_least_one, read_committed)
+            return ClientRead(records, self.high_watermark, stable, start, aborted)
         records = log.read_at_hand(offset, max_bytes, limit, at_least_one)
         if records.is_old:
             self.outbox.read_ahead(records)

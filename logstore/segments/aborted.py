@@ -19,6 +19,7 @@ from typing import NamedTuple
 
 from crc32c import crc32c
 
+from kafkawire.aliases import Buffer
 from logstore.disk.files import ABORTED_CHECKSUM, ABORTED_INDEX, path_of, read_whole, write_whole
 from logstore.disk.storage import Storage, StorageError
 from logstore.segments.index import CorruptIndexError
@@ -116,6 +117,16 @@ class AbortedTransactions:
             before = entry.last_offset
             index.append(entry)
         return index
+
+
+def stored_from(data: Buffer, offset: int) -> Iterator[AbortedTransaction]:
+    """As `decided_from`, for the verified bytes of a `.txnindex` file. Decodes only the entries in use."""
+
+    def entry(number: int) -> AbortedTransaction:
+        return AbortedTransaction(*_ENTRY.unpack_from(data, number * _ENTRY.size)[1:])
+
+    numbers = range(len(data) // _ENTRY.size)
+    return map(entry, numbers[bisect_left(numbers, offset, key=lambda number: entry(number).last_offset) :])
 
 
 def _save_checksum(storage: Storage, path: str, index: bytes) -> None:

@@ -8,6 +8,8 @@
 A load changes nothing in the log. Its result waits among the finished loads until the shell discards the
 result. A read whose loads keep being in vain waits for the disk at last, so every read makes progress.
 Outside an attempt every read waits, as recovery does.
+
+A `RemoteLoad` is a request to the bucket. No thread runs such a load, and no read ever waits in its place.
 """
 
 from __future__ import annotations
@@ -15,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any, Final, TypeVar
 
+from kafkawire.errors import ErrorCode, KafkaError
 from logstore.steps import BlockingCall, LogSteps
 
 T = TypeVar("T")
@@ -51,6 +54,12 @@ class Load(BlockingCall[Any]):
         running.reads |= self.reads
         return is_new
 
+    def request(self) -> None:
+        """Begin a remote load without waiting for it."""
+
+    def leave(self, waiter: Callable[[], None]) -> None:
+        """Undo `join` of a remote load, which may take minutes. A load from a disk still calls `waiter`."""
+
     def announce(self) -> list[Callable[[], None]]:
         """Tell the log's observers that this load begins. Returns the calls for its end."""
         return [observer(self) for observer in self._loads.observers]
@@ -73,6 +82,30 @@ class Load(BlockingCall[Any]):
     def outcome(self) -> Any:
         """The result, or None after an error."""
         return self._result[0] if self._result else None
+
+
+class RemoteLoad(Load):
+    """A load that `join` begins, and whose result stays in the cache of remote reads.
+
+    A load of this very class never ends: it stands for the pause before a RemoteReadError is reported.
+    """
+
+    def __init__(self) -> None:
+        super().__init__(Loads(), "", None, tuple)
+
+    def join(self, waiter: Callable[[], None]) -> bool:
+        """See `Load`."""
+        del waiter
+        return False
+
+
+class RemoteReadError(KafkaError):
+    """Records in the bucket cannot be read now. The records are not lost, and no disk is at fault."""
+
+
+def catalog_not_loaded() -> RemoteReadError:
+    """Kafka's error for remote records while their metadata load."""
+    return RemoteReadError(ErrorCode.REPLICA_NOT_AVAILABLE, "the bucket's catalog is not loaded")
 
 
 LoadObserver = Callable[[Load], Callable[[], None]]
@@ -162,6 +195,9 @@ StartLoad = Callable[[Load, Callable[[], None]], None]
 
 def load_at_once(load: Load, waiter: Callable[[], None]) -> None:
     """Run a load in this thread, for an owner without an event loop."""
+    if isinstance(load, RemoteLoad):
+        load.join(waiter)
+        return
     load()
     load.finish()
     load.discard()

@@ -38,15 +38,20 @@ class LogSlice(NamedTuple):
             self.position + start, self.size - start
         )
 
-    def kept(self, start: int, size: int) -> builtins.bytes | Load | None:
+    def kept(self, start: int, size: int) -> builtins.bytes | memoryview | Load | None:
         """None if a part of the slice is in the page cache. Otherwise the part's bytes, or their load.
 
         Raises StorageError.
         """
         file, position = self.file, self.position + start
         if not isinstance(file, SegmentFile):
-            return None
+            return file.kept(position, size) if isinstance(file, VirtualFile) else None
         return file.loads.attempt((file, position), partial(file.kept, position, size))
+
+    def note_sent(self) -> None:
+        """Note that the reader of `kept` needs the slice no more."""
+        if isinstance(self.file, VirtualFile):
+            self.file.note_read(self.position + self.size)
 
     def load_ahead(self) -> Load | None:
         """The load that the next read will probably need."""
@@ -99,13 +104,20 @@ class LogSlice(NamedTuple):
         return len(data) == self.size and all(check_crc(data, at, header) for at, header in headers(data))
 
 
-class _NoFile:
-    """Placeholder file of the empty slice. It has no data and supports no operations."""
+class VirtualFile:
+    """A read-only `File` on no disk. This base has no data, and is the file of the empty slice."""
 
     path = ""
 
+    def kept(self, position: int, size: int) -> memoryview | Load:
+        """The bytes without a copy, or their load. Unreadable bytes are left out."""
+        return memoryview(self.read_at(position, size))
+
+    def note_read(self, position: int) -> None:
+        """Note that a reader needs nothing before `position`."""
+
     def write_at(self, position: int, data: Buffer) -> None:
-        raise ValueError(f"cannot write {len(data)} bytes at {position} of the empty slice")
+        raise ValueError(f"cannot write {len(data)} bytes at {position} of a virtual file")
 
     def read_at(self, position: int, size: int) -> bytes:
         del position, size
@@ -115,7 +127,7 @@ class _NoFile:
         return 0
 
     def truncate(self, size: int) -> None:
-        raise ValueError(f"cannot truncate the empty slice to {size} bytes")
+        raise ValueError(f"cannot truncate a virtual file to {size} bytes")
 
     def sync(self) -> None:
         """Nothing was written."""
@@ -127,4 +139,4 @@ class _NoFile:
         """Nothing is open."""
 
 
-EMPTY_SLICE = LogSlice(_NoFile(), 0, 0, -1)
+EMPTY_SLICE = LogSlice(VirtualFile(), 0, 0, -1)

@@ -25,6 +25,7 @@ from metadata.configs.node_keys import (
 )
 from metadata.configs.quota_keys import QUOTAS
 from metadata.configs.registry_keys import REGISTRY
+from metadata.configs.remote_read_keys import REMOTE_READS
 from metadata.configs.restore_keys import RESTORE
 from metadata.configs.sasl_keys import LOGINS
 from metadata.configs.share_keys import SHARE_GROUPS
@@ -433,6 +434,7 @@ _GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
     ("Console", CONSOLE),
     ("Schema registry", REGISTRY),
     ("Bucket and backups", BUCKET),
+    ("Reads of tiered topics", REMOTE_READS),
     ("Restore", RESTORE),
     ("HTTP API", HTTP_API),
     ("Logs", LOG_MANAGER),

@@ -37,8 +37,6 @@ IGNORED_KEYS: Final[dict[str, tuple[KafkaKey, ...]]] = {
         KafkaKey("follower.fetch.last.tiered.offset.enable", ConfigType.BOOLEAN, False, dynamic=True),
         KafkaKey("log.remote.copy.lag.bytes", ConfigType.LONG, -1, dynamic=True),
         KafkaKey("log.remote.copy.lag.ms", ConfigType.LONG, 0, dynamic=True),
-        KafkaKey("remote.fetch.max.wait.ms", ConfigType.INT, 500, dynamic=True),
-        KafkaKey("remote.list.offsets.request.timeout.ms", ConfigType.LONG, 30_000, dynamic=True),
         KafkaKey(
             "remote.log.index.file.cache.total.size.bytes", ConfigType.LONG, 1_073_741_824, dynamic=True
         ),
@@ -47,7 +45,6 @@ IGNORED_KEYS: Final[dict[str, tuple[KafkaKey, ...]]] = {
         KafkaKey("remote.log.manager.copy.quota.window.num", ConfigType.INT, 11),
         KafkaKey("remote.log.manager.copy.quota.window.size.seconds", ConfigType.INT, 1),
         KafkaKey("remote.log.manager.expiration.thread.pool.size", ConfigType.INT, 10, dynamic=True),
-        KafkaKey("remote.log.manager.fetch.max.bytes.per.second", ConfigType.LONG, LONG_MAX, dynamic=True),
         KafkaKey("remote.log.manager.fetch.quota.window.num", ConfigType.INT, 11),
         KafkaKey("remote.log.manager.fetch.quota.window.size.seconds", ConfigType.INT, 1),
         KafkaKey("remote.log.manager.follower.thread.pool.size", ConfigType.INT, 2, dynamic=True),
@@ -66,7 +63,6 @@ IGNORED_KEYS: Final[dict[str, tuple[KafkaKey, ...]]] = {
         KafkaKey("remote.log.metadata.manager.impl.prefix", ConfigType.STRING, "rlmm.config."),
         KafkaKey("remote.log.metadata.manager.listener.name", ConfigType.STRING, None),
         KafkaKey("remote.log.reader.max.pending.tasks", ConfigType.INT, 100),
-        KafkaKey("remote.log.reader.threads", ConfigType.INT, 10, dynamic=True),
         KafkaKey("remote.log.storage.manager.class.name", ConfigType.STRING, None),
         KafkaKey("remote.log.storage.manager.class.path", ConfigType.STRING, None),
         KafkaKey("remote.log.storage.manager.impl.prefix", ConfigType.STRING, "rsm.config."),

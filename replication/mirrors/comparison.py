@@ -4,15 +4,22 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
+from functools import partial
 from itertools import islice
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.mirrors import RangeComparison
 from kafkawire.records import BatchHeader, headers
 from logstore.log import Log
+from logstore.segments.loads import Load, RemoteReadError
 from logstore.validation import comparable_checksum
+from replication.partition import LocalReplica
+from replication.whole_log import source_of
+
+if TYPE_CHECKING:
+    from logstore.remote.reads.reader import RemoteReader
 
 MAX_COMPARED: Final = 2000
 """Batches of one comparison."""
@@ -26,20 +33,26 @@ def source_headers(records: Buffer) -> Iterator[tuple[int, BatchHeader]]:
     return headers(records)
 
 
-def read_headers(log: Log, start: int, end: int, max_bytes: int) -> list[BatchHeader]:
+def read_headers(log: Log | RemoteReader, start: int, end: int, max_bytes: int) -> list[BatchHeader]:
     """The headers of one verified read. Raises KafkaError, StorageError."""
     found = log.read(start, max_bytes, up_to=log.end_offset)
     batches = islice(headers(found.verified()), MAX_COMPARED) if found.size else ()
     return [header for _, header in batches if header.base_offset < end]
 
 
-def batch_before(log: Log, offset: int) -> BatchHeader | None:
-    """The batch that ends at `offset`, if the disk has it. Raises KafkaError, StorageError."""
-    return (
-        next(iter(read_headers(log, offset - 1, offset, 1)), None)
-        if offset > log.local_start_offset
-        else None
-    )
+def batch_before(replica: LocalReplica, offset: int) -> BatchHeader | None:
+    """The batch that ends at `offset`, unless it is deleted. Raises KafkaError, StorageError.
+
+    While the batch comes from the bucket, the error is OFFSET_NOT_AVAILABLE.
+    """
+    if offset <= replica.log.start_offset:
+        return None
+    if isinstance(source := source_of(replica, offset - 1), Log):
+        return next(iter(read_headers(source, offset - 1, offset, 1)), None)
+    if isinstance(found := replica.log.loads.attempt(offset, partial(source.header_at, offset - 1)), Load):
+        found.request()
+        raise RemoteReadError(ErrorCode.OFFSET_NOT_AVAILABLE, "the last batch is being read from the bucket")
+    return found if found is not None and found.base_offset < offset else None
 
 
 def are_equal(ours: BatchHeader, theirs: BatchHeader) -> bool | None:

@@ -19,6 +19,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.mirrors import MirrorProblem, MirrorState, PartitionProgress, ProblemKind
 from kafkawire.records import BatchHeader, check_crc, placeholder_at, stamp
 from logstore.disk.storage import StorageFullError
+from logstore.segments.loads import RemoteReadError
 from metadata.records import MirroredTopicRecord
 from replication.fetches.fetcher import BATCHES_PER_STEP
 from replication.mirrors.comparison import are_equal, batch_before, source_headers
@@ -112,12 +113,13 @@ class PartitionCopy:
             try:
                 self._position = self._first_position()
             except KafkaError as error:
-                self.hold(ProblemKind.UNWRITABLE, f"the copy's last batch is unreadable: {error}", now)
+                note = self.interrupt if isinstance(error, RemoteReadError) else self.hold
+                note(ProblemKind.UNWRITABLE, f"the copy's last batch is unreadable: {error}", now)
         return self._position
 
     def _first_position(self) -> SourcePosition:
         end = self.replica.log.end_offset
-        self._last = last = batch_before(self.replica.log, end)
+        self._last = last = batch_before(self.replica, end)
         if last is not None and last.record_count and self._source_start < end:
             self._advanced_ms = max(self._advanced_ms, last.max_timestamp)
             return SourcePosition(end - 1, -1, 2 * last.size, compares=True)
@@ -264,7 +266,7 @@ class PartitionCopy:
             count = min(missing, LONGEST_PLACEHOLDER)
             self._append(bytearray(placeholder_at(log.end_offset, self._role.epoch, count)), now)
             # The source's epoch may end within the gap, and the source would report a truncation.
-            self._last, self._source_epoch = batch_before(log, log.end_offset), -1
+            self._last, self._source_epoch = batch_before(self.replica, log.end_offset), -1
             self._position = SourcePosition(max(offset, self._source_start), self._source_epoch, FETCH_BYTES)
             yield
 

@@ -23,7 +23,7 @@ def append_stop_markers(replica: LocalReplica, stopped_ms: int, now: float) -> i
     if log.producers.incomplete:
         raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "the log is damaged, and may hide a transaction")
     stop_offset, is_reset = log.end_offset, not log.end_offset
-    while _is_stop_marker(last := batch_before(log, stop_offset), stopped_ms):
+    while _is_stop_marker(last := batch_before(replica, stop_offset), stopped_ms):
         stop_offset = last.base_offset
         is_reset |= last.producer_id == RESET_PRODUCER_ID
     if not is_reset:

@@ -206,7 +206,7 @@ def test_a_promotion_ends_transactions_and_producers_once():
     bench.report(stop_offset=2)
     assert bench.mirrored.state is MirrorState.STOPPED
     assert bench.replica.read(0, 1 << 20, read_committed=True).aborted == [(1, 1)]
-    assert LastBatches().holds(batch_before(bench.replica.log, 4))
+    assert LastBatches().holds(batch_before(bench.replica, 4))
     assert bench.produce(2, b"a", **PRODUCER).first_offset == 4
     bench.restart(3)
     assert bench.partition(3).log.producers.get(0) is None

@@ -14,10 +14,10 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Final, NamedTuple, TypeVar
 
 from kafkawire.aliases import Buffer
-from kraft.server.stepping.loading import in_read_thread
+from kraft.server.stepping.loading import in_read_thread, loaded
 from kraft.server.stepping.turns import Turns
 from logstore.preparation import MAX_DECOMPRESSED_BYTES, LongPreparation
-from logstore.segments.loads import Load
+from logstore.segments.loads import Load, RemoteLoad
 from logstore.steps import BlockingCall, LogSteps
 
 T = TypeVar("T")
@@ -72,19 +72,24 @@ class RecordWork:
     async def search(self, steps: LogSteps[T]) -> T:
         """Run a search of a log. Searches that decompress large batches run one at a time."""
         step = await self._turns.finish(_until_aside(steps))
-        while isinstance(step, Load):
-            await in_read_thread(step)
-            step = await self._turns.finish(_until_aside(steps))
-        if not isinstance(step, BlockingCall):
-            return step
-        async with self._large.permits:
-            return await self._finish(steps, step)
+        while isinstance(step, BlockingCall):
+            if isinstance(step, Load):
+                await (loaded(step) if isinstance(step, RemoteLoad) else in_read_thread(step))
+                step = await self._turns.finish(_until_aside(steps))
+            else:
+                async with self._large.permits:
+                    while isinstance(step, BlockingCall) and not isinstance(step, RemoteLoad):
+                        step = await self._step_after(steps, step)
+        return step
 
     async def _finish(self, steps: LogSteps[T], step: BlockingCall[object] | T) -> T:
         while isinstance(step, BlockingCall):
-            await asyncio.get_running_loop().run_in_executor(_THREADS, step)
-            step = await self._turns.finish(_until_aside(steps))
+            step = await self._step_after(steps, step)
         return step
+
+    async def _step_after(self, steps: LogSteps[T], call: BlockingCall[object]) -> BlockingCall[object] | T:
+        await asyncio.get_running_loop().run_in_executor(_THREADS, call)
+        return await self._turns.finish(_until_aside(steps))
 
 
 def _until_aside(steps: LogSteps[T]) -> Generator[None, None, BlockingCall[object] | T]:

@@ -67,7 +67,10 @@ async def loaded(load: Load) -> None:
     """As `start_load`, for a coroutine."""
     is_over = asyncio.Event()
     start_load(load, is_over.set)
-    await is_over.wait()
+    try:
+        await is_over.wait()
+    finally:
+        load.leave(is_over.set)
 
 
 async def when_at_hand(attempt: Callable[[], T | Load]) -> T:

@@ -6,6 +6,7 @@ import asyncio
 
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.reads.remote_reads import RemoteReads
 from kraft.server.broker.bucket.rounds.calls import Calls
 from kraft.server.broker.bucket.rounds.claiming import Claiming
 from kraft.server.broker.bucket.rounds.coordinator import BackupCoordinator
@@ -28,8 +29,10 @@ class BucketService:
         calls = Calls(base)
         self.backup = BackupState(access, calls)
         self._log_starts = LogStarts(access)
+        self.reads = RemoteReads(access)
         self.parts: tuple[Part, ...] = (
             access,  # first, so that the other parts find the new image there
+            self.reads,
             calls,
             Claiming(access, calls),
             RoundMember(access, calls, Uploader(access)),

@@ -48,6 +48,7 @@ from metadata.controller.mirrors.topic_states import refusal
 from metadata.records import MirrorRecord
 from replication.mirrors.comparison import MAX_COMPARED, compare, read_headers, source_headers
 from replication.mirrors.partition_copy import FETCH_BYTES, progress_of
+from replication.whole_log import source_of
 
 MAX_PROBLEMS: Final = 10_000
 """Problems in one report."""
@@ -218,7 +219,7 @@ class Mirror:
         replicas = self._context.base.replicas
         replica = replicas.find(*key)
         end = min(asked.end, replica.latest_offset(read_committed=False))
-        first = min(asked.end, max(starts[key], replica.log.local_start_offset))
+        first = min(asked.end, max(starts[key], replica.log.start_offset))
         if asked.start < first or asked.start >= end:
             next_offset = first if asked.start < first else asked.end
             return RangeComparison(next_offset, skipped=max(0, next_offset - asked.start))
@@ -231,8 +232,9 @@ class Mirror:
             raise SourceError(ProblemKind.DAMAGED, f"the source returns no batch at offset {asked.start}")
 
         def read_ours() -> list[BatchHeader] | Load:
-            log = replicas.find(*key).log
-            return log.loads.attempt(asked.start, partial(read_headers, log, asked.start, end, max_bytes))
+            ours = replicas.find(*key)
+            read = partial(read_headers, source_of(ours, asked.start), asked.start, end, max_bytes)
+            return ours.log.loads.attempt(asked.start, read)
 
         return compare(await when_at_hand(read_ours), theirs, asked.start, end)
 

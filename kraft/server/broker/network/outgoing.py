@@ -5,8 +5,8 @@ slices are read and sent in pieces of PIECE bytes; an unsent rest is read again 
 no memory while a client does not read. Under TLS everything is sent in pieces, and one encrypted piece may
 wait in the transport.
 
-Old records may leave the page cache between their read and their sending. The connection then waits for a
-load. Old records also get smaller turns, so that a backlog gives way to the tail.
+Old records may leave the page cache, or the cache of remote reads, between their read and their sending. The
+connection then waits for a load. Old records also get smaller turns, so that a backlog gives way to the tail.
 """
 
 from __future__ import annotations
@@ -212,7 +212,7 @@ class Outgoing:
                 break
         return b"".join(views)
 
-    def _kept(self, part: LogSlice, start: int, size: int) -> bytes | Load | None:
+    def _kept(self, part: LogSlice, start: int, size: int) -> bytes | memoryview | Load | None:
         """See `LogSlice.kept`. An unreadable slice has no bytes."""
         now, (probed, probed_at) = self._loop.time(), self._probed
         if not part.is_old and now - self._queued_at < CACHED_FOR:
@@ -253,7 +253,8 @@ class Outgoing:
         while self._queue and sent >= (size := _size(self._queue[0])):
             sent -= size
             ended += 1
-            self._queue.popleft()
+            if not isinstance(part := self._queue.popleft(), bytes) and part.is_old:
+                part.note_sent()
         if ended:
             self._probed = None, 0.0
         self._sent = sent

@@ -8,7 +8,11 @@ from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.records.leader_hints import leader_hint
 from logstore.disk.storage import StorageError
 from logstore.log import EMPTY_SLICE
+from logstore.segments.loads import RemoteLoad, RemoteReadError
 from replication.partition import LocalReplica
+
+_PAUSED = EMPTY_SLICE._replace(awaited=RemoteLoad())
+"""The records of an error that must not end the fetch's wait, since clients would retry at once."""
 
 
 class ClientReads:
@@ -43,13 +47,10 @@ class ClientReads:
                 last_epoch=self._own_epoch(part) if part.last_fetched_epoch >= 0 else -1,
                 leader_only=self._leader_only,
             )
+        except RemoteReadError as error:
+            return self._failed(part, error.code)._replace(records=_PAUSED)
         except KafkaError as error:
-            if error.code == ErrorCode.CORRUPT_MESSAGE and self._is_replicated(part):
-                # A repair is coming. Clients retry this error, but raise an exception for CORRUPT_MESSAGE.
-                return self._failed(part, ErrorCode.KAFKA_STORAGE_ERROR)
-            if error.code == ErrorCode.UNKNOWN_TOPIC_ID and name is not None:
-                return self._failed(part, self._why_missing(name, part.partition))
-            return self._failed(part, error.code)
+            return self._failed(part, self._shown_code(error.code, part, name))
         except StorageError as error:
             self._context.on_storage_failure(error)
             return self._failed(part, ErrorCode.KAFKA_STORAGE_ERROR)
@@ -66,6 +67,14 @@ class ClientReads:
             None,
             read.diverging,
         )
+
+    def _shown_code(self, code: ErrorCode, part: FetchPartition, name: str | None) -> ErrorCode:
+        if code == ErrorCode.CORRUPT_MESSAGE and self._is_replicated(part):
+            # A repair is coming. Clients retry this error, but raise an exception for CORRUPT_MESSAGE.
+            return ErrorCode.KAFKA_STORAGE_ERROR
+        if code == ErrorCode.UNKNOWN_TOPIC_ID and name is not None:
+            return self._why_missing(name, part.partition)
+        return code
 
     def not_a_replica(self, part: FetchPartition) -> FetchResult:
         """Kafka's error for a follower that is no replica of the partition (`followerReplicaOrThrow`)."""
@@ -111,7 +120,7 @@ class EarlyVersionReads(ClientReads):
     """The reads of a client that would take KAFKA_STORAGE_ERROR for a fatal, unknown error."""
 
     def _failed(self, part: FetchPartition, code: ErrorCode) -> FetchResult:
-        is_unknown = code is ErrorCode.KAFKA_STORAGE_ERROR
+        is_unknown = code in (ErrorCode.KAFKA_STORAGE_ERROR, ErrorCode.REPLICA_NOT_AVAILABLE)
         return super()._failed(part, ErrorCode.NOT_LEADER_OR_FOLLOWER if is_unknown else code)
 
 

@@ -37,7 +37,7 @@ from kraft.server.broker.handlers.records.fetch_coalescing import (
     coalescing_key,
 )
 from kraft.server.broker.handlers.records.fetch_lingers import Linger
-from kraft.server.broker.handlers.records.fetch_loads import FetchLoads
+from kraft.server.broker.handlers.records.fetch_loads import FetchLoads, RemoteFetchLoads
 from kraft.server.broker.handlers.records.fetch_sessions import (
     CLOSING_EPOCH,
     OPENING_EPOCH,
@@ -58,6 +58,7 @@ from kraft.server.stepping.budgets import FETCHED_PARTITIONS_PER_STEP
 from kraft.server.stepping.read_turns import ReadTurns
 from kraft.server.stepping.steps import Steps, clear_in_steps, in_chunks
 from logstore.segments.loads import Load
+from metadata.configs.remote_read_keys import FETCH_WAIT
 from replication.partition import LocalReplica
 
 MANY_PARTITIONS = 100
@@ -139,7 +140,8 @@ class FetchHandler:
         fetched = self.fetched(connection, request.header, fetch, session, wanted)
         linger = None if key is None else self.coalescer.lingers.of(connection)
         if linger is None:
-            if not self.read_turns.read_now(partial(fetched.read, self.now)) or fetched.awaited:
+            is_read = self.read_turns.read_now(partial(fetched.read, self.now))
+            if not is_read or fetched.awaited or fetched.awaited_remote:
                 _DelayedFetch(self, request, fetch, session, fetched).continue_in_steps()
                 return None
             if fetched.is_enough or fetch.max_wait_ms <= 0:
@@ -221,6 +223,10 @@ class FetchHandler:
         """See `StartLoad`."""
         self._context.replicas.outbox.start_load(load, waiter)
 
+    def remote_wait(self) -> float:
+        """The seconds for which a fetch waits for the bucket."""
+        return self._context.configuration.current(self._context.metadata.image, FETCH_WAIT) / 1000
+
     def partition(self, part: FetchPartition) -> LocalReplica | None:
         """The local replica to watch; None if this broker has no replica."""
         return self._reads.partition(part)
@@ -298,6 +304,9 @@ class _DelayedFetch:
         self._is_reading = False
         self._is_expired = False
         self._loads: FetchLoads | None = None
+        self._remote_loads: RemoteFetchLoads | None = None
+        self._joined_for = 0.0
+        """The seconds that this fetch has waited for a head."""
 
     def encode(self) -> list[ResponsePart]:
         """Encode the response from the latest results."""
@@ -329,6 +338,7 @@ class _DelayedFetch:
             self._timer = self._loop.call_later(left, self._expire)
         else:
             self._is_expired = True
+        self._joined_for = _max_wait(self._fetch) - left
         if coalesced is not None:
             self._coalesced, coalesced.head = coalesced, self
         self._read_later()
@@ -445,7 +455,8 @@ class _DelayedFetch:
             if not (self.fetched.read(self._handler.now, until) and self._read_changed_until(until)):
                 return False
             self._is_reading = False
-            if self.fetched.awaited and self._waits_for_loads():
+            waits_for_bucket = self.fetched.awaited_remote and self._waits_for_bucket()
+            if (self.fetched.awaited and self._waits_for_loads()) or waits_for_bucket:
                 self._is_reading = bool(self._changed)
                 return not self._is_reading
             if self._is_expired or self.fetched.is_enough:
@@ -458,6 +469,12 @@ class _DelayedFetch:
         if self._loads is None:
             self._loads = FetchLoads(self._handler.start_load, self._loaded, self._try_complete)
         return self._loads.holds_back(self.fetched)
+
+    def _waits_for_bucket(self) -> bool:
+        if self._remote_loads is None:
+            wait = max(0.0, self._handler.remote_wait() - self._joined_for)
+            self._remote_loads = RemoteFetchLoads(wait, self._loaded, self._expire)
+        return self._remote_loads.holds_back(self.fetched)
 
     def _forget_loads(self) -> None:
         if self._loads is not None:
@@ -524,6 +541,9 @@ class _DelayedFetch:
         if self._timer is not None:
             self._timer.cancel()
         self._forget_loads()
+        if self._remote_loads is not None:
+            self._remote_loads.close()
+            self._remote_loads = None
         self._handler.waiting_partitions -= self._counted
         self._counted = 0
         watched, self._watched = self._watched, {}

@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final
 
 from kraft.server.broker.handlers.records.fetched import FetchResults
-from logstore.segments.loads import StartLoad
+from logstore.segments.loads import Load, StartLoad
 
 WAIT_WITH_RECORDS: Final = 0.25
 WAIT_WITHOUT_RECORDS: Final = 5.0
@@ -56,4 +56,42 @@ class FetchLoads:
 
     def _note_wait(self, seconds: float) -> None:
         self._waited = seconds
+        self._on_time()
+
+
+class RemoteFetchLoads:
+    """The remote loads of one fetch. `on_time` ends the fetch after `wait` seconds, as in Kafka."""
+
+    def __init__(self, wait: float, on_loaded: Callable[[int], None], on_time: Callable[[], None]) -> None:
+        self._on_loaded = on_loaded
+        self._on_time = on_time
+        self._joined: dict[int, tuple[Load, Callable[[], None]]] = {}
+        self._is_over = False
+        self._timer = asyncio.get_running_loop().call_later(wait, self._end_wait)
+
+    def holds_back(self, fetched: FetchResults) -> bool:
+        """Start the awaited loads, and return whether the response must wait. No records wait for others."""
+        for index, load in fetched.awaited_remote.items():
+            before = self._joined.get(index)
+            if not load.is_done and (before is None or before[0] is not load):
+                waiter = partial(self._end_load, index)
+                self._joined[index] = load, waiter
+                load.join(waiter)
+                if before is not None:
+                    before[0].leave(before[1])
+        return not (self._is_over or fetched.size or fetched.is_urgent)
+
+    def close(self) -> None:
+        """Stop waiting. The loads go on."""
+        self._timer.cancel()
+        while self._joined:
+            load, waiter = self._joined.popitem()[1]
+            load.leave(waiter)
+
+    def _end_load(self, index: int) -> None:
+        self._joined.pop(index, None)
+        self._on_loaded(index)
+
+    def _end_wait(self) -> None:
+        self._is_over = True
         self._on_time()

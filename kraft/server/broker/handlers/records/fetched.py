@@ -16,11 +16,11 @@ from kraft.server.broker.handlers.records.guarded_reads import GuardedReads
 from kraft.server.stepping.budgets import BACKLOG_BYTES_PER_STEP, FETCHED_PARTITIONS_PER_STEP
 from kraft.server.stepping.steps import Steps
 from logstore.log import LogSlice
-from logstore.segments.loads import Load
+from logstore.segments.loads import Load, RemoteLoad
 
 READ_COMMITTED: Final = 1
 MAX_LOADS: Final = 64
-"""Limit of the partitions that one fetch loads."""
+"""Limit of the partitions that one fetch loads from disks, and of those from the bucket."""
 
 
 def is_urgent(result: FetchResult) -> bool:
@@ -48,6 +48,7 @@ class FetchResults:
         "_reads",
         "_total_found",
         "awaited",
+        "awaited_remote",
         "is_urgent",
         "results",
         "size",
@@ -78,6 +79,8 @@ class FetchResults:
         """Bytes of all records in `results`."""
         self.awaited: dict[int, Load] = {}
         """The loads of the partitions whose records are not at hand, by index."""
+        self.awaited_remote: dict[int, Load] = {}
+        """The same for the bucket. A store that hangs must not use up the limits of the disks' loads."""
         self._loaded: tuple[int, ...] = ()
         """The indexes of all partitions that have needed a load."""
 
@@ -134,6 +137,7 @@ class FetchResults:
         if self.awaited and _records(self.results[index]).is_old:
             return  # appends change nothing here, and the records might need another load
         self.awaited.pop(index, None)
+        self.awaited_remote.pop(index, None)
         self.size -= self.results[index].records.size
         self._total_found -= self._found[index]
         self.results[index], self._found[index] = self._read_partition(self.wanted[index], index)
@@ -150,11 +154,14 @@ class FetchResults:
         records: LogSlice = result.records  # type: ignore[assignment] # as `_records`, without the call
         size = found = records.size
         if records.awaited is not None:
-            self._await(index, records.awaited)
+            if not isinstance(records.awaited, RemoteLoad):
+                self._await(index, records.awaited)
+            elif len(self.awaited_remote) < (1 if result.error_code else MAX_LOADS):  # errors share one pause
+                self.awaited_remote[index] = records.awaited
         elif self._leaves_records(part, result):
             # Batches are not split, so a partition with more data counts as filled up to its limit.
             found = max(size, min(part.max_bytes, room))
-        if not size and is_urgent(result):
+        if not size and is_urgent(result) and records.awaited is None:
             self.is_urgent = True
         self.size += size
         self._total_found += found

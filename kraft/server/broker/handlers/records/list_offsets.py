@@ -11,7 +11,8 @@ Consumers ask the leader. With the replica id -2, any replica answers about its 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+import contextlib
+from collections.abc import Iterator, Mapping
 
 from kafkawire.aliases import PartitionName
 from kafkawire.errors import ErrorCode, KafkaError
@@ -30,13 +31,19 @@ from kafkawire.versions.offset_positions import (
 )
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.records.fetched import READ_COMMITTED
+from kraft.server.broker.handlers.request_timeouts import MAX_TIMEOUT
 from kraft.server.broker.network.dispatch import Eventually, Request
 from kraft.server.broker.record_work import RecordWork
 from kraft.server.stepping.steps import Steps, collect
 from logstore.disk.storage import StorageError
 from logstore.log import TimestampOffset
 from logstore.steps import guarded
+from metadata.configs.remote_read_keys import SEARCH_TIMEOUT
 from replication.partition import LocalReplica
+from replication.whole_log import search_by_time
+
+REMOTE_SEARCHES = 8
+"""Searches of one request that wait for the bucket at a time."""
 
 _AskedPartition = ListOffsetsRequest.ListOffsetsTopic.ListOffsetsPartition
 _Partition = ListOffsetsResponse.ListOffsetsTopicResponse.ListOffsetsPartitionResponse
@@ -63,11 +70,35 @@ class ListOffsetsHandler:
     async def _search_and_respond(self, request: Request, message: ListOffsetsRequest) -> ListOffsetsResponse:
         searched: dict[PartitionName, _Partition] = {}
         searches = await self._context.turns.finish(_searches(message), request.connection)
-        for key, asked in searches.items():
-            if not request.connection.closed:
-                searched[key] = await self._search(request, message, key[0], asked)
+        remote: list[PartitionName] = []
+
+        async def search_remote(keys: Iterator[PartitionName]) -> None:
+            for key in keys:
+                searched[key] = await self._search(request, message, key[0], searches[key])
                 await asyncio.sleep(0)
+
+        for key, asked in searches.items():
+            if request.connection.closed:
+                break
+            replica = self._context.replicas.get(*key)
+            if replica is not None and replica.log.has_remote_head:
+                remote.append(key)
+                searched[key] = self._partition(key[1], ErrorCode.REQUEST_TIMED_OUT, _NOTHING)
+            else:
+                searched[key] = await self._search(request, message, key[0], asked)
+            await asyncio.sleep(0)
+        if remote:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(self._remote_timeout(message)), asyncio.TaskGroup() as tasks:
+                    keys = iter(remote)
+                    for _ in remote[:REMOTE_SEARCHES]:
+                        tasks.create_task(search_remote(keys))
         return await self._context.turns.finish(self._respond(request, message, searched), request.connection)
+
+    def _remote_timeout(self, message: ListOffsetsRequest) -> float:
+        """The request's timeout in seconds (KIP-1075), or else the broker's."""
+        default = self._context.configuration.current(self._context.metadata.image, SEARCH_TIMEOUT)
+        return min((message.timeout_ms if message.timeout_ms > 0 else default) / 1000, MAX_TIMEOUT)
 
     async def _search(
         self, request: Request, message: ListOffsetsRequest, topic: str, asked: _AskedPartition
@@ -79,10 +110,8 @@ class ListOffsetsHandler:
         try:
             partition = self._replica(request, message, topic, asked)
             role, log, end = partition.role, partition.log, _end(partition, message)
-            if asked.timestamp == MAX_TIMESTAMP:
-                steps = log.max_timestamp(end)
-            else:
-                steps = log.offset_for_time(asked.timestamp, up_to=end)
+            timestamp = None if asked.timestamp == MAX_TIMESTAMP else asked.timestamp
+            steps = search_by_time(partition, timestamp, end)
             found = await self._records.search(guarded(steps, check_wanted))
         except KafkaError as error:
             return self._partition(asked.partition_index, known_code(request.version, error.code), _NOTHING)

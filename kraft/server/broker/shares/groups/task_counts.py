@@ -9,6 +9,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -25,13 +26,13 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.queues import GroupTasks, PartitionTasks, TaskCounts
 from kraft.server.broker.shares.context import ShareContext
 from kraft.server.broker.shares.leader.manager import SharePartitionManager
-from kraft.server.broker.shares.leader.oldest import timestamp_at
+from kraft.server.broker.shares.leader.oldest import NO_TIMESTAMP, timestamp_at
 from kraft.server.broker.shares.leader.retention import TaskRetention
 from kraft.server.broker.shares.state.persister import StatePersister
-from kraft.server.stepping.loading import when_at_hand
+from kraft.server.stepping.loading import loaded, when_at_hand
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
-from logstore.segments.loads import Load
+from logstore.segments.loads import Load, RemoteLoad
 from metadata.configs.share_settings import ShareSettings, share_settings
 from replication.partition import LocalReplica
 
@@ -41,6 +42,8 @@ PARTITIONS_PER_CALL: Final = 100
 """A leader reads a batch of each partition with tasks, without a pause."""
 TIMEOUT: Final = 1.0
 """Seconds for the stored states, and for one call. A paused broker must not hide the other partitions."""
+REMOTE_WAIT: Final = 0.4
+"""Seconds for which an answer waits for the ages of tasks in the bucket. Later answers have the rest."""
 
 
 class _Question(NamedTuple):
@@ -160,26 +163,43 @@ class TaskCounter:
         return CallResult(msgspec.to_builtins(await self._answers(asked)))
 
     async def _answers(self, questions: Sequence[_Question]) -> list[PartitionTasks]:
+        remote: list[Load] = []
+        answers = await self._answers_at_hand(questions, remote)
+        if remote:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(REMOTE_WAIT):
+                    while remote:
+                        while remote:
+                            await loaded(remote.pop())
+                        answers = await self._answers_at_hand(questions, remote)
+        return answers
+
+    async def _answers_at_hand(
+        self, questions: Sequence[_Question], remote: list[Load]
+    ) -> list[PartitionTasks]:
+        """Answers without the ages that need the bucket. Their loads begin, and are added to `remote`."""
         answers = []
         for question in questions:
             try:
-                answers.append(await when_at_hand(partial(self._answer, question)))
+                answers.append(await when_at_hand(partial(self._answer, question, remote)))
             except KafkaError:  # the leader has changed
                 answers.append(question.unanswered())
         return answers
 
-    def _answer(self, question: _Question) -> PartitionTasks | Load:
+    def _answer(self, question: _Question, remote: list[Load]) -> PartitionTasks | Load:
         replica = self._context.replicas.by_key((question.topic_id, question.partition))
         if replica is None:
             return question.unanswered()
-        if isinstance(tasks := self._unfinished(replica, question), Load):
+        if isinstance(tasks := self._unfinished(replica, question, remote), Load):
             return tasks
         deleted = max(
             tasks.counts.deleted or 0, self._retention.deleted_tasks(question.group_id, replica.key)
         )
         return replace(tasks, counts=replace(tasks.counts, deleted=deleted))
 
-    def _unfinished(self, replica: LocalReplica, question: _Question) -> PartitionTasks | Load:
+    def _unfinished(
+        self, replica: LocalReplica, question: _Question, remote: list[Load]
+    ) -> PartitionTasks | Load:
         context, now_ms = self._context, self._context.clock.wall_ms()
         if (summary := self._manager.summary(question.group_id, replica.key)) is not None:
             return _of_loaded(summary, now_ms)
@@ -197,7 +217,11 @@ class TaskCounter:
         finished = max(0, question.finished - (start - stored))  # retention may have deleted finished tasks
         depth = max(0, end - start - finished)
         if isinstance(timestamp := timestamp_at(replica, start) if depth else now_ms, Load):
-            return timestamp
+            if not isinstance(timestamp, RemoteLoad):
+                return timestamp
+            timestamp.request()
+            remote.append(timestamp)
+            timestamp = NO_TIMESTAMP
         oldest_ms = _age(timestamp, now_ms)
         shown = None if question.start_offset == UNSET else start
         counts = TaskCounts(0, 0, deleted=start - stored)

@@ -18,6 +18,7 @@ from kraft.server.broker.shares.leader.unreadable import can_be_repaired, end_of
 from logstore.segments.stored_records import visit_records
 from logstore.steps import LogSteps
 from replication.partition import LocalReplica
+from replication.whole_log import is_remote, source_of
 
 PREFIX: Final = "__dlq.errors."
 REJECTED: Final = "Offset rejected by client."
@@ -91,21 +92,22 @@ class DeadLetterReader:
 
     def _batch_at(self, offset: int) -> bytes | None:
         """None if the record is gone. Raises KafkaError if the record is unreadable; StorageError."""
-        log = self._replica.log
+        replica = self._replica
         if (
-            offset < log.start_offset
-            or not (found := log.read(offset, 1, up_to=self._replica.high_watermark)).size
+            offset < replica.log.start_offset
+            or not (found := source_of(replica, offset).read(offset, 1, up_to=replica.high_watermark)).size
         ):
             return None
         batch = found.bytes()
         header = read_header(batch)
         if header.size != len(batch) or not check_crc(batch, 0, header):
             raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the batch at offset {offset} is damaged")
-        return None if header.is_control or (self._read_committed and is_aborted(log, header)) else batch
+        return None if header.is_control or (self._read_committed and is_aborted(replica, header)) else batch
 
     def _pass_unreadable(self, offset: int, error: KafkaError) -> None:
-        end = end_of_unreadable(self._replica.log, offset)
-        if can_be_repaired(self._replica):
+        in_bucket = is_remote(self._replica.log, offset)
+        end = offset + 1 if in_bucket else end_of_unreadable(self._replica.log, offset)
+        if in_bucket or can_be_repaired(self._replica):
             self.damage = error
             while self._dead and self._dead[0].offset < end:
                 self.next_offset = self._dead.popleft().offset + 1

@@ -49,6 +49,7 @@ from logstore.segments.loads import Load
 from logstore.steps import guarded
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
+from replication.whole_log import is_remote, search_by_time
 
 FIRST_BACKOFF: Final = 0.05
 LONGEST_BACKOFF: Final = 1.0
@@ -194,8 +195,10 @@ class SharePartitionDriver:
         core, log = self.core, self.replica.log
         if core is None or not core.supply(end := self._log_end(core)):
             return 0
+        if is_remote(log, offset := max(core.next_offset, log.start_offset)):
+            return enough
         try:
-            found = log.read_at_hand(max(core.next_offset, log.start_offset), enough, end)
+            found = log.read_at_hand(offset, enough, end)
         except (KafkaError, StorageError):
             return enough  # the acquisition reports the failure
         return enough if found.next_offset < end else found.size
@@ -303,7 +306,7 @@ class SharePartitionDriver:
         start, end = max(core.start, replica.log.start_offset), self._log_end(core)
         depth, problem = core.depth(start, end), self._dead_letters and self._dead_letters.problem
         if depth:
-            self._find_oldest(start)
+            self._find_oldest()
         else:
             self._oldest_ms = NO_TIMESTAMP
         return ShareSummary(
@@ -321,11 +324,11 @@ class SharePartitionDriver:
             counters=replace(core.counters),
         )
 
-    def _find_oldest(self, start: int) -> None:
+    def _find_oldest(self) -> None:
         """Renew the timestamp of the oldest task. During a load, the last known timestamp stays."""
-        if self.replica.role is self.role:
-            if isinstance(found := timestamp_at(self.replica, start), Load):
-                start_load(found, partial(self._find_oldest, start))
+        if self.replica.role is self.role and self.core is not None:
+            if isinstance(found := timestamp_at(self.replica, self.core.start), Load):
+                start_load(found, self._find_oldest)
             else:
                 self._oldest_ms = found
 
@@ -532,7 +535,7 @@ class SharePartitionDriver:
         end = replica.latest_offset(read_committed=False)
         if reset == "latest":
             return end
-        search = replica.log.offset_for_time(max(0, context.broker.clock.wall_ms() - reset), up_to=end)
+        search = search_by_time(replica, max(0, context.broker.clock.wall_ms() - reset), end)
         found = await context.records.search(guarded(search, self._check_role))
         return end if found is None else found.offset
 

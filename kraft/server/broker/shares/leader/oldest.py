@@ -6,10 +6,10 @@ from functools import partial
 from typing import Final
 
 from kafkawire.errors import KafkaError
-from kafkawire.records import BATCH_OVERHEAD, read_header
 from logstore.disk.storage import StorageError
 from logstore.segments.loads import Load
 from replication.partition import LocalReplica
+from replication.whole_log import header_at
 
 NO_TIMESTAMP: Final = -1
 _MOST_BATCHES: Final = 8
@@ -28,10 +28,8 @@ def _read_timestamp(replica: LocalReplica, offset: int) -> int:
     log = replica.log
     try:
         for _ in range(_MOST_BATCHES):
-            found = log.read(max(offset, log.start_offset), 1, up_to=replica.high_watermark)
-            if not found.size:
+            if (header := header_at(replica, max(offset, log.start_offset), replica.high_watermark)) is None:
                 break
-            header = read_header(found.file.read_at(found.position, BATCH_OVERHEAD))
             if header.record_count and not header.is_control:
                 has_first = not (header.log_append_time or header.has_delete_horizon)
                 return header.base_timestamp if has_first else header.max_timestamp

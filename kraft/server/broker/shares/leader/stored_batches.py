@@ -28,9 +28,10 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, headers, read_header
 from kraft.server.broker.shares.leader.unreadable import can_be_repaired, end_of_unreadable
 from logstore.disk.storage import StorageError
-from logstore.log import Log, LogSlice
+from logstore.log import LogSlice
 from logstore.segments.loads import Load
 from replication.partition import LocalReplica
+from replication.whole_log import is_remote, source_of
 
 WINDOW: Final = 64 * 1024
 """Bytes that are read at once. A larger batch stays in its file, unless it is cut."""
@@ -47,9 +48,11 @@ _END: Final = attrgetter("end")
 Payload = bytes | memoryview | LogSlice
 
 
-def is_aborted(log: Log, header: BatchHeader) -> bool:
+def is_aborted(replica: LocalReplica, header: BatchHeader) -> bool:
     """Whether a batch that is in the log now was aborted. Raises like `Log.aborted_transactions`."""
-    aborted = log.aborted_transactions(header.base_offset, header.next_offset)
+    aborted = source_of(replica, header.last_offset).aborted_transactions(
+        header.base_offset, header.next_offset
+    )
     return header.is_transactional and any(producer_id == header.producer_id for producer_id, _ in aborted)
 
 
@@ -174,7 +177,8 @@ class StoredBatches:
                 return None
             self._windows = [new, *self._windows[:1]]
             if (batch := new.at(offset)) is None:
-                raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"no batch at offset {offset}")
+                code = ErrorCode.KAFKA_STORAGE_ERROR if is_remote(log, offset) else ErrorCode.CORRUPT_MESSAGE
+                raise KafkaError(code, f"no batch at offset {offset}")
             return batch
         except StorageError as error:
             self._on_storage_failure(error)
@@ -202,7 +206,7 @@ class StoredBatches:
 
     def _find(self, offset: int, size: int) -> tuple[LogSlice, Collection[int]]:
         """Batches, and the producers that have aborted a transaction among them."""
-        log = self._replica.log
+        log = source_of(self._replica, offset)
         found = log.read(offset, size, up_to=self.end)
         if not (self._read_committed and found.size):
             return found, ()
@@ -235,7 +239,7 @@ class StoredBatches:
         end = first + header.last_offset_delta + 1
         is_deliverable = header.record_count > 0 and not attributes & CONTROL
         if is_deliverable and header.producer_id in aborted:
-            is_deliverable = not is_aborted(self._replica.log, header)
+            is_deliverable = not is_aborted(self._replica, header)
         return StoredBatch(first, end, header.batch_length + LOG_OVERHEAD, is_deliverable, header, data)
 
     def payload(self, batch: StoredBatch, ranges: Sequence[tuple[int, int]]) -> Payload:

@@ -1,0 +1,1 @@
+"""Reads a tiered log below its local start, without waiting. Begin with `reader`."""

@@ -1,0 +1,57 @@
+"""The configuration keys of reads from the bucket."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from metadata.configs.node_keys import broker_setting
+from metadata.configs.types import INT_MAX, LONG_MAX, Between, ConfigType, UpdateMode
+
+CACHE_BYTES: Final = "remote.fetch.cache.bytes"
+FETCH_WAIT: Final = "remote.fetch.max.wait.ms"
+SEARCH_TIMEOUT: Final = "remote.list.offsets.request.timeout.ms"
+FETCH_RATE: Final = "remote.log.manager.fetch.max.bytes.per.second"
+CONCURRENT_READS: Final = "remote.log.reader.threads"
+
+REMOTE_READS: Final = (
+    broker_setting(
+        CACHE_BYTES,
+        ConfigType.LONG,
+        128 << 20,
+        "Ours. A broker's memory for records from the bucket. The memory is freed a minute after its use.",
+        Between(16 << 20, LONG_MAX),
+        update=UpdateMode.CLUSTER_WIDE,
+    ),
+    broker_setting(
+        FETCH_WAIT,
+        ConfigType.INT,
+        500,
+        "Longest wait of a fetch for the bucket. The read goes on, and serves the next fetch.",
+        Between(1, INT_MAX),
+        update=UpdateMode.CLUSTER_WIDE,
+    ),
+    broker_setting(
+        SEARCH_TIMEOUT,
+        ConfigType.LONG,
+        30_000,
+        "Longest wait of a search by time for the bucket, unless the request has a timeout.",
+        Between(1, LONG_MAX),
+        update=UpdateMode.CLUSTER_WIDE,
+    ),
+    broker_setting(
+        FETCH_RATE,
+        ConfigType.LONG,
+        LONG_MAX,
+        "Limit of the bytes a second that a broker reads from the bucket for clients.",
+        Between(1, LONG_MAX),
+        update=UpdateMode.CLUSTER_WIDE,
+    ),
+    broker_setting(
+        CONCURRENT_READS,
+        ConfigType.INT,
+        10,
+        "Remote segments that a broker requests at a time. A request takes no thread.",
+        Between(1, INT_MAX),
+        update=UpdateMode.CLUSTER_WIDE,
+    ),
+)
