@@ -23,7 +23,6 @@ from logstore.steps import LogSteps, run, together
 from metadata.delta import MetadataDelta, PartitionDelta, changes_for
 from metadata.image import EMPTY_IMAGE, INTERNAL_TOPICS, MetadataImage, PartitionImage, TopicsImage
 from metadata.levels import Level, allows
-from metadata.records import FreshIdsRecord
 from replication.due_changes import DueChanges, Urgency
 from replication.fetches.fetcher import ReplicaFetcher
 from replication.fetches.throttles import ByteBudget
@@ -125,11 +124,6 @@ class Replicas:
     def image_offset(self) -> int:
         """The offset of the newest image, whose logs may not be open yet."""
         return self._image.offset
-
-    @property
-    def fresh_ids(self) -> FreshIdsRecord:
-        """From the newest image, since a coordinator may load before that image is published."""
-        return self._image.fresh_ids
 
     @property
     def topics(self) -> TopicsImage:

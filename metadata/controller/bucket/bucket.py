@@ -9,12 +9,15 @@ from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.bucket_keys import STORE_URL
+from metadata.controller.bucket.upkeep import expire_catalogs, finish_object_copy
 from metadata.controller.bucket.urls import check_move, wanted_url
 from metadata.controller.commands.bucket_commands import (
     BucketCommand,
     BucketReply,
     CommitCatalog,
     ConfirmMetadata,
+    ExpireCatalogs,
+    FinishObjectCopy,
     SetBucket,
 )
 from metadata.controller.decision import Decision, View
@@ -33,6 +36,10 @@ def decide_bucket(view: View, command: BucketCommand) -> Decision[BucketReply]:
             records = _set_bucket(image, command.url)
         case CommitCatalog():
             records = _commit(image.bucket, command)
+        case ExpireCatalogs():
+            records = expire_catalogs(image, command)
+        case FinishObjectCopy():
+            records = finish_object_copy(image, command)
         case ConfirmMetadata():
             records = [NoOpRecord()]
         case _:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import TypeAlias
+from uuid import UUID
 
 import msgspec
 
@@ -31,10 +32,29 @@ class ConfirmMetadata(msgspec.Struct, frozen=True):
     """Commit a record that changes nothing. All that was committed earlier lies below the reply's offset."""
 
 
+class ExpireCatalogs(msgspec.Struct, frozen=True):
+    """Give up the catalogs numbered `below`. The sender deletes nothing that the `revivals` reach.
+
+    Raises INVALID_UPDATE_VERSION if a restored topic may need further objects.
+    """
+
+    url: str
+    below: int
+    revivals: tuple[str, ...]
+    kept_revivals: tuple[str, ...]
+
+
+class FinishObjectCopy(msgspec.Struct, frozen=True):
+    """The cluster's bucket `url` has all objects of a restored topic."""
+
+    url: str
+    topic_id: UUID
+
+
 class BucketReply(msgspec.Struct, frozen=True):
     """An image from `offset` on has the command's effect."""
 
     offset: int
 
 
-BucketCommand: TypeAlias = SetBucket | CommitCatalog | ConfirmMetadata
+BucketCommand: TypeAlias = SetBucket | CommitCatalog | ConfirmMetadata | ExpireCatalogs | FinishObjectCopy

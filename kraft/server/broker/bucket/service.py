@@ -15,6 +15,7 @@ from kraft.server.broker.bucket.rounds.status import BackupState
 from kraft.server.broker.bucket.tiers.followers import FollowerStarts
 from kraft.server.broker.bucket.tiers.local_retention import offload_segments
 from kraft.server.broker.bucket.tiers.log_starts import LogStarts
+from kraft.server.broker.bucket.upkeep.upkeep import Upkeep
 from kraft.server.broker.bucket.upload.uploader import Uploader
 from kraft.server.broker.disks.durability import SparedRecords, SyncLogs
 from kraft.server.broker.part import Part, Stage
@@ -37,6 +38,7 @@ class BucketService:
             Claiming(access, calls),
             RoundMember(access, calls, Uploader(access)),
             BackupCoordinator(access, calls),
+            Upkeep(access, calls),
             self._log_starts,
             FollowerStarts(base),
         )

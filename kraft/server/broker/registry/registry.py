@@ -68,4 +68,4 @@ class Registry(Part):
 def _make_shard(replicas: Replicas, _index: int, _epoch: int) -> RegistryShard:
     from coordinator.schemas.shard import RegistryShard
 
-    return RegistryShard(replicas.fresh_ids)
+    return RegistryShard(replicas.image.fresh_ids)

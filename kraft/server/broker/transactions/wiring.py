@@ -56,7 +56,7 @@ class Transactions(Part):
         settings = transaction_settings(context.configuration)
         client = MarkerClient(context.node_id, self.markers, context.broker_links)
         self.coordinator = TransactionCoordinator(
-            lambda: replace(settings, first_producer_id=context.replicas.fresh_ids.first_producer_id),
+            lambda: replace(settings, first_producer_id=context.replicas.image.fresh_ids.first_producer_id),
             RuntimeContext(
                 context.clock,
                 lambda: led_partitions(context.replicas, TRANSACTION_STATE),

@@ -1,0 +1,1 @@
+"""The backup coordinator's work between rounds: expires restore points, and copies objects from origins."""

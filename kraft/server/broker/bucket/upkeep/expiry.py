@@ -1,0 +1,85 @@
+"""Deletes the restore points that `backup.retention.ms` no longer needs, and their objects."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.rounds.calls import Calls
+from kraft.server.object_store.reaching import reached_extents
+from kraft.server.object_store.reading import list_catalogs, read_catalog, read_extent
+from kraft.server.object_store.store import ObjectStore
+from logstore.remote.extents import Extent
+from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION
+from metadata.controller.commands.bucket_commands import ExpireCatalogs
+from replication.backups.expiry import ExpiryPlan, kept_revivals, plan_expiry
+from replication.backups.names import DATA, CatalogName
+
+RUNS_PER_RETENTION: Final = 8
+MIN_ROUNDS_PER_RUN: Final = 20
+"""Each run lists the bucket, so restore points expire in groups."""
+NAMES_PER_DELETE: Final = 1000
+
+
+class Expiry:
+    """Expiry in one bucket. No request is made while nothing can be due."""
+
+    def __init__(self, access: BucketAccess, calls: Calls) -> None:
+        self._access = access
+        self._calls = calls
+        self._listed_point = access.image.bucket.restore_point
+        self._next_point_ms = 0 if self._listed_point else None
+        """The time of the first restore point after the oldest kept; 0 if unknown, and None without one."""
+
+    async def run_if_due(self) -> None:
+        """Raises BucketError, KafkaError."""
+        image, base = self._access.image, self._access.base
+        newest = CatalogName.parse(image.bucket.restore_point)
+        if self._next_point_ms is None and newest and image.bucket.restore_point != self._listed_point:
+            self._next_point_ms = newest.time_ms
+        retention = base.configuration.current(image, BACKUP_RETENTION)
+        interval = base.configuration.current(image, BACKUP_INTERVAL)
+        delay = max(retention // RUNS_PER_RETENTION, MIN_ROUNDS_PER_RUN * interval)
+        kept_from_ms = base.directories.expiry.now_ms() - retention
+        is_due = self._next_point_ms is not None and self._next_point_ms + delay <= kept_from_ms
+        if is_due and not base.directories.expiry.is_held and not any(each.restored for each in image.topics):
+            await self._run(kept_from_ms)
+
+    async def _run(self, kept_from_ms: int) -> None:
+        store = await self._access.store()
+        bucket = self._access.image.bucket
+        names = await list_catalogs(store)
+        if (plan := plan_expiry(names, bucket, kept_from_ms)) is not None:
+            reached = await self._reached(store, plan)
+            await self._calls.command(
+                ExpireCatalogs(store.url, plan.oldest, bucket.revivals, kept_revivals(bucket, plan.oldest))
+            )
+            await _delete(store, plan, reached)
+        later = (each.time_ms for each in names if each.is_whole and each.time_ms > kept_from_ms)
+        self._listed_point, self._next_point_ms = bucket.restore_point, min(later, default=None)
+
+    async def _reached(self, store: ObjectStore, plan: ExpiryPlan) -> set[str]:
+        reached: set[str] = set()
+        known_pages: set[Extent] = set()
+        for name in plan.roots:
+            catalog = await read_catalog(store, name)
+            read = partial(read_extent, [store, *[await self._access.open(url) for url in catalog.origins]])
+            async for extent in reached_extents(read, catalog.remote_logs(), known_pages):
+                reached.add(extent.object_name)
+        return reached
+
+
+async def _delete(store: ObjectStore, plan: ExpiryPlan, reached: set[str]) -> None:
+    """Catalogs go first, so each listed catalog has its objects."""
+    for at in range(0, len(plan.expired), NAMES_PER_DELETE):
+        await store.delete([str(each) for each in plan.expired[at : at + NAMES_PER_DELETE]])
+    garbage: list[str] = []
+    async for name, _ in store.list(DATA):
+        if plan.is_garbage(name, reached):
+            garbage.append(name)
+        if len(garbage) == NAMES_PER_DELETE:
+            await store.delete(garbage)
+            garbage = []
+    if garbage:
+        await store.delete(garbage)

@@ -1,0 +1,91 @@
+"""Copies the objects of restored tiered topics into the own bucket, so that their origin can be deleted.
+
+The objects keep their names, so no catalog or index page changes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Iterable
+from functools import partial
+from typing import Final
+
+from kraft.process.events import Events
+from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.rounds.calls import Calls
+from kraft.server.object_store.reaching import reached_extents
+from kraft.server.object_store.reading import read_catalog, read_extent
+from kraft.server.object_store.store import ObjectStore
+from logstore.remote.extents import BucketError, Extent, MissingObjectError
+from logstore.remote.remote_log import RemoteLog
+from metadata.controller.commands.bucket_commands import FinishObjectCopy
+from metadata.records import RestoredTopicRecord
+from replication.backups.catalog import CatalogTopic
+from replication.backups.names import DATA
+
+COPIES_AT_ONCE: Final = 4
+
+
+async def copy_from_origins(access: BucketAccess, calls: Calls) -> None:
+    """Copy for each topic that the own catalog has taken over. Raises BucketError, KafkaError."""
+    taken_over = access.catalog.topics if access.catalog is not None else {}
+    due = [
+        (restored, entry)
+        for topic in access.image.topics
+        if (restored := topic.restored) is not None and restored.needs_objects and not restored.needs_logs
+        if (entry := taken_over.get(topic.topic_id.bytes)) is not None and not entry.behind
+    ]
+    if not due:
+        return
+    own = await access.store()
+    present = {name async for name, _ in own.list(DATA)}
+    failures = []
+    for restored, entry in due:
+        try:
+            await _Copy(own, [await access.open(url) for url in restored.urls], present).topic(
+                restored, entry
+            )
+        except BucketError as error:
+            failures.append(f"{entry.name} still needs {restored.urls[0]}: {error}")
+        else:
+            await calls.command(FinishObjectCopy(own.url, restored.topic_id))
+            Events("broker").info("restore.copied", topic=entry.name, origin=restored.urls[0])
+    if failures:
+        raise BucketError(failures[0])
+
+
+class _Copy:
+    def __init__(self, own: ObjectStore, origins: list[ObjectStore], present: set[str]) -> None:
+        self._own = own
+        self._origins = origins
+        self._present = present
+
+    async def topic(self, restored: RestoredTopicRecord, entry: CatalogTopic) -> None:
+        await self._logs(entry.partitions)
+        # Earlier restore points also need what retention has dropped since. A living origin may lack that.
+        with contextlib.suppress(MissingObjectError):
+            source = await read_catalog(self._origins[0], restored.catalog)
+            await self._logs(source.topics[restored.source_topic_id.bytes].partitions)
+
+    async def _logs(self, logs: Iterable[RemoteLog]) -> None:
+        extents = reached_extents(partial(read_extent, [self._own, *self._origins]), logs, set())
+        absent = {each.object_name: each async for each in extents if each.object_name not in self._present}
+        queue = (absent[name] for name in sorted(absent))  # a living origin deletes the oldest first
+        workers = (self._objects(queue) for _ in range(COPIES_AT_ONCE))
+        for failure in await asyncio.gather(*workers, return_exceptions=True):
+            if failure is not None:
+                raise failure
+
+    async def _objects(self, queue: Iterable[Extent]) -> None:
+        for extent in queue:
+            data = await self._get(extent.object_name)
+            extent.verify(data[extent.position : extent.position + extent.size])
+            await self._own.put(extent.object_name, data)
+            self._present.add(extent.object_name)
+
+    async def _get(self, name: str) -> memoryview:
+        for store in self._origins[:-1]:
+            with contextlib.suppress(MissingObjectError):
+                return memoryview(await store.get(name))
+        return memoryview(await self._origins[-1].get(name))

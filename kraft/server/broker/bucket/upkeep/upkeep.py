@@ -1,0 +1,60 @@
+"""The part that runs expiry and the copies from origins, while this broker is the backup coordinator."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Final
+
+from kafkawire.errors import KafkaError
+from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.rounds.calls import Calls
+from kraft.server.broker.bucket.upkeep.expiry import Expiry
+from kraft.server.broker.bucket.upkeep.origins import copy_from_origins
+from kraft.server.broker.part import Part, Stage
+from logstore.remote.extents import BucketError
+from metadata.configs.bucket_keys import BACKUP_INTERVAL
+from replication.backups.rounds import is_coordinator
+
+LONGEST_CHECK_INTERVAL: Final = 30.0
+MAX_SKIPPED_CHECKS: Final = 16
+"""A failed attempt may have cost many requests, so the pauses double up to this number of intervals."""
+
+
+class Upkeep(Part):
+    """A former coordinator may finish its work beside the new one: the controller orders the two."""
+
+    runs_from = Stage.UNFENCED
+
+    def __init__(self, access: BucketAccess, calls: Calls) -> None:
+        self._access = access
+        self._calls = calls
+
+    async def run(self) -> None:
+        """See `Part`."""
+        access, calls = self._access, self._calls
+        while True:
+            while not (url := self._coordinated_url()):
+                await access.base.metadata.changed()
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._repeat(url, "expiry", Expiry(access, calls).run_if_due))
+                group.create_task(self._repeat(url, "copying", partial(copy_from_origins, access, calls)))
+
+    def _coordinated_url(self) -> str:
+        image = self._access.image
+        return image.bucket.url if is_coordinator(image, self._access.base.identity.node_id) else ""
+
+    async def _repeat(self, url: str, subject: str, work: Callable[[], Awaitable[None]]) -> None:
+        access, intervals = self._access, 1
+        while self._coordinated_url() == url:
+            try:
+                await work()
+                problem, intervals = None, 1
+            except (BucketError, KafkaError) as error:
+                cause = error.message if isinstance(error, KafkaError) else error
+                problem, intervals = f"{subject} waits: {cause}", min(2 * intervals, MAX_SKIPPED_CHECKS)
+            access.note_problem(subject, problem)
+            interval = access.base.configuration.current(access.image, BACKUP_INTERVAL) / 1000
+            await asyncio.sleep(intervals * min(interval, LONGEST_CHECK_INTERVAL))
+        access.note_problem(subject, None)

@@ -1,0 +1,64 @@
+"""Which restore points and objects expire."""
+
+from uuid import UUID
+
+import pytest
+from msgspec.structs import replace
+
+from kafkawire.errors import KafkaError
+from metadata.controller.bucket.upkeep import expire_catalogs
+from metadata.controller.commands.bucket_commands import ExpireCatalogs
+from metadata.image import MetadataImage
+from metadata.records import BucketRecord, RestoredTopicRecord, TopicRecord
+from metadata.replay import rebuild
+from replication.backups.expiry import kept_revivals, plan_expiry
+from replication.backups.names import CatalogName, data_name
+
+# Catalog 3 is partial, and catalog 7 is not committed.
+NAMES = [CatalogName(number, number * 100, "a", number != 3) for number in range(1, 8)]
+BUCKET = BucketRecord("s3://logs/shop", str(NAMES[5]), 7, str(NAMES[5]))
+
+
+@pytest.mark.parametrize(("kept_from_ms", "oldest"), [(100, 1), (199, 1), (350, 2), (400, 4), (10**15, 6)])
+def test_each_time_within_the_retention_keeps_its_restore_point(kept_from_ms, oldest):
+    plan = plan_expiry(NAMES, BUCKET, kept_from_ms)
+    assert (plan.oldest, plan.expired) == (oldest, tuple(NAMES[: oldest - 1]))
+
+
+@pytest.mark.parametrize("kept_from_ms", [99, -(2**62)])
+def test_nothing_expires_within_the_retention(kept_from_ms):
+    assert plan_expiry(NAMES, BUCKET, kept_from_ms) is None
+
+
+def test_a_catalog_that_arrives_after_its_expiry_decides_nothing():
+    assert plan_expiry(NAMES, replace(BUCKET, expired_below=4), 250) is None
+
+
+def test_all_attempts_at_the_oldest_number_and_later_revivals_keep_their_objects():
+    attempt = CatalogName(2, 260, "b", False)
+    bucket = replace(BUCKET, revivals=(str(NAMES[0]), str(NAMES[3])))
+    plan = plan_expiry([*NAMES, attempt], bucket, 250)
+    assert set(plan.roots) == set(map(str, (NAMES[1], attempt, NAMES[3], *NAMES[5:])))
+    assert kept_revivals(bucket, plan.oldest) == (str(NAMES[3]),)
+
+
+def test_only_unreached_objects_up_to_the_oldest_number_are_garbage():
+    names = [data_name(1, "needed"), data_name(2, "orphan"), data_name(3, "later"), "data/notes.txt"]
+    plan = plan_expiry(NAMES, BUCKET, 250)
+    assert [each for each in names if plan.is_garbage(each, names[:1])] == [names[1]]
+
+
+@pytest.mark.parametrize(
+    "meanwhile",
+    [
+        RestoredTopicRecord(UUID(int=1), (BUCKET.url,), str(NAMES[0]), UUID(int=2)),
+        replace(BUCKET, revivals=(str(NAMES[5]),)),
+        replace(BUCKET, url="s3://logs/other"),
+    ],
+)
+def test_the_controller_refuses_a_stale_plan(meanwhile):
+    image = rebuild(MetadataImage(), [BUCKET, TopicRecord("orders", UUID(int=1))], 1)
+    command = ExpireCatalogs(BUCKET.url, 2, (), ())
+    assert expire_catalogs(image, command) == [replace(BUCKET, expired_below=2)]
+    with pytest.raises(KafkaError):
+        expire_catalogs(rebuild(image, [meanwhile], 2), command)
