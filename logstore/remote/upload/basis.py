@@ -6,19 +6,17 @@ compacted log is copied anew if the copy could lack a purged tombstone or marker
 
 from __future__ import annotations
 
-from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
 
 from kafkawire.errors import KafkaError
-from kafkawire.records import check_crc, read_header
+from kafkawire.records import BATCH_OVERHEAD, BatchHeader, headers, read_header
 from logstore.content import LogContent
 from logstore.epochs import EpochCache, EpochStart
 from logstore.remote.extents import Reading
 from logstore.remote.remote_log import RemoteLog
-from logstore.remote.spans import without_head, without_tail
-from logstore.steps import LogSteps
+from logstore.remote.spans import segments_from, without_tail
 from logstore.validation import comparable_checksum
 
 RENEWAL_SLACK: Final = 16 << 10
@@ -56,19 +54,51 @@ def is_current(content: LogContent, remote: RemoteLog, start: int, end: int) -> 
     """Whether `remote` has the log from `start` to `end`. A new leader's log start may lag."""
     if remote.end_offset != end or remote.start_offset < start:
         return False
-    return start == end or remote.agreed_end(content.epochs.entries, content.end_offset) == end
+    if start == end:
+        return True
+    last = content.last_written if end == content.end_offset else None
+    is_alike = last is None or not _differs(last, remote.last_checksum)
+    return is_alike and remote.agreed_end(content.epochs.entries, content.end_offset) == end
 
 
-def kept_end(content: LogContent, remote: RemoteLog, start: int, trusted_end: int) -> LogSteps[int]:
-    """The offset up to which `remote` stays, in a log that began at `start`. Raises StorageError."""
-    agreed = max(
-        remote.agreed_end(epochs, content.end_offset)
-        for epochs in (content.epochs.entries, _reaching_back(content, start))
-    )
-    is_of_earlier_leader = 0 < agreed == remote.end_offset and remote.epochs[-1].epoch < content.epochs.latest
-    loads = content.segments.files.loads
-    if is_of_earlier_leader and (yield from loads.in_steps(partial(_ends_differently, content, remote))):
-        trusted_end = 0
+def agreed_end(content: LogContent, remote: RemoteLog, start: int) -> int:
+    """See `RemoteLog.agreed_end`, for a log that began at `start`."""
+    guesses = content.epochs.entries, _reaching_back(content, start)
+    return max(remote.agreed_end(epochs, content.end_offset) for epochs in guesses)
+
+
+def checksum_before(remote: RemoteLog, end: int) -> Reading[int | None]:
+    """The comparable checksum of the remote batch with the offset before `end`, if there is one."""
+    if end == remote.end_offset:
+        return remote.last_checksum
+    for span in (yield from segments_from(remote.spans, end - 1, 1)) if end > remote.start_offset else ():
+        for _, header in headers((yield span.content)):
+            if header.base_offset < end <= header.next_offset:
+                return comparable_checksum(header)
+    return None
+
+
+def has_other_history(content: LogContent, end: int, checksum: int | None) -> bool:
+    """Whether the local batch before `end` differs, although the epochs agree. Call this within an attempt.
+
+    Machines that went back to old images use epochs again. A damaged batch proves nothing.
+    """
+    if checksum is None or end <= content.segments.first_offset:
+        return False
+    try:
+        found = content.segments.read_closed(end - 1, 1, content.end_offset, True)
+        header = read_header(found.file.read_at(found.position, BATCH_OVERHEAD))
+        return header.base_offset < end and _differs(header, checksum) and found.verify()
+    except KafkaError:
+        return False
+
+
+def _differs(header: BatchHeader, checksum: int | None) -> bool:
+    return checksum is not None and comparable_checksum(header) not in (None, checksum)
+
+
+def kept_end(content: LogContent, remote: RemoteLog, agreed: int, trusted_end: int) -> int:
+    """The offset up to which `remote` stays. Its records from `trusted_end` on are damaged or foreign."""
     if has_tiered_records(content):
         # The disk cannot replace these records, so they stay unless the epochs refute them.
         first = content.segments.first_offset
@@ -79,29 +109,15 @@ def kept_end(content: LogContent, remote: RemoteLog, start: int, trusted_end: in
     return 0 if (is_compacted and kept < remote.end_offset) or has_missed_purges(content, remote) else kept
 
 
-def _ends_differently(content: LogContent, remote: RemoteLog) -> bool:
-    """Whether the last batch shows two histories of one epoch. A damaged batch proves nothing."""
-    offset = remote.end_offset - 1
-    if remote.last_checksum is None or offset < content.segments.first_offset:
-        return False
-    try:
-        data = content.segments.read_closed(offset, 1, content.end_offset, True).bytes()
-        header = read_header(data)
-    except KafkaError:
-        return False
-    is_valid = header.base_offset <= offset and check_crc(data, 0, header)
-    return is_valid and comparable_checksum(header) not in (None, remote.last_checksum)
-
-
 def trimmed(content: LogContent, remote: RemoteLog, start: int, kept: int) -> Reading[RemoteLog]:
     """`remote` from `start` to `kept`; an empty log at `start` if nothing stays.
 
-    With another end, the fields that describe the producers are void.
+    The first index page stays whole. With another end, the fields that describe the producers are void.
     """
     own_start = max(start, remote.start_offset)
     if kept <= own_start:
         return RemoteLog(start, start, source=source_of(content))
-    spans = yield from without_head((yield from without_tail(remote.spans, kept)), own_start)
+    spans = yield from without_tail([each for each in remote.spans if each.next_offset > own_start], kept)
     if kept < remote.end_offset:
         remote = replace(remote, end_offset=kept, last_checksum=None)
     epochs = epochs_within(EpochCache(remote.epochs), own_start, kept)

@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
+from msgspec.structs import replace
+
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.upload.puts import Puts
@@ -15,9 +17,18 @@ from kraft.server.stepping.loading import in_read_thread
 from kraft.server.stepping.pace import Pace
 from logstore.producers.producers import ProducerStates
 from logstore.producers.snapshots import decode_snapshot
-from logstore.remote.extents import Extent
+from logstore.remote.extents import DamagedObjectError, Extent, MissingObjectError, Reading
 from logstore.remote.remote_log import RemoteLog
-from logstore.remote.upload.basis import OvertakenError, bridged, kept_end, trimmed
+from logstore.remote.spans import without_head
+from logstore.remote.upload.basis import (
+    OvertakenError,
+    agreed_end,
+    bridged,
+    checksum_before,
+    has_other_history,
+    kept_end,
+    trimmed,
+)
 from logstore.remote.upload.drafts import Drafts
 from logstore.remote.upload.growth import Growth
 from logstore.remote.upload.local_reads import producers_at
@@ -45,7 +56,7 @@ class Round(NamedTuple):
 def leads_as_cut(replica: LocalReplica, cut: PartitionCut) -> bool:
     """Whether the log still has the records of the cut. A leader never truncates, and a deletion deposes."""
     log, role = replica.log, replica.role
-    is_same_epoch = role.epoch == log.latest_epoch == cut.leader_epoch
+    is_same_epoch = role.epoch == cut.leader_epoch and log.latest_epoch >= 0
     return isinstance(role, LeaderRole) and is_same_epoch and log.failed is None
 
 
@@ -85,16 +96,30 @@ class LogUpload:
         return 0 if span is None else span.size
 
     async def _begin(self) -> Growth:
-        content, previous, (_, start, end) = self._content, self._previous, self.cut
-        trusted_end = previous.end_offset if self.damaged_at is None else self.damaged_at
-        kept = await self._run(kept_end(content, previous, start, trusted_end))
-        remote = await self._round.access.finish(trimmed(content, previous, start, kept), self.replica.key[0])
+        content, (_, start, end) = self._content, self.cut
+        remote = await self._read(trimmed(content, self._previous, start, await self._kept_end()))
+        with contextlib.suppress(DamagedObjectError, MissingObjectError):  # such a page expires as a whole
+            remote = replace(remote, spans=await self._read(without_head(remote.spans, remote.start_offset)))
         remote = bridged(content, remote, start)
         if remote.end_offset > end:  # a later cut is in the catalog
             raise OvertakenError
         producers = await self._producers(remote)
         self._check()
         return Growth(self.replica.log.integrity, remote, producers, end)
+
+    async def _kept_end(self) -> int:
+        self._check()
+        content, previous = self._content, self._previous
+        agreed = agreed_end(content, previous, self.cut.start_offset)
+        trusted_end = previous.end_offset if self.damaged_at is None else self.damaged_at
+        compared = min(agreed, trusted_end)
+        checksum = await self._read(checksum_before(previous, compared))
+        compare = partial(has_other_history, content, compared, checksum)
+        is_foreign = await self._run(self.replica.log.loads.in_steps(compare))
+        return kept_end(content, previous, agreed, 0 if is_foreign else trusted_end)
+
+    async def _read(self, reading: Reading[T]) -> T:
+        return await self._round.access.finish(reading, self.replica.key[0])
 
     async def _producers(self, remote: RemoteLog) -> ProducerStates:
         """The state at the end of `remote`. A new leader prefers its own log, which costs no request."""

@@ -1,0 +1,166 @@
+"""Random histories of two replicas that compact on their own. Each restore point must equal its cut."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+from msgspec.structs import replace
+
+from kafkawire.records import ControlType, headers, records
+from kraft.server.broker.bucket.upload.uploader import Uploader
+from logstore.config import LogConfig
+from logstore.disk.page_cache import PageCache
+from logstore.epochs import EpochCache
+from logstore.producers.replay import control_of
+from logstore.producers.snapshots import decode_snapshot
+from logstore.segments.aborted import AbortedTransactions
+from tests.bucket.upload import leaders
+from tests.bucket.upload.leaders import COMPACTED, Leader, clean, elect, end_transaction, retain, write
+from tests.example_counts import scaled
+
+pytestmark = pytest.mark.usefixtures("small_limits")
+
+
+def outcomes(data, start):
+    """The committed records, the (producer, offset) of the aborted records, and the open producers."""
+    committed, aborted, pending = [], set(), {}
+    for position, header in headers(data):
+        if marker := control_of(data, position, header):
+            ended = pending.pop(header.producer_id, [])
+            if marker.kind is ControlType.COMMIT:
+                committed += ended
+            else:
+                aborted |= {(header.producer_id, offset) for offset, _, _ in ended}
+        elif not header.is_control:
+            found = [(each.offset, each.key, each.value) for each in records(data, position)]
+            target = pending.setdefault(header.producer_id, []) if header.is_transactional else committed
+            target += [each for each in found if each[0] >= start]
+    return sorted(committed), aborted, set(pending)
+
+
+def table(committed):
+    latest = {key: value for _, key, value in committed}
+    return {key: value for key, value in latest.items() if value is not None}
+
+
+class FickleCache(PageCache):
+    def __init__(self, rng):
+        self.rng = rng
+
+    def has(self, *_):
+        return self.rng.random() < 0.8
+
+
+class History:
+    def __init__(self, seed, config):
+        self.rng, self.broker, self.config = random.Random(seed), Leader(), config
+        self.broker.storage.cache = FickleCache(self.rng)
+        first = self.broker.host(config)
+        self.pair = first, self.broker.host(config, first.key)
+        self.written = b""
+        self.objects = set()
+
+    def write(self):
+        rng, end = self.rng, self.pair[0].log.end_offset
+        producer, kind = rng.choice((-1, -1, 1, 2)), rng.choice((None, *ControlType))
+        key, value, count = b"%d" % rng.randrange(8), rng.choice((None, b"%d" % end)), rng.randint(1, 2)
+        for replica in self.pair:
+            if producer > 0 and kind in (ControlType.ABORT, ControlType.COMMIT):
+                end_transaction(replica, producer, kind)
+            else:
+                write(replica, key, value, producer, count)
+        self.written += leaders.local_batches(self.pair[0].log, end)
+
+    def tidy(self):
+        (clean if self.config.compacts else retain)(self.rng.choice(self.pair))
+
+    def delete_records(self):
+        log = self.pair[0].log
+        offset = self.rng.randint(log.start_offset, log.end_offset)
+        for replica in self.pair if not self.config.compacts else ():
+            replica.log.advance_start(offset)
+
+    def fail_over(self):
+        for replica in self.pair:
+            elect(replica)
+        self.broker.hosted.partitions[self.pair[0].key] = self.rng.choice(self.pair)
+        if self.rng.random() < 0.7:
+            self.broker.uploader = Uploader(self.broker.access)
+
+    def lose_tail(self):
+        log = self.pair[0].log
+        if not any(each.log.compaction.compacted_to for each in self.pair):
+            offset = self.rng.randint(log.first_segment_offset, log.end_offset)
+            for replica in self.pair:
+                leaders.truncate(replica, max(offset, self.pair[1].log.first_segment_offset))
+            kept = sum(each.size for _, each in headers(self.written) if each.next_offset <= log.end_offset)
+            self.written = self.written[:kept]
+
+    def change(self):
+        changes = self.write, self.tidy, self.delete_records, self.fail_over, self.lose_tail
+        self.rng.choices(changes, (40, 10, 1, 2, 0.5))[0]()
+
+    def round(self, *, is_calm=False):
+        broker, rng = self.broker, self.rng
+        cuts, written = broker.cut(), self.written
+        for _ in range(0 if is_calm else rng.choice((0, 0, 15))):
+            self.change()
+        broker.store.on_put = lambda _: not is_calm and (self.change() or rng.random() < 0.1)
+        broker.on_thread = lambda: is_calm or self.change()
+        budget = 100 if is_calm else rng.choice((0, 100, 100))
+        if not is_calm and rng.random() < 0.1:
+            broker.upload(cuts, budget)
+            return
+        is_whole, remote = broker.round(cuts, budget), self.pair[0].log.remote
+        assert is_whole or not is_calm
+        assert broker.access.problems.get("upload") in (None, "the store is away")
+        self.check_objects(remote)
+        if is_whole:
+            self.check(remote, written, *cuts.values())
+
+    def check_objects(self, remote):
+        store, logs = self.broker.store, filter(None, (remote, remote.renewal))
+        names = {each.content.object_name for log in logs for each in store.segments(log)}
+        assert names <= store.objects.keys()
+        assert all(name.startswith(f"data/{self.broker.number - 1:012}") for name in names - self.objects)
+        self.objects = names
+
+    def check(self, remote, written, cut):
+        store, start = self.broker.store, cut.start_offset
+        assert (remote.start_offset, remote.end_offset) == (start, cut.end_offset)
+        data = store.batches(remote)
+        (committed, aborted, _), (expected, _, undecided) = outcomes(data, start), outcomes(written, start)
+        assert table(committed) == table(expected)
+        assert self.config.compacts or (committed == expected and written.endswith(data))
+        states = decode_snapshot(store.read(remote.producers)) if remote.producers else []
+        assert {each.producer_id for each in states if each.transaction_start is not None} == undecided
+        index = b"".join(store.read(each.aborted) for each in store.segments(remote) if each.aborted)
+        hidden = {
+            (each.producer_id, offset)
+            for each in AbortedTransactions.decode(0, index)
+            for offset in range(each.first_offset, each.last_offset)
+        }
+        for position, header in headers(data):
+            if header.last_offset >= start:
+                assert EpochCache(remote.epochs).epoch_at(header.last_offset) == header.partition_leader_epoch
+            for each in () if header.is_control else records(data, position):
+                record = header.producer_id, each.offset
+                assert each.offset < start or (record in hidden) == (record in aborted)
+
+
+@pytest.mark.parametrize("config", [LogConfig(segment_bytes=900), COMPACTED], ids=["delete", "compact"])
+def test_each_restore_point_has_the_records_of_its_cut(config):
+    for seed in range(scaled(10)):
+        print("seed", seed)
+        history = History(seed, config)
+        for has_bucket, changes in ((False, history.rng.choice((0, 150))), (True, 0)):
+            for replica in history.pair:
+                replica.configure(replace(replica.settings, has_bucket=has_bucket))
+            for _ in range(changes):
+                history.change()
+        for _ in range(25):
+            for _ in range(history.rng.choice((1, 3, 20))):
+                history.change()
+            history.round()
+        history.round(is_calm=True)
