@@ -1,0 +1,162 @@
+"""All stores behave alike. The tests with SeaweedFS share one server."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from uuid import UUID, uuid4
+
+import pytest
+from crc32c import crc32c
+
+from chaos.harness.stores.proxy import LosingResponses, StoreProxy
+from chaos.harness.stores.seaweed import running_seaweed
+from chaos.simulation.object_store import MemoryStore
+from kraft.server.object_store.opening import open_store
+from kraft.server.object_store.owners import check_owner, claim_prefix, owner_name
+from kraft.server.object_store.reading import read_catalog, read_extent
+from logstore.remote.extents import BucketError, DamagedObjectError, Extent, MissingObjectError
+from metadata.configs.bucket_keys import ACCESS_KEY, ACCESS_SECRET, STORE_ENDPOINT
+from replication.backups.catalog import Catalog, encode_catalog
+from replication.backups.names import CatalogName
+
+pytestmark = pytest.mark.xdist_group("seaweed")
+
+PREFIX = "a b/100%25 ü+*"
+OURS, THEIRS = owner_name("shop", UUID(int=1)), owner_name("shop", UUID(int=2))
+
+
+@pytest.fixture(scope="module")
+def seaweed(tmp_path_factory):
+    with running_seaweed(tmp_path_factory.mktemp("seaweed")) as server:
+        yield server
+
+
+@pytest.fixture(params=["memory", "file", pytest.param("s3", marks=pytest.mark.tools)])
+async def store(request, tmp_path):
+    if request.param == "memory":
+        return MemoryStore()
+    if request.param == "file":
+        (tmp_path / "a b").mkdir()
+        return await open_store(f"{tmp_path.as_uri()}/{PREFIX}/", {})
+    server = request.getfixturevalue("seaweed")
+    return await open_store(server.url(f"{uuid4().hex}/{PREFIX}/"), server.settings())
+
+
+async def listed(store, folder="data"):
+    return {each.name: each.size async for each in store.list(folder)}
+
+
+async def test_each_kind_of_buffer_comes_back(store):
+    large = os.urandom(9 << 20)
+    for number, data in enumerate([b"", bytearray(b"abc"), memoryview(large)[5:50], large]):
+        await store.put(f"data/{number}", data)
+        assert bytes(await store.get(f"data/{number}")) == bytes(data)
+
+
+async def test_a_range_ends_with_the_object(store):
+    for data in (b"0123456789", b""):
+        await store.put(name := f"data/{len(data)}", data)
+        for position in (0, 3, 10, 11):
+            for size in (None, 0, 4, 1 << 40):
+                assert await store.get(name, position, size) == data[position:][:size], (position, size)
+
+
+async def test_a_listing_has_one_folder_and_a_deletion_passes_over_missing_objects(store):
+    assert await listed(store) == {}
+    await store.delete(["data/never"])
+    for name in ("data/a", "data/b", "data/deep/c", "database/d"):
+        await store.put(name, name.encode())
+    await store.delete([])
+    await store.delete([*(f"data/{number}" for number in range(1001)), "data/b"])
+    assert await listed(store) == {"data/a": 6, "data/deep/c": 11}
+
+
+async def test_a_long_listing_is_whole(store, monkeypatch):
+    for module in ("cloud", "directory"):
+        monkeypatch.setattr(f"kraft.server.object_store.{module}.NAMES_PER_CALL", 4)
+    names = [f"data/{number}" for number in range(13)]
+    await asyncio.gather(*(store.put(name, b"x") for name in names))
+    assert await listed(store) == dict.fromkeys(names, 1)
+
+
+@pytest.mark.parametrize(
+    ("content", "error", "words"),
+    [
+        (None, MissingObjectError, "data/a is missing in "),
+        (b"0", DamagedObjectError, "data/a is cut"),
+        (b"0123", DamagedObjectError, "data/a is cut"),
+        (b"012x456", DamagedObjectError, "data/a is damaged"),
+    ],
+)
+async def test_a_bad_object_is_named(store, content, error, words):
+    if content is not None:
+        await store.put("data/a", content)
+    with pytest.raises(error, match=words):
+        await read_extent([store], Extent("data/a", 2, 4, crc32c(b"2345")))
+
+
+async def test_a_catalog_is_read_unless_its_format_is_newer(store):
+    catalog = Catalog(CatalogName(1, 2, "a", True), "shop", {}, b"")
+    await store.put(str(catalog.name), data := encode_catalog(catalog))
+    assert await read_catalog(store, str(catalog.name)) == catalog
+    await store.put("catalogs/newer", data[:11] + b"\x63" + data[12:])
+    with pytest.raises(BucketError, match="has the format 99"):
+        await read_catalog(store, "catalogs/newer")
+
+
+async def test_a_prefix_has_one_owner(store):
+    with pytest.raises(BucketError, match="lacks this cluster's marker"):
+        await check_owner(store, OURS)
+    for step in (claim_prefix, claim_prefix, check_owner):
+        await step(store, OURS)
+        with pytest.raises(BucketError, match="belongs to another cluster"):
+            await step(store, THEIRS)
+    assert [*await listed(store, "owners")] == [OURS]
+
+
+async def test_at_most_one_of_two_racing_claims_succeeds(store):
+    owners = (OURS, THEIRS)
+    errors = await asyncio.gather(*(claim_prefix(store, each) for each in owners), return_exceptions=True)
+    winners = [owner for owner, error in zip(owners, errors, strict=True) if error is None]
+    assert len(winners) <= 1
+    assert [*await listed(store, "owners")] == winners
+
+
+async def test_a_backup_without_a_marker_is_not_claimed(store):
+    await store.put(str(CatalogName(1, 2, "a", True)), b"x")
+    with pytest.raises(BucketError, match="backup of an unknown cluster"):
+        await claim_prefix(store, OURS)
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize(
+    ("url", "changed", "words"),
+    [
+        ("s3://logs/a", {ACCESS_SECRET: "hunter2"}, "the credentials are wrong"),
+        ("s3://logs/a", {ACCESS_KEY: "nobody"}, "the credentials are wrong"),
+        ("s3://absent/a", {}, "the bucket does not exist"),
+    ],
+)
+async def test_a_real_servers_refusal_is_named(seaweed, url, changed, words):
+    store = await open_store(url, seaweed.settings() | changed)
+    with pytest.raises(BucketError, match=f"^cannot list {url}: {words}.*$"):
+        await claim_prefix(store, OURS)
+    with pytest.raises(BucketError, match=f"^cannot read {url}: {words}.*$"):
+        await store.get("data/a")
+
+
+@pytest.mark.tools
+async def test_a_reader_sees_a_put_whose_response_was_lost_and_changes_nothing(seaweed):
+    proxy, url = StoreProxy(seaweed.port), seaweed.url("lost")
+    proxy.fault = LosingResponses()
+    async with proxy.listening() as endpoint:
+        writer = await open_store(url, seaweed.settings() | {STORE_ENDPOINT: endpoint})
+        with pytest.raises(BucketError, match="has closed the connection"):
+            await writer.put("data/a", b"x")
+    reader = await open_store(url, seaweed.settings("reader"))
+    with pytest.raises(BucketError, match=r"cannot write to .* no permission"):
+        await reader.put("data/b", b"x")
+    with pytest.raises(BucketError, match=r"cannot delete in .* no permission"):
+        await reader.delete(["data/a"])
+    assert await listed(reader) == {"data/a": 1}
