@@ -91,9 +91,11 @@ def running_seaweed(directory: Path) -> Iterator[Seaweed]:
     (directory / "s3.json").write_text(json.dumps({"identities": users}))
     ports = {name: reserve_pair(GRPC_DISTANCE) for name in ("master", "volume", "filer", "s3")}
     command = module_command(__name__, str(os.getpid()), program, *_arguments(ports))
+    # The server would wait 13 s before it creates a second volume.
+    environment = {**os.environ, "WEED_MASTER_VOLUME_GROWTH_COPY_1": "1"}
     with open(directory / "weed.log", "wb") as log:
         process = subprocess.Popen(
-            command, cwd=directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
+            command, cwd=directory, env=environment, stdout=log, stderr=log, start_new_session=True
         )
     try:
         deadline = time.monotonic() + START_TIMEOUT
