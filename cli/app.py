@@ -72,6 +72,11 @@ _Processes = Annotated[
         metavar="N", help="Broker processes, or auto for one a core; each next one has its ports 10 higher"
     ),
 ]
+_Restore = Annotated[str | None, typer.Option(metavar="URL", help="Begin a new cluster as this backup")]
+_At = Annotated[
+    str | None,
+    typer.Option(metavar="POINT", help="With --restore: a time like '2h ago', or a number (default: newest)"),
+]
 _Assignments = Annotated[
     list[str] | None,
     typer.Option("--set", metavar="KEY=VALUE", help="Any configuration key; can be repeated"),
@@ -91,6 +96,8 @@ def run(
     host: _Host = None,
     port: _Port = None,
     processes: _Processes = "1",
+    restore: _Restore = None,
+    at: _At = None,
     role: _Role = None,
     config: Annotated[
         Path | None, typer.Option(help="A file with Kafka's keys: server.properties, or TOML as *.toml")
@@ -131,6 +138,8 @@ def run(
         "--controller-quorum-voters": controller_quorum_voters,
         "--node-listener": node_listener,
         "--log-dirs": log_dirs,
+        "--restore": restore,
+        "--at": at,
     }
     flags = {key: (flag, given[flag]) for flag, key in KEYS.items()}
     start = StartFlags(init, join, secure, host, port)

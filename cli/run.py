@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -21,6 +21,7 @@ from kraft.server.config.sources import collect_settings
 from kraft.server.config.start import Start, StartFlags
 from kraft.server.data_directories import FormatError, deriving_cluster_id
 from kraft.server.joining.errors import JoinError
+from metadata.configs.restore_keys import RESTORE_POINT, RESTORE_URL
 
 KEYS: Final = {
     "--role": "process.roles",
@@ -30,6 +31,8 @@ KEYS: Final = {
     "--controller-quorum-voters": "controller.quorum.voters",
     "--node-listener": "node.listener",
     "--log-dirs": "log.dirs",
+    "--restore": RESTORE_URL,
+    "--at": RESTORE_POINT,
 }
 """The flags that stand for a key of the configuration."""
 
@@ -76,14 +79,33 @@ def _plain_config(start: Start) -> NodeConfig:
     return build_config(start.given, start.process, start.machine)
 
 
-def _member_config(start: Start) -> NodeConfig | None:
+def _member_config(start: Start, check: Callable[[NodeConfig], object] | None = None) -> NodeConfig | None:
     """Found or join a cluster if the user asks for that. None for a node that is no member."""
     if not (start.flags.init or start.has_token or start.has_membership):
         return None
     import_node()
     from kraft.server.joining.entry import enter
 
-    return enter(start)
+    return enter(start, check)
+
+
+def _node_config(start: Start) -> NodeConfig:
+    """Raises ConfigError, JoinError, FormatError."""
+    if (
+        RESTORE_URL in start.given
+        and start.given[RESTORE_URL].origin == "--restore"
+        and not start.text(RESTORE_URL)
+    ):
+        raise start.mistake(RESTORE_URL, "is empty. Give the URL of the backup")
+    if not start.text(RESTORE_URL) and start.text(RESTORE_POINT):
+        raise start.mistake(RESTORE_POINT, "names no backup. Add --restore")
+    if not start.text(RESTORE_URL) or start.text("process.roles") == "controller":
+        return _member_config(start) or _plain_config(start)
+    import_node()
+    from cli.restore import RestoreStart
+
+    restore = RestoreStart(start)
+    return restore.applied_to(_member_config(start, restore.check) or _plain_config(start))
 
 
 def _with_processes(start: Start, wanted: str) -> Start:
@@ -102,7 +124,7 @@ def run_node(options: RunOptions) -> int:
         die_with_parent(options.parent_pid)
     try:
         start = _with_processes(read_start(options, os.environ), options.processes)
-        config = _member_config(start) or _plain_config(start)
+        config = _node_config(start)
         with deriving_cluster_id(config):
             main = import_node()
         return main(config)

@@ -6,6 +6,7 @@ So old images are cheap to keep, and `old is new` shows that a part is unchanged
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping
 from enum import Enum
 from types import MappingProxyType
@@ -35,6 +36,7 @@ from metadata.records import (
     PeerEndpoint,
     QuotaEntityPart,
     RestoredTopicRecord,
+    RestoreRecord,
     ScramMechanism,
     SecuredListener,
     SupportedFeature,
@@ -56,6 +58,7 @@ FIRST_JOIN_TOKEN: Final = JoinTokenRecord(0, b"")
 """Stands for the token of a cluster that has never rotated its token."""
 
 IDLE_AUTOPILOT: Final = AutopilotRecord()
+NO_RESTORE: Final = RestoreRecord()
 NO_BUCKET: Final = BucketRecord()
 NEVER_RESTORED: Final = FreshIdsRecord()
 
@@ -186,6 +189,15 @@ class TopicImage(msgspec.Struct, frozen=True):
     placed: frozenset[int] = frozenset()
     mirrored: MirroredTopicRecord | None = None
     restored: RestoredTopicRecord | None = None
+    wanted_replicas: int = 0
+    """See `WantedReplicasRecord`."""
+
+    def awaits_log(self, index: int) -> bool:
+        """Whether a replica without this partition's log must build the log from a backup."""
+        if self.restored is None or not self.restored.needs_logs:
+            return False
+        at = bisect_left(self.restored.built, index)
+        return index not in self.restored.built[at : at + 1]
 
     @property
     def is_read_only(self) -> bool:
@@ -337,6 +349,7 @@ class MetadataImage(msgspec.Struct, frozen=True):
     is_floor_for_mirror: bool = False
     """See `LeaderEpochFloorRecord`."""
     bucket: BucketRecord = NO_BUCKET
+    restore: RestoreRecord = NO_RESTORE
     fresh_ids: FreshIdsRecord = NEVER_RESTORED
 
     @property

@@ -382,7 +382,7 @@ class LeaderEpochFloorRecord(msgspec.Struct, frozen=True):
     """Written after metadata was restored from a backup that is older than the brokers' logs.
 
     All leader epochs in those logs are below `leader_epoch`. New epochs are at least `leader_epoch`.
-    With `is_for_mirror` nothing was restored, and the lower epochs are those of a mirror's source.
+    With `is_for_mirror` the lower epochs are another cluster's: a mirror's source, or a backup's origin.
     """
 
     leader_epoch: int
@@ -575,6 +575,27 @@ class RestoredTopicRecord(msgspec.Struct, frozen=True):
     """Whether replicas build their logs from the catalog, and do not begin empty."""
     needs_objects: bool = False
     """Whether the topic is tiered, and the cluster's own bucket may lack some of its objects."""
+    built: tuple[int, ...] = ()
+    """The partitions that need the catalog no more, ascending, while other partitions still do."""
+
+
+class RestoreRecord(msgspec.Struct, frozen=True):
+    """The catalog with which the cluster has begun. Brokers serve only when its metadata are complete."""
+
+    url: str = ""
+    catalog: str = ""
+    is_complete: bool = False
+
+    @property
+    def is_pending(self) -> bool:
+        return bool(self.catalog) and not self.is_complete
+
+
+class WantedReplicasRecord(msgspec.Struct, frozen=True):
+    """The replication factor of a topic that was restored onto too few machines."""
+
+    topic_id: UUID
+    replicas: int
 
 
 class FreshIdsRecord(msgspec.Struct, frozen=True):
@@ -623,6 +644,8 @@ MetadataRecord: TypeAlias = (
     | MirroredTopicRecord
     | BucketRecord
     | RestoredTopicRecord
+    | RestoreRecord
+    | WantedReplicasRecord
     | FreshIdsRecord
     | NoOpRecord
     | PartitionsRecord
@@ -667,6 +690,8 @@ RECORD_TYPES: Mapping[int, type[MetadataRecord]] = MappingProxyType(
         1040: BucketRecord,
         1041: RestoredTopicRecord,
         1049: FreshIdsRecord,
+        1050: RestoreRecord,
+        1051: WantedReplicasRecord,
     }
 )
 """Record class by its number in the log; Kafka uses no numbers from 1000 on. A number is never reused."""

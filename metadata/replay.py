@@ -57,11 +57,13 @@ from metadata.records import (
     RemoveTopicRecord,
     RemoveUserScramCredentialRecord,
     RestoredTopicRecord,
+    RestoreRecord,
     TopicPlacementRecord,
     TopicRecord,
     UnregisterBrokerRecord,
     UnregisteredBrokersRecord,
     UserScramCredentialRecord,
+    WantedReplicasRecord,
 )
 
 K = TypeVar("K")
@@ -176,6 +178,7 @@ _SecurityRecord = (
     | JoinTokenRecord
     | AutopilotRecord
     | TopicPlacementRecord
+    | WantedReplicasRecord
     | AccessControlEntryRecord
     | RemoveAccessControlEntryRecord
 )
@@ -199,6 +202,7 @@ class _Draft:
         self._is_floor_for_mirror = image.is_floor_for_mirror
         self._mirrors = _Lazy(image.mirrors)
         self._bucket = image.bucket
+        self._restore = image.restore
         self._fresh_ids = image.fresh_ids
         self._quotas = _Lazy(image.client_quotas)
         self._scram = _Lazy(image.scram_credentials)
@@ -249,7 +253,7 @@ class _Draft:
                 self._mark_controller(record)
             case MirrorRecord() | RemoveMirrorRecord() | MirroredTopicRecord():
                 self._replay_mirror(record)
-            case BucketRecord() | RestoredTopicRecord() | FreshIdsRecord():
+            case BucketRecord() | RestoredTopicRecord() | FreshIdsRecord() | RestoreRecord():
                 self._replay_bucket(record)
             case NoOpRecord():
                 pass
@@ -265,10 +269,14 @@ class _Draft:
             case MirroredTopicRecord():
                 self._put_topic(replace(self._topic(record.topic_id), mirrored=record))
 
-    def _replay_bucket(self, record: BucketRecord | RestoredTopicRecord | FreshIdsRecord) -> None:
+    def _replay_bucket(
+        self, record: BucketRecord | RestoredTopicRecord | FreshIdsRecord | RestoreRecord
+    ) -> None:
         match record:
             case BucketRecord():
                 self._bucket = record
+            case RestoreRecord():
+                self._restore = record
             case FreshIdsRecord():
                 self._fresh_ids = record
             case RestoredTopicRecord():
@@ -293,6 +301,8 @@ class _Draft:
                 self._autopilot = record
             case TopicPlacementRecord():
                 self._place(record)
+            case WantedReplicasRecord():
+                self._put_topic(replace(self._topic(record.topic_id), wanted_replicas=record.replicas))
             case AccessControlEntryRecord() | RemoveAccessControlEntryRecord():
                 self._acl_changes[record.acl] = isinstance(record, AccessControlEntryRecord)
             case _:
@@ -326,6 +336,7 @@ class _Draft:
             controller_marks=self._marks.result,
             mirrors=self._mirrors.result,
             bucket=self._bucket,
+            restore=self._restore,
             fresh_ids=self._fresh_ids,
             is_floor_for_mirror=self._is_floor_for_mirror,
             metadata_id=self._metadata_id,

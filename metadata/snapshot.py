@@ -36,6 +36,7 @@ from metadata.records import (
     TopicPlacementRecord,
     TopicRecord,
     UnregisteredBrokersRecord,
+    WantedReplicasRecord,
 )
 from metadata.replay import rebuild
 from metadata.serde import MalformedError, UnknownRecordError, encode_record, load_cbor, record_from_wire
@@ -111,6 +112,8 @@ def snapshot_records(image: MetadataImage) -> Iterator[MetadataRecord]:
     yield from image.mirrors.values()
     if image.bucket != NO_BUCKET:
         yield image.bucket
+    if image.restore.catalog:
+        yield image.restore
     if image.fresh_ids != NEVER_RESTORED:
         yield image.fresh_ids
     yield from map(AccessControlEntryRecord, image.acls)
@@ -149,6 +152,8 @@ def _topic_records(image: MetadataImage) -> Iterator[MetadataRecord]:
             yield topic.mirrored
         if topic.restored is not None:
             yield topic.restored
+        if topic.wanted_replicas:
+            yield WantedReplicasRecord(topic.topic_id, topic.wanted_replicas)
         if topic.placed:
             yield TopicPlacementRecord(topic.topic_id, placed=tuple(sorted(topic.placed)))
         added.append(AddedPartitions(topic.topic_id, 0, topic.partitions))

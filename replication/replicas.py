@@ -59,6 +59,9 @@ class LogHost(Protocol):
         OfflineLogError, StorageError.
         """
 
+    def has_log(self, topic: str, topic_id: UUID, index: int, *, is_counted_on: bool) -> bool:
+        """Whether `open_steps` would resume a log, and not create an empty log."""
+
     def delete(self, log: Log) -> None:
         """Delete the files of a replica that was removed from this broker."""
 
@@ -104,6 +107,8 @@ class Replicas:
         self._unopened: dict[TopicIdPartition, PartitionDelta] = {}
         self.postponed: dict[TopicIdPartition, PartitionDelta] = {}
         """New replicas for whose logs no disk had room. They count as absent until `resume_postponed`."""
+        self.unbuilt: dict[TopicIdPartition, PartitionDelta] = {}
+        """Replicas whose logs must come from a backup. They count as absent until `resume_unbuilt`."""
         self._to_reconsider: deque[LocalReplica] = deque()
         self._fetchers_changed: dict[int, None] = {}
         self._by_ref: dict[tuple[TopicRef, int], LocalReplica] = {}
@@ -265,6 +270,7 @@ class Replicas:
             key = (gone.topic_id.bytes, gone.partition)
             self._unopened.pop(key, None)
             self.postponed.pop(key, None)
+            self.unbuilt.pop(key, None)
             self.leaderless.forget(key)
             if key in self._by_key:
                 self._due.want(key, Urgency.GONE).gone = True
@@ -277,6 +283,7 @@ class Replicas:
             key = (change.topic_id.bytes, change.partition)
             known = self._by_key.get(key)
             self.postponed.pop(key, None)
+            self.unbuilt.pop(key, None)
             if known is None:
                 self.leaderless.forget(key)  # until the log is open, or postponed again
             if known is None and self.local_id in change.new.offline:
@@ -365,15 +372,38 @@ class Replicas:
         )
 
     def _open_if_possible(self, change: PartitionDelta) -> LogSteps[tuple[Log, int] | None]:
+        key = (change.topic_id.bytes, change.partition)
+        if self._needs_backup(change):
+            self.unbuilt[key] = self._unopened.pop(key)
+            self.leaderless.note(key, None, change.new, self._now)
+            return None
         try:
             return (yield from self._open(change))
         except (NoRoomForLogError, OfflineLogError) as error:
-            key = (change.topic_id.bytes, change.partition)
             wanted = self._unopened.pop(key, None)
             if wanted is not None and isinstance(error, NoRoomForLogError):
                 self.postponed[key] = wanted
                 self.leaderless.note(key, None, wanted.new, self._now)
             return None
+
+    def _needs_backup(self, change: PartitionDelta) -> bool:
+        topic, is_counted_on = self._image.topics.by_id[change.topic_id], change.new.counts_on(self.local_id)
+        return topic.awaits_log(change.partition) and not self._host.has_log(
+            change.topic, change.topic_id, change.partition, is_counted_on=is_counted_on
+        )
+
+    def awaits_led_log(self, name: str) -> bool:
+        """Whether this broker leads a partition of the topic whose log is being restored."""
+        topic = self._image.topics.get(name)
+        if topic is None or topic.restored is None:
+            return False
+        led = [index for index, each in enumerate(topic.partitions) if each.leader == self.local_id]
+        return any(topic.awaits_log(index) for index in led if (name, index) not in self._by_ref)
+
+    def resume_unbuilt(self, key: TopicIdPartition) -> None:
+        """Treat a replica as postponed, because its log is built, or need not be built any more."""
+        if key in self.unbuilt:
+            self.postponed[key] = self.unbuilt.pop(key)
 
     def resume_postponed(self) -> None:
         """Queue the postponed logs for `open_logs`."""

@@ -76,8 +76,6 @@ class RestoreTopic(msgspec.Struct, frozen=True):
     name: str
     at_ms: int | None = None
     number: int | None = None
-    url: str | None = None
-    """None stands for the cluster's own bucket."""
     validate_only: bool = False
 
 

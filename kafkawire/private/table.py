@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from kafkawire.private.autopilot import DESCRIBE_AUTOPILOT, DRAIN_BROKER, PAUSE_AUTOPILOT, RELEASE_TOPIC
-from kafkawire.private.backups import CREATE_BACKUP, DESCRIBE_BACKUPS
+from kafkawire.private.backups import CREATE_BACKUP, DESCRIBE_BACKUPS, RESTORE_TOPIC
 from kafkawire.private.call import PrivateCall
 from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS
 from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
@@ -24,6 +24,7 @@ _CALLS: Final[list[PrivateCall[Any, Any]]] = [
     # backups
     DESCRIBE_BACKUPS,
     CREATE_BACKUP,
+    RESTORE_TOPIC,
     # clients
     LIST_UNSUPPORTED_CLIENTS,
     # joining

@@ -38,6 +38,9 @@ class ObstacleKind(Enum):
     TOO_FEW_MACHINES = (
         "Growth to three replicas waits for three machines that are up and have room: {partitions}."
     )
+    TOO_FEW_FOR_RESTORED = (
+        "Growth to the replicas of the backup waits for a further machine with room: {partitions}."
+    )
     CROWDED = (
         "The disks of broker {broker} are nearly full, and no replica can move away. Add a broker or a disk."
     )

@@ -10,7 +10,7 @@ from collections.abc import Generator, Iterator
 from typing import Final
 
 from metadata.autopilot.obstacles import ObstacleKind
-from metadata.autopilot.settings import GROWN_REPLICAS, grows, is_grown
+from metadata.autopilot.settings import GROWN_REPLICAS, grows, is_grown, wanted_factor
 from metadata.autopilot.survey import (
     PARTITIONS_PER_STEP,
     Entry,
@@ -111,8 +111,8 @@ class _Repairs:
         is_due = leaving >= 0 or (survey.situation.settings.is_enabled and entry.has_to_grow)
         if not is_due or entry.is_planned:
             return
-        if leaving < 0 and survey.machines < GROWN_REPLICAS:
-            survey.hinder(self._too_few, entry=entry)
+        if leaving < 0 and survey.machines < _next_factor(entry):
+            self._lacks_machines(entry)
         elif not partition.has_leader:
             if leaving >= 0:
                 is_any_up = any(map(survey.image.is_active, partition.replicas))
@@ -157,8 +157,8 @@ class _Repairs:
         if situation.view.rules(topic.name).min_isr <= replicas:
             return False
         if topic.name not in self._most_replicas:
-            is_growing = (
-                situation.settings.is_enabled and grows(topic) and topic.origin is not TopicOrigin.GROWN
+            is_growing = situation.settings.is_enabled and (
+                topic.wanted_replicas or (grows(topic) and topic.origin is not TopicOrigin.GROWN)
             )
             others = [topic.partitions[each] for each in topic.placed] if is_growing else topic.partitions
             self._most_replicas[topic.name] = max(
@@ -177,16 +177,20 @@ class _Repairs:
 
     def _grow(self, entry: Entry) -> None:
         replicas = entry.replicas
-        while len(replicas) < GROWN_REPLICAS:
+        while len(replicas) < _next_factor(entry):
             target = self._best(entry, replicas)
             if target is None:
-                self._survey.hinder(self._too_few, entry=entry)
+                self._lacks_machines(entry)
                 return
             if self._survey.is_busy(target):
                 self.is_waiting = True
                 return
             replicas += (target.broker_id,)
         self._survey.plan(entry, replicas, MoveReason.GROW)
+
+    def _lacks_machines(self, entry: Entry) -> None:
+        is_usual = _next_factor(entry) == GROWN_REPLICAS
+        self._survey.hinder(self._too_few if is_usual else ObstacleKind.TOO_FEW_FOR_RESTORED, entry=entry)
 
     def _best(self, entry: Entry, staying: tuple[int, ...]) -> Load | None:
         """The broker for a new replica: by the emptiest rack, then space to spare, then the least load."""
@@ -201,6 +205,11 @@ class _Repairs:
             ),
             default=None,
         )
+
+
+def _next_factor(entry: Entry) -> int:
+    """A partition grows to three replicas at once, and beyond by one replica at a time."""
+    return min(wanted_factor(entry.topic), max(GROWN_REPLICAS, len(entry.replicas) + 1))
 
 
 def _has_space(load: Load, size: int) -> bool:

@@ -63,6 +63,11 @@ def grows(topic: TopicImage) -> bool:
     return topic.origin is not TopicOrigin.NAMED
 
 
+def wanted_factor(topic: TopicImage) -> int:
+    """The replication factor to which the topic grows; 0 if the topic stays as it is."""
+    return max(topic.wanted_replicas, GROWN_REPLICAS if grows(topic) else 0)
+
+
 def is_grown(topic: TopicImage) -> bool:
     """Whether each partition has three replicas in sync, and none is moving."""
     return all(

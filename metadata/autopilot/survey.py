@@ -8,7 +8,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from metadata.autopilot.obstacles import Obstacle, ObstacleKind
-from metadata.autopilot.settings import GROWN_REPLICAS, grows
+from metadata.autopilot.settings import wanted_factor
 from metadata.autopilot.situation import Situation
 from metadata.controller.commands.autopilot_commands import Move
 from metadata.controller.partitions.replica_moves import assignment_of
@@ -58,7 +58,7 @@ class Entry(msgspec.Struct, gc=False):
 
     @property
     def has_to_grow(self) -> bool:
-        return len(self.replicas) < GROWN_REPLICAS and grows(self.topic) and not self.is_placed
+        return len(self.replicas) < wanted_factor(self.topic) and not self.is_placed
 
 
 class Load:
@@ -136,6 +136,8 @@ class ReplicaCounts:
                 entry = Entry(
                     topic, number, partition, partition.replicas, known.get(number, 0) if known else 0
                 )
+                if topic.restored is not None:  # a log that is being built has no size yet, and must stay
+                    entry.is_planned = topic.awaits_log(number)
                 if partition.adding or partition.removing:
                     self._count_running(entry)
                 self._count(entry, 1)

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.controller import brokers
 from metadata.controller.bucket.bucket import decide_bucket
+from metadata.controller.bucket.restores import decide_restore
 from metadata.controller.clocks import MachineClocks
 from metadata.controller.commands.acl_commands import CreateAcls, DeleteAcls
 from metadata.controller.commands.all_commands import (
@@ -54,6 +55,7 @@ from metadata.controller.commands.feature_commands import SettleLevel, UpdateFea
 from metadata.controller.commands.join_commands import AdmitNode, RotateJoinToken
 from metadata.controller.commands.mirror_commands import MirrorCommand
 from metadata.controller.commands.partition_commands import AlterPartitionReassignments
+from metadata.controller.commands.restore_commands import RestoreCommand
 from metadata.controller.commands.token_commands import (
     CreateDelegationToken,
     ExpireDelegationToken,
@@ -212,6 +214,8 @@ class Controller:
     def _steps(self, view: View, command: Command, now: float, now_ms: int) -> DecisionSteps[Reply]:
         if not isinstance(command, BrokerHeartbeat):
             check_items(command)
+        if isinstance(command, RestoreCommand):
+            return (yield from decide_restore(view, command, self._topics))
         if isinstance(command, MirrorCommand):
             return (yield from decide_mirrors(view, command, self._topics, now, now_ms))
         match command:

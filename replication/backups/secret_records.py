@@ -34,9 +34,11 @@ PUBLIC_RECORDS: Final[frozenset[type]] = frozenset(
         records.ProducerIdsRecord,
         records.RegisterBrokerRecord,
         records.RestoredTopicRecord,
+        records.RestoreRecord,
         records.TopicPlacementRecord,
         records.TopicRecord,
         records.UnregisteredBrokersRecord,
+        records.WantedReplicasRecord,
     }
 )
 

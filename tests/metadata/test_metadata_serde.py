@@ -147,6 +147,8 @@ def test_the_bytes_of_a_record_are_stable():
         1040: "BucketRecord",
         1041: "RestoredTopicRecord",
         1049: "FreshIdsRecord",
+        1050: "RestoreRecord",
+        1051: "WantedReplicasRecord",
         1025: "BrokerLogDirsRecord",
     }
 

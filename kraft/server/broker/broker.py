@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
-from functools import partial
+from functools import cache, partial
 
 import msgspec
 
@@ -514,6 +514,8 @@ class BrokerServer:
     def serving(self) -> bool:
         """Whether clients may connect, the controller lets this broker lead, and other nodes reach it."""
         liveness = self._liveness
+        if self._base.configuration.awaits_restore(self.metadata.image):
+            return False
         return liveness.lifecycle.unfenced.is_set() and self._is_listed() and not liveness.contact.is_aside
 
     def _is_listed(self) -> bool:
@@ -524,7 +526,11 @@ class BrokerServer:
     # -- start and stop ---------------------------------------------------------------------------
 
     async def run(self, addresses: BrokerAddresses, started: Callable[[], None]) -> None:
-        """Register, catch up, and serve until cancelled. `started` is called when clients may connect."""
+        """Register, catch up, and serve until cancelled. `started` is called when clients may connect.
+
+        A restore that waits for further nodes calls `started` earlier, so that those nodes can join.
+        """
+        started = cache(started)
         self.controller_links.start()
         base = self._base
         async with asyncio.TaskGroup() as group:
@@ -543,6 +549,7 @@ class BrokerServer:
             await apply_tls_configs(base.configuration, self.metadata)
             while not self._is_listed():  # the feed may lag behind the heartbeat's reply
                 await self.metadata.changed()
+            await self.context.bucket.restore_cluster(started)
             self.listeners.listen()
             self._start_parts(group, Stage.SERVING)
             started()

@@ -20,6 +20,7 @@ from metadata.configs.keys import (
     topic_config,
     value_of,
 )
+from metadata.configs.restore_keys import RESTORE_URL
 from metadata.configs.types import LONG_MAX
 from metadata.configs.validation_keys import schema_rules
 from metadata.image import ConfigsImage, MetadataImage
@@ -134,6 +135,11 @@ class BrokerConfiguration:
         sources = (layers.broker, layers.cluster, hidden, layers.static)
         texts = {name: next((each[name] for each in sources if name in each), "") for name in STORE_KEYS}
         return {name: text.strip() for name, text in texts.items() if text.strip()}
+
+    def awaits_restore(self, image: MetadataImage) -> bool:
+        """Whether the cluster is to begin as a backup, and `image` does not have all its metadata yet."""
+        is_wanted = image.restore.catalog or self._static.get(RESTORE_URL, "").strip()
+        return bool(is_wanted) and not image.restore.is_complete
 
     def seconds(self, name: str) -> float:
         """The static value of a millisecond key, in seconds."""

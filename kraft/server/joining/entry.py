@@ -10,6 +10,7 @@ import asyncio
 import os
 import secrets
 import time
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
@@ -57,10 +58,10 @@ def stored_config(start: Start) -> NodeConfig | None:
     return _config_of(start, stored, start.host or present_host(stored.host, stored.others) or stored.host)
 
 
-def enter(start: Start) -> NodeConfig | None:
+def enter(start: Start, check: Callable[[NodeConfig], object] | None = None) -> NodeConfig | None:
     """The configuration with which a member runs, or None as in `stored_config`.
 
-    Raises ConfigError, JoinError, FormatError.
+    `check` may refuse a first start, before anything is stored. Raises ConfigError, JoinError, FormatError.
     """
     _check_flags(start.flags)
     stored = read_membership(start.directory)
@@ -68,7 +69,7 @@ def enter(start: Start) -> NodeConfig | None:
         return None
     configure_logging(start.process.log_format)
     try:
-        stored = _first_start(start) if stored is None else _restart(start, stored)
+        stored = _first_start(start, check) if stored is None else _restart(start, stored)
     except OSError as error:
         raise JoinError(
             f"cannot write to {start.directory}: {error.strerror}. Check its permissions and its disk."
@@ -178,7 +179,7 @@ def _restart(start: Start, stored: MembershipFile) -> MembershipFile:
 # -- the first start ------------------------------------------------------------------------------
 
 
-def _first_start(start: Start) -> MembershipFile:
+def _first_start(start: Start, check: Callable[[NodeConfig], object] | None) -> MembershipFile:
     token = _token_of(start)
     if token is not None and start.flags.secure and not token.is_secure:
         raise JoinError("--secure: the join token is of a cluster without security. Remove the flag.")
@@ -204,6 +205,8 @@ def _first_start(start: Start) -> MembershipFile:
         _secure_files(start).check_hosts(config)
     else:
         check_stays_secure(config, is_first_start=True)
+    if check is not None:
+        check(config)
     if token is None:
         asyncio.run(check_ports(config.network))
         founded = _found(start, config, draft, owner)

@@ -49,6 +49,7 @@ from metadata.controller.commands.partition_commands import (
     ElectLeadersReply,
     RequestedPartition,
 )
+from metadata.controller.commands.restore_commands import RestoreCommand
 from metadata.controller.commands.token_commands import (
     CreateDelegationToken,
     DelegationTokenReply,
@@ -395,6 +396,7 @@ Command: TypeAlias = (
     | MarkController
     | AutopilotCommand
     | BucketCommand
+    | RestoreCommand
     | MirrorCommand
     | Tick
 )
@@ -455,7 +457,7 @@ def _specs() -> dict[str, CommandSpec]:
         (CreateDelegationToken, DelegationTokenReply),
         (RenewDelegationToken, DelegationTokenReply),
         (ExpireDelegationToken, DelegationTokenReply),
-        *((each, BucketReply) for each in get_args(BucketCommand)),
+        *((each, BucketReply) for each in get_args(BucketCommand | RestoreCommand)),
         *((each, MirrorReply) for each in get_args(MirrorCommand)),
     ]
     return {command.__name__: CommandSpec(command.__name__, command, reply) for command, reply in pairs}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Generator, Iterable, Mapping, Sequence
 from typing import Final
 from uuid import UUID
 
@@ -125,8 +125,9 @@ class MutationCharges:
 class Additions:
     """Packs the topics and partitions that one step adds to the image of `view` into few records."""
 
-    def __init__(self, view: View) -> None:
+    def __init__(self, view: View, lowest_epoch: int = 0) -> None:
         self.view = view
+        self._lowest_epoch = lowest_epoch
         self._images: dict[ReplicaIds, PartitionImage] = {}
         self._partitions: list[AddedPartitions] = []
         self._records: list[MetadataRecord] = []
@@ -151,7 +152,7 @@ class Additions:
                 f"All brokers of {list(replicas)} are fenced or in controlled shutdown.",
             )
         # A broker may have a log of this partition that restored metadata do not know of.
-        epoch = self.view.image.leader_epoch_floor
+        epoch = max(self.view.image.leader_epoch_floor, self._lowest_epoch)
         image = self._images[replicas] = PartitionImage(replicas, isr, isr[0], epoch, 0)
         return image
 
@@ -193,7 +194,7 @@ class Topics:
             items += 1 + config_items(value for _, value in topic.configs)
             try:
                 _check_unique(topic.name, repeated)
-                _check_new_name(view.image, topic.name, taken)
+                check_new_name(view.image, topic.name, taken)
                 if topic.name == SCHEMAS and not command.internal:
                     check_not_internal(topic.name)
                 replicas = self._replicas(view, topic, placed.get(topic.name, []))
@@ -247,6 +248,17 @@ class Topics:
         """Delete each topic independently. Raises KafkaError(TOPIC_DELETION_DISABLED)."""
         return _delete(view, command, MutationCharges(self._buckets, command.quota, now))
 
+    def new_id(self) -> UUID:
+        """The id of a new topic."""
+        return UUID(int=self._random.getrandbits(128), version=4)
+
+    def place(
+        self, view: View, sizes: Sequence[tuple[int, int]]
+    ) -> Generator[Sequence[MetadataRecord], View, tuple[View, list[list[ReplicaIds]]]]:
+        """As `Placer.find`, but raises KafkaError for a topic without a placement."""
+        view, found = yield from self._placer.find(view, sizes)
+        return view, [self._still_led(view, each, *size) for each, size in zip(found, sizes, strict=True)]
+
     def _create(
         self,
         topic: NewTopic,
@@ -255,7 +267,7 @@ class Topics:
         added: Additions,
         configs: _ShownConfigs,
     ) -> CreateTopicResult:
-        topic_id = UUID(int=self._random.getrandbits(128), version=4)
+        topic_id = self.new_id()
         kind = ConfigResourceType.TOPIC
         origin, overrides = origin_and_configs(added.view, topic, replicas, overrides)
         settings = (ConfigRecord(kind, topic.name, name, value) for name, value in overrides.items())
@@ -399,7 +411,10 @@ def _check_batch(counts: Iterable[int]) -> None:
         raise KafkaError(ErrorCode.POLICY_VIOLATION, "Excessively large number of partitions per request.")
 
 
-def _check_new_name(image: MetadataImage, name: str, taken: TakenNames) -> None:
+def check_new_name(image: MetadataImage, name: str, taken: TakenNames) -> None:
+    """Raise KafkaError unless a topic of this name may be created now."""
+    if image.restore.is_pending:
+        raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, "The cluster is being restored.")
     check_name(name)
     if name == METADATA_LOG_NAME:
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"'{name}' is the metadata log, and cannot be a topic.")

@@ -64,6 +64,13 @@ class Bucket(Part):
         self._is_loaded.set()
         return service
 
+    async def restore_cluster(self, admit_nodes: Callable[[], None]) -> None:
+        """Return when no restore keeps this broker from serving. See `ClusterRestore`."""
+        if self._base.configuration.awaits_restore(self._base.metadata.image):
+            from kraft.server.broker.bucket.restore.cluster import ClusterRestore
+
+            await ClusterRestore(self.service.access, admit_nodes).run()
+
     def register(self, handlers: Handlers) -> None:
         """See `Part`."""
         handlers.handle(PROBLEMS, self._problems)

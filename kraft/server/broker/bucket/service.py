@@ -7,6 +7,9 @@ import asyncio
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.reads.remote_reads import RemoteReads
+from kraft.server.broker.bucket.restore.builds import LogBuilds
+from kraft.server.broker.bucket.restore.reports import BuildReports
+from kraft.server.broker.bucket.restore.topic import TopicRestores
 from kraft.server.broker.bucket.rounds.calls import Calls
 from kraft.server.broker.bucket.rounds.claiming import Claiming
 from kraft.server.broker.bucket.rounds.coordinator import BackupCoordinator
@@ -31,6 +34,7 @@ class BucketService:
         self.backup = BackupState(access, calls)
         self._log_starts = LogStarts(access)
         self.reads = RemoteReads(access)
+        self.restores = TopicRestores(access)
         self.parts: tuple[Part, ...] = (
             access,  # first, so that the other parts find the new image there
             self.reads,
@@ -41,6 +45,8 @@ class BucketService:
             Upkeep(access, calls),
             self._log_starts,
             FollowerStarts(base),
+            LogBuilds(access),
+            BuildReports(base),
         )
 
     async def run(self) -> None:

@@ -20,6 +20,7 @@ async def listing(runtime: CoordinatorRuntime[S], read: Callable[[S, float, int]
     Shards that have just moved are listed by their new broker. Raises
     KafkaError(COORDINATOR_LOAD_IN_PROGRESS).
     """
+    runtime.check_complete()
     found: list[R] = []
     for index in runtime.indices():
         try:

@@ -100,6 +100,8 @@ class RuntimeContext(msgspec.Struct, frozen=True):
     """Whether another broker may have taken over, at a monotonic time."""
     is_date_held: Callable[[], bool] = lambda: False
     """Whether the wall clock may be far ahead, so that nothing may expire."""
+    awaits_logs: Callable[[], bool] = lambda: False
+    """Whether this broker leads a partition of the topic whose log is being restored."""
 
 
 class ShardObserver(Protocol[S_contra]):
@@ -254,6 +256,11 @@ class CoordinatorRuntime(Generic[S]):
             role = state.partition.role
             return isinstance(role, LeaderRole) and len(role.maximal) > 1
         return False
+
+    def check_complete(self) -> None:
+        """Raise COORDINATOR_LOAD_IN_PROGRESS while `indices` lacks a partition that is being restored."""
+        if self._context.awaits_logs():
+            raise KafkaError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, f"{self.topic} is being restored")
 
     def indices(self) -> list[int]:
         """The partitions that this broker coordinates or is loading."""

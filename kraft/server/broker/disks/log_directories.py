@@ -25,6 +25,7 @@ from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import KafkaError
 from kraft.process.clock import Clock
 from kraft.process.events import Events
+from kraft.server.broker.disks.built_logs import BuiltLogs
 from kraft.server.broker.disks.closed_logs import CLOSED_LOGS, ClosedLog, read_closed_logs, write_closed_logs
 from kraft.server.broker.disks.cluster_memory import ClusterMemory
 from kraft.server.broker.disks.cut_records import CutRecords
@@ -66,7 +67,7 @@ from logstore.recovery.recovery import Recovered
 from logstore.recovery.summary import LogSummary
 from logstore.segments.loads import LoadObserver
 from logstore.segments.segment_files import SegmentFile
-from logstore.steps import BlockingCall, LogSteps, run
+from logstore.steps import BlockingCall, LogSteps, in_thread, run
 from replication.partition import LocalReplica
 from replication.replicas import NoRoomForLogError, OfflineLogError
 
@@ -132,6 +133,7 @@ class LogDirectories:
             storage, self.states, self.checkpoints, self.placement, self.deleted, self._swap_failed
         )
         self._strays = StrayLogs(storage)
+        self.built = BuiltLogs(storage, self.placement, self.deleted)
         markers = {path: clean_shutdown_epoch(storage, path) for path in paths}
         epochs = set(markers.values())
         self._clean = None not in epochs
@@ -201,28 +203,30 @@ class LogDirectories:
     ) -> LogSteps[tuple[Log, int]]:
         """See `LogHost`. If a directory fails meanwhile, a new log is created in another directory."""
         self._clear_clean_shutdown()
-        key, existed = (topic, index), self._has_log(topic, topic_id, index)
+        key, existed = (topic, index), self.has_log(topic, topic_id, index)
         for _ in self.paths:
             if (topic_id.bytes, index) in self.offline_logs:
                 break
             with self.states.tolerating():
                 return (yield from self._open_steps(topic_id, key, config, is_counted_on))
-            if existed and not self._has_log(topic, topic_id, index):
+            if existed and not self.has_log(topic, topic_id, index):
                 break
         self.offline_logs[topic_id.bytes, index] = None
         self._report_offline_logs()
         raise OfflineLogError
 
-    def _has_log(self, topic: str, topic_id: UUID, index: int) -> bool:
-        found = self._found.get(f"{topic}-{index}", ())
-        return any(topic_id in each.ids for each in found) or (topic_id, index) in self._strays
+    def has_log(self, topic: str, topic_id: UUID, index: int, *, is_counted_on: bool = True) -> bool:
+        """See `LogHost`."""
+        found, key = self._found.get(f"{topic}-{index}", ()), (topic_id, index)
+        returns = is_counted_on and key in self._strays
+        return any(topic_id in each.ids for each in found) or returns or key in self.built
 
     def _open_steps(
         self, topic_id: UUID, key: tuple[str, int], config: LogConfig, is_counted_on: bool
     ) -> LogSteps[tuple[Log, int]]:
         name, index = "{}-{}".format(*key), key[1]
         self._outdate_leftovers(key)
-        resumed = self._find_log(topic_id, key, is_counted_on)
+        resumed = self._find_log(topic_id, key, is_counted_on) or (yield from self._take_built(topic_id, key))
         for outdated in self._strays.outdate(topic_id, index):
             self._events.warning("log.outdated", directory=outdated)
         if resumed is None:
@@ -343,6 +347,17 @@ class LogDirectories:
         self._forget_checkpoints(key)
         self._events.warning("log.returned", directory=f"{returned.parent}/{name}")
         return returned.parent, {**dict.fromkeys(CHECKPOINTS, 0), **returned.checkpoints}, False
+
+    def _take_built(
+        self, topic_id: UUID, key: tuple[str, int]
+    ) -> LogSteps[tuple[str, dict[str, int], bool] | None]:
+        """As `_find_log`, for a log from a backup. The log's name is synced before it counts."""
+        if (topic_id, key[1]) not in self.built:
+            return None
+        self._forget_checkpoints(key)
+        parent, known = self.built.put_in_place(topic_id, key)
+        yield from in_thread(partial(self._storage.sync_directory, parent))
+        return parent, known, True
 
     def _choose_found(self, name: str, topic_id: UUID) -> FoundLog | None:
         """The replica's log among the logs of its name, or None."""
@@ -470,7 +485,7 @@ class LogDirectories:
             self._found[name] = [each for each in logs if each.parent != path]
             if not self._found[name]:
                 del self._found[name]
-        for part in (self.deleted, self._strays, self.memory):
+        for part in (self.deleted, self._strays, self.memory, self.built):
             part.drop(path)
         for key, live in tuple(self._live.items()):
             if parent_of(live.log.directory) == path:

@@ -61,6 +61,7 @@ def group_coordinator(
         on_failure,
         is_isolated=is_isolated,
         is_date_held=is_date_held,
+        awaits_logs=lambda: replicas.awaits_led_log(CONSUMER_OFFSETS),
     )
     lookups = GroupLookups(
         timing=lambda group_id: timings.of(metadata.image, group_id),

@@ -63,6 +63,7 @@ class Transactions(Part):
                 context.on_failure,
                 is_isolated=context.is_isolated,
                 is_date_held=context.is_date_held,
+                awaits_logs=lambda: context.replicas.awaits_led_log(TRANSACTION_STATE),
             ),
             self._partition_count,
             context.producer_ids.next,

@@ -58,6 +58,8 @@ class BackupCoordinator(Part):
 
     def _coordinated_url(self) -> str:
         image = self._access.image
+        if self._access.base.configuration.awaits_restore(image):
+            return ""  # a catalog would show a part of the topics as the whole cluster
         return image.bucket.url if is_coordinator(image, self._access.base.identity.node_id) else ""
 
     def metadata_changed(self, delta: MetadataDelta) -> None:

@@ -22,7 +22,7 @@ from metadata.configs.bucket_keys import SECRETS_KEY
 from metadata.controller.commands.bucket_commands import CommitCatalog, ConfirmMetadata
 from metadata.image import MetadataImage
 from replication.backups import rounds
-from replication.backups.catalog import Catalog, CatalogTopic, encode_catalog
+from replication.backups.catalog import Catalog, CatalogTopic, deleted_topics, encode_catalog
 from replication.backups.moments import Cut, Obstacle, judge
 from replication.backups.names import CatalogName
 
@@ -157,7 +157,8 @@ class Rounds:
         access, key = self._access, self._access.secrets_key
         metadata, secrets = await asyncio.to_thread(split_metadata, image, key)
         cluster_id = self._base.identity.cluster_id
-        catalog = Catalog(name, cluster_id, topics, metadata, secrets, rounds.origins(image))
+        deleted = deleted_topics(before, image.topics.by_name, image.bucket.expired_below)
+        catalog = Catalog(name, cluster_id, topics, metadata, secrets, rounds.origins(image), deleted)
         data, store = await asyncio.to_thread(encode_catalog, catalog), await access.store()
         # Readers trust each stored catalog, and the uploads rest on the predecessor of this number.
         if (await self._calls.command(ConfirmMetadata())).bucket.next_number != name.number:

@@ -13,7 +13,7 @@ import msgspec
 
 from kafkawire.access.acls import ResourceType
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.private.backups import CREATE_BACKUP, DESCRIBE_BACKUPS, CreateBackup
+from kafkawire.private.backups import CREATE_BACKUP, DESCRIBE_BACKUPS, RESTORE_TOPIC, CreateBackup
 from kafkawire.private.call import Nothing
 from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS, UnsupportedClient
 from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
@@ -26,6 +26,7 @@ from kraft.server.broker.access.rights import caller_of
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.cluster.disk_calls import describe_space, list_strays, remove_strays
 from kraft.server.broker.handlers.cluster.mirror_calls import MirrorCalls
+from kraft.server.broker.handlers.cluster.restore_call import restore_topic
 from kraft.server.broker.network.dispatch import Request
 
 MAX_TIMEOUT = 60.0
@@ -74,6 +75,10 @@ class PrivateCallHandler:
             )
         if call in (DESCRIBE_BACKUPS, CREATE_BACKUP):
             return msgspec.json.encode(await self._backups(request, call.decode_argument(argument)))
+        if call is RESTORE_TOPIC:
+            return msgspec.json.encode(
+                await restore_topic(self._context, request, call.decode_argument(argument))
+            )
         if call in MIRROR_CALLS:
             calls = MirrorCalls(self._context, request)
             return msgspec.json.encode(await calls.answer(call.name, call.decode_argument(argument)))

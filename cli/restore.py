@@ -1,0 +1,194 @@
+"""`kraft-node run --restore`: checks a backup before a directory is touched, and fixes the restore point.
+
+The file `restore.json` keeps the choice. So the same command line starts the node again, whatever time
+'2h ago' means by then, and whether or not the backup still exists.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import multiprocessing
+import os
+import re
+import signal
+from multiprocessing.connection import Connection
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from kraft.credentials.private_files import replace_file
+from kraft.process.clock import SystemClock
+from kraft.process.parent_exit import die_with_parent
+from kraft.server.broker.configuration import BrokerConfiguration
+from kraft.server.broker.disks.cluster_memory import CLUSTER_PROPERTIES
+from kraft.server.config import NodeConfig
+from kraft.server.config.start import Start
+from kraft.server.data_directories import FormatError
+from kraft.server.object_store.opening import open_store, parse_url
+from kraft.server.object_store.reading import list_catalogs
+from kraft.server.object_store.restore_point import open_point
+from logstore.remote.extents import BucketError
+from metadata.configs.bucket_keys import SECRETS_KEY, STORE_URL
+from metadata.configs.restore_keys import (
+    RESTORE_BROKERS,
+    RESTORE_POINT,
+    RESTORE_URL,
+    WITHOUT_SECRETS,
+    WITHOUT_SECURITY,
+)
+from metadata.image import EMPTY_IMAGE, MetadataImage
+from replication.backups.choice import choose_catalog, number_in, time_of
+from replication.backups.names import CatalogName
+
+CHOICE_FILE: Final = "restore.json"
+_AUTHORIZER: Final = "authorizer.class.name"
+
+
+class _Choice(msgspec.Struct, frozen=True):
+    """The URL and the text of `--at` at the first start, and the catalog for which they stood."""
+
+    url: str
+    at: str
+    catalog: str
+    warning: str = ""
+
+
+class RestoreStart:
+    """The start of a node with `restore.url`. The constructor and all methods raise FormatError."""
+
+    def __init__(self, start: Start) -> None:
+        self._path = Path(start.directory, CHOICE_FILE)
+        self._choice: _Choice | None = None
+        used = next(filter(_has_data, (start.directory, *start.log_dirs)), None)
+        if used is None and not start.has_membership:
+            return
+        try:
+            self._choice = replace(msgspec.json.decode(self._path.read_bytes(), type=_Choice), warning="")
+        except (OSError, msgspec.DecodeError):
+            raise FormatError(
+                f"{used or start.directory}: has data, and a restore needs empty directories. "
+                "Choose another directory, or leave out --restore."
+            ) from None
+
+    def check(self, config: NodeConfig) -> _Choice:
+        """Check the backup at the first start, and store the choice."""
+        try:
+            url, at = (
+                str(parse_url(str(config.settings[RESTORE_URL]))),
+                str(config.settings[RESTORE_POINT] or ""),
+            )
+            if (own := config.settings[STORE_URL]) and str(parse_url(str(own))) == url:
+                raise FormatError(f"{STORE_URL}: is the backup itself. Give the new cluster another prefix.")
+            if self._choice is None:
+                self._choice = _choose_in_child(config, url, at)
+                self._path.parent.mkdir(parents=True, exist_ok=True)
+                replace_file(self._path, msgspec.json.encode(self._choice).decode() + "\n")
+        except BucketError as error:
+            raise FormatError(f"cannot restore: {str(error).rstrip('.')}.") from None
+        except OSError as error:
+            raise FormatError(f"{self._path.parent}: {error.strerror}") from None
+        if (self._choice.url, self._choice.at) != (url, at):
+            raise FormatError(
+                f"{self._path.parent}: has the restore of {self._choice.url}/{self._choice.catalog}. "
+                "Another restore needs an empty directory."
+            )
+        return self._choice
+
+    def applied_to(self, config: NodeConfig) -> NodeConfig:
+        """The configuration with the chosen catalog."""
+        choice = self.check(config)
+        brokers = max(int(str(config.settings[RESTORE_BROKERS])), config.process.processes)
+        static = {**config.static, RESTORE_POINT: choice.catalog, RESTORE_BROKERS: str(brokers)}
+        return replace(config, static=static, warnings=(*config.warnings, *filter(None, [choice.warning])))
+
+
+def _has_data(directory: str) -> bool:
+    """Whether a node has run in the directory. `kraft-node format` alone leaves no data."""
+    try:
+        names = os.listdir(directory)
+    except OSError:
+        return False  # the node reports an unusable directory
+    return any(name == CLUSTER_PROPERTIES or re.fullmatch(".+-[0-9]+", name) for name in names)
+
+
+def _choose_in_child(config: NodeConfig, url: str, at: str) -> _Choice:
+    """The store's library hangs in a process that is forked after its first request, as by `--processes`."""
+    context = multiprocessing.get_context("fork")
+    ours, theirs = context.Pipe(duplex=False)
+    child = context.Process(target=_answer, args=(theirs, os.getpid(), config, url, at), daemon=True)
+    with ours:
+        with theirs:
+            child.start()
+        try:
+            answer: _Choice | str = ours.recv()
+        except EOFError:
+            answer = "the check of the backup has ended without a result"
+        finally:
+            child.kill()
+            child.join()
+    if isinstance(answer, str):
+        raise BucketError(answer)
+    return answer
+
+
+def _answer(pipe: Connection, parent: int, config: NodeConfig, url: str, at: str) -> None:
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
+    die_with_parent(parent)
+    try:
+        pipe.send(asyncio.run(_choose(config, url, at)))
+    except BucketError as error:
+        pipe.send(str(error))
+
+
+async def _choose(config: NodeConfig, url: str, at: str) -> _Choice:
+    named, number = CatalogName.parse(at), number_in(at)
+    at_ms = _time_ms(at) if at and named is None and number is None else None
+    configuration = BrokerConfiguration(config.node_id, config.static, secrets=config.secrets)
+    settings = configuration.store_settings(EMPTY_IMAGE)
+    store = await open_store(url, settings)
+    names = await list_catalogs(store)
+    name = named or choose_catalog(url, names, at_ms=at_ms, number=number)
+    without_secrets = bool(config.settings[WITHOUT_SECRETS])
+    point = await open_point(store, names, name, settings.get(SECRETS_KEY), without_secrets=without_secrets)
+    if name.number < (kept := point.newest.bucket.expired_below):
+        raise BucketError(f"the restore point {name.number} has expired. Use --at {kept} or later")
+    if not config.settings[WITHOUT_SECURITY]:
+        _check_security(config, point.image)
+    warning = ""
+    if not name.is_whole:
+        warning = f"the restore point {name.number} is partial, and may split transactions"
+    elif not at and names[-1].number > name.number:
+        warning = (
+            f"the newest whole restore point is of {time_of(name)}. "
+            f"--at {names[-1].number} takes the partial point of {time_of(names[-1])}"
+        )
+    return _Choice(url, at, str(name), warning)
+
+
+def _time_ms(text: str) -> int:
+    from kraft.admin.operations.errors import OperationError
+    from kraft.admin.operations.units import parse_time_ms
+
+    try:
+        return parse_time_ms(text, SystemClock().wall_ms())
+    except OperationError:
+        raise BucketError(
+            f"--at {text!r} is neither a number nor a time like '2h ago' or 2025-01-31T14:30Z"
+        ) from None
+
+
+def _check_security(config: NodeConfig, origin: MetadataImage) -> None:
+    had = {each.protocol for broker in origin.brokers.values() for each in broker.secured_listeners}
+    has = [config.network.protocols[name] for name, _ in config.network.listeners]
+    lacks = {
+        "logins": any("SASL" in each for each in had) and not any(each.uses_sasl for each in has),
+        "TLS": any("SSL" in each for each in had) and not any(each.uses_tls for each in has),
+        "ACLs": bool(origin.acls) and not config.settings[_AUTHORIZER],
+    }
+    if missing := ", ".join(filter(lacks.get, lacks)):
+        raise BucketError(
+            f"this node lacks the security of the backup's cluster: {missing}. "
+            f"Add --secure or that cluster's settings, or set {WITHOUT_SECURITY}=true"
+        )

@@ -1,0 +1,111 @@
+"""Gives a new cluster the metadata of a backup, before its brokers serve.
+
+Each broker with `restore.url` sends all commands, and begins again after a failure. The controller ignores
+what it has already. The other brokers only wait.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kraft.process.events import Events
+from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.object_store.reading import list_catalogs
+from kraft.server.object_store.restore_point import OpenedPoint, open_point
+from kraft.server.stepping.backoff import Backoff
+from logstore.remote.extents import BucketError
+from metadata.configs.restore_keys import RESTORE_BROKERS, RESTORE_POINT, RESTORE_URL, WITHOUT_SECRETS
+from metadata.controller.commands.bucket_commands import BucketReply
+from metadata.controller.commands.restore_commands import CompleteRestore, RestoreCommand
+from replication.backups.choice import choose_catalog, number_in, time_of
+from replication.backups.names import CatalogName
+from replication.backups.restored_metadata import first_command, import_commands, source_of
+
+TIMEOUT: Final = 30.0
+"""Seconds for a command, and again for its records to arrive."""
+_SUBJECT: Final = "restore"
+
+
+class ClusterRestore:
+    """The restore, as one broker takes part."""
+
+    def __init__(self, access: BucketAccess, admit_nodes: Callable[[], None]) -> None:
+        self._access = access
+        self._admit_nodes = admit_nodes
+        """Lets other nodes join, although this broker does not serve yet."""
+        self._base = access.base
+        self._url = str(self._base.configuration.value(RESTORE_URL) or "")
+        self._events = Events("restore")
+
+    async def run(self) -> None:
+        """Return when the metadata are complete. Raises KafkaError in a cluster that has been used."""
+        metadata, is_further = self._base.metadata, self._base.identity.process_of is not None
+        if not self._url and not is_further:
+            self._events.info("restore.waiting", reason="a node with --restore must complete the metadata")
+            self._admit_nodes()
+        backoff = Backoff(0.1, 5.0)
+        while not metadata.image.restore.is_complete:
+            if self._url and not is_further:
+                self._access.note_problem(_SUBJECT, await self._attempt())
+            await metadata.wait_until(lambda image: image.restore.is_complete, backoff.next())
+        self._access.note_problem(_SUBJECT, None)
+
+    async def _attempt(self) -> str | None:
+        """Returns the reason of a failure."""
+        try:
+            await self._import()
+        except BucketError as error:
+            return str(error)
+        except KafkaError as error:
+            if error.code is ErrorCode.POLICY_VIOLATION:
+                raise
+            return error.message
+        return None
+
+    async def _import(self) -> None:
+        url, (catalog, image, newest) = await self._open()
+        await self._send(first_command(url, catalog, newest, self._base.clock.wall_ms()))
+        if self._base.metadata.image.restore.catalog != str(catalog.name):
+            return  # another broker has chosen first
+        self._events.info(
+            "restore.begun",
+            url=url,
+            point=catalog.name.number,
+            point_time=time_of(catalog.name),
+            topics=len(catalog.topics),
+        )
+        await self._await_brokers()
+        for command in import_commands(source_of(url, catalog), image):
+            await self._base.controller.call(command, TIMEOUT)
+        await self._send(CompleteRestore())
+        for name in (name for name, mirror in image.mirrors.items() if not mirror.is_stopped):
+            self._events.warning("restore.mirror_paused", advice=f"Run `kraft mirrors resume {name}`.")
+
+    async def _open(self) -> tuple[str, OpenedPoint]:
+        begun, value = self._base.metadata.image.restore, self._base.configuration.value
+        store = await self._access.open(begun.url or self._url)
+        names, point = await list_catalogs(store), begun.catalog or str(value(RESTORE_POINT) or "")
+        name = CatalogName.parse(point)
+        if name is None and point and number_in(point) is None:  # the command line resolves times
+            raise BucketError(f"{RESTORE_POINT} is not the number of a restore point")
+        name = name or choose_catalog(store.url, names, number=number_in(point))
+        key = self._access.secrets_key
+        return store.url, await open_point(
+            store, names, name, key, without_secrets=bool(value(WITHOUT_SECRETS))
+        )
+
+    async def _await_brokers(self) -> None:
+        metadata, wanted, told = self._base.metadata, self._base.configuration.number(RESTORE_BROKERS), -1
+        while metadata.image.restore.is_pending and (active := len(metadata.image.active_brokers())) < wanted:
+            if active != told:
+                self._events.info("restore.waiting", reason=f"{active} of {wanted} brokers are up")
+                self._admit_nodes()
+            told = active
+            await metadata.changed()
+
+    async def _send(self, command: RestoreCommand) -> None:
+        reply = await self._base.controller.call(command, TIMEOUT)
+        assert isinstance(reply, BucketReply)
+        await self._base.metadata.wait_until(lambda image: image.offset >= reply.offset, TIMEOUT)

@@ -1,0 +1,89 @@
+"""Tells the controller which restored partitions have their logs, and logs the end of each restore.
+
+Only a leader reports. A follower has its log once the follower has fetched.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import Final
+from uuid import UUID
+
+from kafkawire.aliases import TopicIdPartition
+from kafkawire.errors import KafkaError
+from kraft.process.events import Events
+from kraft.server.broker.base import BrokerBase
+from kraft.server.broker.part import Part, Stage
+from kraft.server.stepping.pace import in_turns
+from metadata.controller.commands.restore_commands import BuiltPartition, ReportBuiltLogs
+from metadata.controller.decision import ITEMS_PER_STEP
+from metadata.image import EMPTY_IMAGE, MetadataImage
+from replication.leader import LeaderRole
+from replication.partition import LocalReplica
+
+INTERVAL: Final = 0.2
+"""Seconds between reports, and as many more for each MANY_LOGS local logs."""
+MANY_LOGS: Final = 1000
+FOLLOWER_WAIT: Final = 300.0
+"""Seconds for a running follower outside the ISR to finish its download. It then copies the leader."""
+TIMEOUT: Final = 5.0
+
+
+class BuildReports(Part):
+    """Runs while a topic needs logs."""
+
+    runs_from = Stage.UNFENCED
+
+    def __init__(self, base: BrokerBase) -> None:
+        self._base = base
+        self._restoring: set[UUID] = set()
+        self._topics = EMPTY_IMAGE.topics
+        self._ended = 0
+        self._led_since: dict[TopicIdPartition, float] = {}
+        self._due = asyncio.Event()
+
+    def metadata_received(self, image: MetadataImage) -> None:
+        """See `Part`."""
+        if image.topics is self._topics:
+            return
+        before, self._topics = self._restoring, image.topics
+        self._restoring = {
+            each.topic_id for each in image.topics if each.restored and each.restored.needs_logs
+        }
+        self._ended += sum(each in image.topics.by_id for each in before - self._restoring)
+        if self._restoring:
+            self._due.set()
+        elif self._ended:
+            Events("restore").info("restore.finished", topics=self._ended)
+            self._ended = 0
+
+    async def run(self) -> None:
+        """See `Part`."""
+        base = self._base
+        while True:
+            await self._due.wait()
+            while self._restoring:
+                found = [
+                    report async for it in in_turns(base.replicas, base.clock) if (report := self._report(it))
+                ]
+                with contextlib.suppress(KafkaError):  # the next report repeats this one
+                    for at in range(0, len(found), ITEMS_PER_STEP):
+                        await base.controller.call(
+                            ReportBuiltLogs(tuple(found[at : at + ITEMS_PER_STEP])), TIMEOUT
+                        )
+                await asyncio.sleep(INTERVAL * (1 + len(base.replicas) // MANY_LOGS))
+            self._due.clear()
+            self._led_since.clear()
+
+    def _report(self, replica: LocalReplica) -> BuiltPartition | None:
+        role, topic = replica.role, self._topics.find(replica.key[0])
+        if not isinstance(role, LeaderRole) or topic is None or not topic.awaits_log(replica.index):
+            return None
+        now, image = self._base.clock.monotonic(), self._base.metadata.image
+        is_patient = now < self._led_since.setdefault(replica.key, now) + FOLLOWER_WAIT
+        lacking = [broker for broker, follower in role.followers.items() if follower.end_offset < 0]
+        if any(each in role.maximal or (is_patient and image.is_active(each)) for each in lacking):
+            return None
+        built = tuple(each for each in role.replicas if each not in lacking)
+        return BuiltPartition(topic.topic_id, replica.index, replica.partition_epoch, built)

@@ -1,0 +1,122 @@
+"""Reads the remote logs of one catalog for a restore. Each coroutine raises BucketError."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import deque
+from collections.abc import AsyncGenerator, Sequence
+from typing import Final
+
+from coordinator.transaction.formats import decode_key, decode_value
+from coordinator.transaction.states import PrepareCommit
+from kafkawire.aliases import Buffer
+from kafkawire.records import headers, records
+from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.object_store.reading import read_catalog, read_extent
+from logstore.remote.extents import DamagedObjectError, Extent, MissingObjectError, read_with
+from logstore.remote.spans import Span, children
+from metadata.image import TRANSACTION_STATE
+from replication.backups.catalog import Catalog
+
+READS_AHEAD: Final = 16
+BYTES_AHEAD: Final = 8 << 20
+"""A log begins no further read while so many of its bytes are in flight."""
+
+
+class RestoreSource:
+    """The catalog `name` in the first of `urls`. Its objects may lie in any of them.
+
+    With `skips`, a method gives None for a damaged or missing extent.
+    """
+
+    def __init__(self, access: BucketAccess, urls: Sequence[str], name: str) -> None:
+        self._access = access
+        self._urls = urls
+        self._name = name
+        self._catalog: Catalog | None = None
+        self._committed: frozenset[int] | None = None
+        self._loading, self._scanning = asyncio.Lock(), asyncio.Lock()
+
+    async def catalog(self) -> Catalog:
+        """The catalog, which is read once."""
+        async with self._loading:
+            if self._catalog is None:
+                self._catalog = await read_catalog(await self._access.open(self._urls[0]), self._name)
+            return self._catalog
+
+    async def read(self, extent: Extent, *, skips: bool) -> Buffer | None:
+        """The verified bytes of an extent."""
+        try:
+            return await read_extent([await self._access.open(url) for url in self._urls], extent)
+        except (DamagedObjectError, MissingObjectError):
+            if skips:
+                return None
+            raise
+
+    async def segments(
+        self, spans: Sequence[Span], offset: int, *, skips: bool
+    ) -> AsyncGenerator[tuple[Span, Buffer | None], None]:
+        """The remote segments that end after `offset`, with their bytes. A skipped span may be a page."""
+        waiting = deque(spans)
+        reads: deque[tuple[Span, asyncio.Task[Buffer | None]]] = deque()
+        try:
+            while waiting or reads:
+                if waiting and _has_room([span for span, _ in reads]):
+                    if (span := waiting.popleft()).next_offset > offset:
+                        reads.append((span, asyncio.create_task(self.read(span.content, skips=skips))))
+                    continue
+                span, data = reads[0][0], await reads[0][1]
+                reads.popleft()
+                if span.height and data is not None:
+                    waiting.extendleft(reversed(read_with({span.content: data}.__getitem__, children(span))))
+                else:
+                    yield span, data
+        finally:
+            for _, read in reads:
+                read.cancel()
+            await asyncio.gather(*(read for _, read in reads), return_exceptions=True)
+
+    async def committed_producers(self, *, skips: bool) -> frozenset[int]:
+        """The producers whose commits were decided at the catalog's moment, and may lack markers.
+
+        A producer begins no transaction until all its markers are written. So the decision is that of each
+        open transaction of the producer.
+        """
+        async with self._scanning:
+            if self._committed is not None:
+                return self._committed
+            prepared: dict[str, int] = {}
+            topics = (
+                each for each in (await self.catalog()).topics.values() if each.name == TRANSACTION_STATE
+            )
+            is_whole = True
+            for remote in (each for topic in topics for each in topic.partitions):
+                of_log: dict[str, int] = {}
+                async with contextlib.aclosing(self.segments(remote.spans, 0, skips=skips)) as segments:
+                    async for span, data in segments:
+                        if data is None:  # the span may have completed any of the commits
+                            of_log, is_whole = {}, False
+                        else:
+                            await asyncio.to_thread(_note_commits, of_log, data, span.next_offset)
+                prepared |= of_log
+            committed = frozenset(prepared.values())
+            self._committed = committed if is_whole else None
+            return committed
+
+
+def _has_room(reading: Sequence[Span]) -> bool:
+    """Nothing is read past an index page, whose spans come first."""
+    is_full = len(reading) >= READS_AHEAD or sum(each.content.size for each in reading) >= BYTES_AHEAD
+    return not is_full and not (reading and reading[-1].height)
+
+
+def _note_commits(prepared: dict[str, int], data: Buffer, end: int) -> None:
+    for position, header in headers(data):
+        for record in records(data, position) if header.base_offset < end and not header.is_control else ():
+            if record.key is not None and (name := decode_key(record.key)) is not None:
+                known = None if record.value is None else decode_value(name, record.value)
+                if known is not None and isinstance(known.state, PrepareCommit):
+                    prepared[name] = known.producer_id
+                else:
+                    prepared.pop(name, None)

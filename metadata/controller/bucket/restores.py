@@ -1,0 +1,204 @@
+"""Decides the commands of restores.
+
+The restore of a cluster has three steps. A broker repeats them after any failure.
+
+1. `BeginRestore` fixes the catalog. From then on, nobody else creates a topic.
+2. `ImportMetadata` adds settings and topics, a few at a time.
+3. `CompleteRestore` lets the brokers serve, and build the logs.
+
+The restore of a partition ends when each in-sync replica has its log. Any other replica without the log then
+counts as lost, because that replica will begin empty.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Sequence
+from typing import assert_never
+from uuid import UUID
+
+from msgspec.structs import replace
+
+from kafkawire.errors import ErrorCode, KafkaError
+from metadata.configs.autopilot_keys import ENABLE
+from metadata.controller.commands.bucket_commands import BucketReply
+from metadata.controller.commands.restore_commands import (
+    BackedUpTopic,
+    BackupSource,
+    BeginRestore,
+    BuiltPartition,
+    CompleteRestore,
+    ImportMetadata,
+    ReportBuiltLogs,
+    RestoreCommand,
+    RestoreOneTopic,
+)
+from metadata.controller.decision import Decision, DecisionSteps, View
+from metadata.controller.partitions.former_isr import LOST
+from metadata.controller.settings.tiering import is_tiered
+from metadata.controller.topics.placement import ReplicaIds
+from metadata.controller.topics.topic_names import TakenNames, check_not_internal
+from metadata.controller.topics.topics import Additions, Topics, check_new_name
+from metadata.image import MetadataImage, PartitionImage, ScramKey
+from metadata.levels import Level, require
+from metadata.machines import count_machines
+from metadata.new_replicas import takes_new_replicas
+from metadata.records import (
+    ConfigRecord,
+    ConfigResourceType,
+    FormerMember,
+    MetadataRecord,
+    PartitionChangeRecord,
+    RestoredTopicRecord,
+    RestoreRecord,
+    TopicRecord,
+    UserScramCredentialRecord,
+    WantedReplicasRecord,
+)
+from metadata.serde import decode_record
+
+_Records = Sequence[MetadataRecord]
+_Steps = Generator[_Records, View, tuple[View, _Records]]
+"""Returns the latest view, and the records of the last step."""
+
+
+def decide_restore(view: View, command: RestoreCommand, topics: Topics) -> DecisionSteps[BucketReply]:
+    """Decide a command. Raises KafkaError."""
+    image = view.image
+    require(image, Level.BUCKET, "A restore")
+    records: _Records
+    match command:
+        case BeginRestore():
+            records = [] if image.restore.catalog else _begin(image, command)
+        case ImportMetadata():
+            view, records = yield from _import(view, command, topics)
+        case CompleteRestore():
+            records = [replace(image.restore, is_complete=True)] if image.restore.is_pending else []
+        case RestoreOneTopic():
+            view, records = yield from _restore_one(view, command, topics)
+        case ReportBuiltLogs():
+            records = _note_built(image, command.partitions)
+        case _:
+            assert_never(command)
+    return Decision(records, BucketReply(view.image.offset + len(records)))
+
+
+def first_factor(image: MetadataImage, topic: BackedUpTopic) -> int:
+    """The replication factor with which a restored topic begins: its own, as far as there are machines."""
+    machines = count_machines(each for each in image.brokers.values() if takes_new_replicas(image, each))
+    return min(topic.replication_factor, max(1, machines))
+
+
+def _begin(image: MetadataImage, command: BeginRestore) -> _Records:
+    source = command.source
+    if image.topics or image.next_producer_id or image.leader_epoch_floor:
+        raise KafkaError(
+            ErrorCode.POLICY_VIOLATION,
+            f"cannot restore {source.urls[0]}: the cluster has been used. Use empty directories",
+        )
+    # Copies of the origin's objects keep their numbers, and expire only below this cluster's catalogs.
+    bucket = replace(image.bucket, next_number=max(image.bucket.next_number, source.number) + 1)
+    return [RestoreRecord(source.urls[0], source.catalog), bucket, *map(decode_record, command.records)]
+
+
+def _import(view: View, command: ImportMetadata, topics: Topics) -> _Steps:
+    view, placements = yield from topics.place(view, [_size(view, each) for each in command.topics])
+    image = view.image
+    if not image.restore.is_pending or image.restore.catalog != command.source.catalog:
+        return view, ()
+    added = Additions(view)
+    for topic, replicas in zip(command.topics, placements, strict=True):
+        if topic.name not in image.topics:
+            _add(added, command.source, topic, topic.source_topic_id, replicas)
+    settings = (each for each in map(decode_record, command.records) if not _has_own(image, each))
+    return view, [*settings, *added.records()]
+
+
+def _has_own(image: MetadataImage, record: MetadataRecord) -> bool:
+    """Whether the new cluster was founded with another value, such as the password of its admin."""
+    if isinstance(record, UserScramCredentialRecord):
+        return ScramKey(record.name, record.mechanism) in image.scram_credentials
+    is_switch = isinstance(record, ConfigRecord) and record.name == ENABLE.name
+    return is_switch and ENABLE.name in image.configs.cluster_defaults
+
+
+def _restore_one(view: View, command: RestoreOneTopic, topics: Topics) -> _Steps:
+    source, topic = command.source, command.topic
+    view, (replicas,) = yield from topics.place(view, [_size(view, topic)])
+    image = view.image
+    known = image.topics.get(topic.name)
+    state = None if known is None else known.restored
+    if state is not None and (state.catalog, state.source_topic_id) == (
+        source.catalog,
+        topic.source_topic_id,
+    ):
+        return view, ()
+    check_not_internal(topic.name)
+    check_new_name(image, topic.name, TakenNames(image.topics.by_name))
+    if source.urls[0] != image.bucket.url or source.number < image.bucket.expired_below:
+        raise KafkaError(ErrorCode.INVALID_REQUEST, f"The restore point {source.number} has expired.")
+    added = Additions(view, image.leader_epochs_end)  # above each epoch in the restored batches
+    _add(added, source, topic, topics.new_id(), replicas)
+    return view, () if command.validate_only else added.records()
+
+
+def _size(view: View, topic: BackedUpTopic) -> tuple[int, int]:
+    return topic.partitions, first_factor(view.image, topic)
+
+
+def _add(
+    added: Additions, source: BackupSource, topic: BackedUpTopic, topic_id: UUID, replicas: list[ReplicaIds]
+) -> None:
+    records: list[MetadataRecord] = [
+        TopicRecord(topic.name, topic_id, topic.origin),
+        RestoredTopicRecord(
+            topic_id,
+            source.urls,
+            source.catalog,
+            topic.source_topic_id,
+            needs_objects=is_tiered(topic.configs),
+        ),
+        *(ConfigRecord(ConfigResourceType.TOPIC, topic.name, *each) for each in topic.configs.items()),
+    ]
+    if topic.mirrored is not None:
+        records.append(topic.mirrored)
+    if len(replicas[0]) < topic.replication_factor:
+        records.append(WantedReplicasRecord(topic_id, topic.replication_factor))
+    added.add(topic_id, 0, replicas, *records)
+
+
+def _note_built(image: MetadataImage, reports: Sequence[BuiltPartition]) -> _Records:
+    records: list[MetadataRecord] = []
+    ended: dict[UUID, set[int]] = {}
+    for report in reports:
+        topic = image.topics.by_id.get(report.topic_id)
+        partition = None if topic is None else topic.partition(report.partition)
+        if topic is None or partition is None or not topic.awaits_log(report.partition):
+            continue
+        if partition.partition_epoch == report.partition_epoch and set(partition.isr) <= set(report.built):
+            ended.setdefault(topic.topic_id, set()).add(report.partition)
+            records += _without_unbuilt(partition, report)
+    for topic_id, numbers in ended.items():
+        topic = image.topics.by_id[topic_id]
+        assert topic.restored is not None
+        built = tuple(sorted(numbers.union(topic.restored.built)))
+        needs_logs = len(built) < len(topic.partitions)
+        records.append(replace(topic.restored, needs_logs=needs_logs, built=built if needs_logs else ()))
+    return records
+
+
+def _without_unbuilt(partition: PartitionImage, report: BuiltPartition) -> _Records:
+    built = report.built
+    if not any(partition.counts_on(each) for each in partition.replicas if each not in built):
+        return ()
+    former = (
+        it if it.broker_id in built else FormerMember(it.broker_id, LOST) for it in partition.former_isr
+    )
+    return [
+        PartitionChangeRecord(
+            report.partition,
+            report.topic_id,
+            eligible_leader_replicas=tuple(each for each in partition.elr if each in built),
+            unclean_elr=tuple(each for each in partition.unclean_elr if each in built),
+            former_isr=tuple(former),
+        )
+    ]

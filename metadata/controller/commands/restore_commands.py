@@ -1,0 +1,81 @@
+"""Commands for restores. See also `all_commands`. Each gets a `BucketReply`, and may be repeated."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple, TypeAlias
+from uuid import UUID
+
+import msgspec
+
+from metadata.records import MirroredTopicRecord, TopicOrigin
+
+
+class BackupSource(msgspec.Struct, frozen=True):
+    """A catalog's name and number. `urls` are the backup, and then its own origins."""
+
+    urls: tuple[str, ...]
+    catalog: str
+    number: int
+
+
+class BackedUpTopic(msgspec.Struct, frozen=True):
+    """A topic of a catalog, under the `name` that it gets."""
+
+    name: str
+    source_topic_id: UUID
+    partitions: int
+    replication_factor: int
+    configs: Mapping[str, str]
+    origin: TopicOrigin = TopicOrigin.NAMED
+    mirrored: MirroredTopicRecord | None = None
+
+
+class BeginRestore(msgspec.Struct, frozen=True):
+    """Let an unused cluster begin as a backup. The first command counts. Raises POLICY_VIOLATION.
+
+    The encoded `records` keep the ids and the leader epochs above those of the origin.
+    """
+
+    source: BackupSource
+    records: tuple[bytes, ...]
+
+
+class ImportMetadata(msgspec.Struct, frozen=True):
+    """Add encoded records and topics of the catalog, unless the restore is complete."""
+
+    source: BackupSource
+    records: tuple[bytes, ...] = ()
+    topics: tuple[BackedUpTopic, ...] = ()
+
+
+class CompleteRestore(msgspec.Struct, frozen=True):
+    """All metadata are imported, and brokers may serve."""
+
+
+class RestoreOneTopic(msgspec.Struct, frozen=True):
+    """Create a topic from a catalog of the cluster's own bucket. Raises as the creation of a topic fails."""
+
+    source: BackupSource
+    topic: BackedUpTopic
+    validate_only: bool = False
+
+
+class BuiltPartition(NamedTuple):
+    """A leader's report: the replicas `built` have the restored log."""
+
+    topic_id: UUID
+    partition: int
+    partition_epoch: int
+    built: tuple[int, ...]
+
+
+class ReportBuiltLogs(msgspec.Struct, frozen=True):
+    """End the restore of these partitions. A report with an old partition epoch is ignored."""
+
+    partitions: tuple[BuiltPartition, ...]
+
+
+RestoreCommand: TypeAlias = (
+    BeginRestore | ImportMetadata | CompleteRestore | RestoreOneTopic | ReportBuiltLogs
+)

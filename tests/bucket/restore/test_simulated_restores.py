@@ -1,0 +1,261 @@
+"""Restores of clusters and topics, with the shipped nodes in virtual time."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from chaos.bucket.cluster import scripted_cluster
+from chaos.bucket.stores import StoreFault, Trouble
+from chaos.cluster.machines.nodes import Machine
+from chaos.simulation.disk import DiskConditions
+from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.private.backups import RESTORE_TOPIC, RestoreTopic
+from kafkawire.protocol.transactions.list_transactions import ListTransactionsRequest
+from kraft.client.admin import Admin
+from kraft.client.transactions import TransactionalProducer
+from logstore.remote import spans
+from metadata.image import TRANSACTION_STATE
+from replication.backups.catalog import encode_catalog
+from tests.bucket.clusters import BucketCluster
+from tests.bucket.restore.scripts import (
+    append,
+    ask,
+    await_logs,
+    back_up,
+    committed_values,
+    create,
+    restored,
+    restoring,
+    set_default,
+    side_of,
+    stored,
+)
+from tests.chaos.children import in_a_child
+from tests.mirrors.sides import Side
+from tests.waiting import until
+
+pytestmark = pytest.mark.cluster
+
+ORDERS = ("orders", 0)
+PRODUCER = {"producer_id": 7, "producer_epoch": 0}
+
+
+def origin_with_orders(brokers=1, rounds=3, configs=None):
+    """Each record lies in an object of its own. Some lie behind an index page."""
+    spans.SPANS_PER_PAGE = 3
+    origin = scripted_cluster(brokers=brokers)
+    create(origin, "orders", factor=brokers, configs=configs)
+    for number in range(rounds):
+        append(origin, "orders", b"%d" % number, base_sequence=number, **PRODUCER)
+        back_up(origin)
+    return origin
+
+
+def leader(cluster, name=ORDERS):
+    return next(cluster.replicas(name))
+
+
+def segments(cluster, name):
+    return cluster.catalog.remote_log(leader(cluster, (name, 0)).key).spans
+
+
+def refusal(cluster, method, *arguments):
+    async def refused(side):
+        try:
+            return await method(side, *arguments)
+        except KafkaError as error:
+            return error
+
+    return ask(cluster, refused)
+
+
+def a_dead_broker_does_not_hold_up_the_end_and_returns_with_all_records():
+    origin = origin_with_orders(brokers=3, rounds=5)
+    before, epoch = stored(leader(origin).log), leader(origin).leader_epoch
+    objects = dict(origin.store.objects)
+    origin.world.stores.faults.append(StoreFault(Trouble.AWAY, node_id=13))
+    cluster = restored(origin, 3)
+    cluster.world.run_for(1)
+    assert restoring(cluster) == {"orders"}
+    cluster.machines[13].crash(power_lost=True)
+    await_logs(cluster)
+    assert (leader(cluster).high_watermark, leader(cluster).log.epoch_at(4)) == (5, epoch)
+    assert leader(cluster).leader_epoch > origin.image.leader_epochs_end + 1000
+    assert leader(cluster).key[0] == origin.image.topics.get("orders").topic_id.bytes
+    cluster.machines[13].start()
+    cluster.world.until("no return", lambda: len(cluster.image.topics.partition(*ORDERS).isr) == 3)
+    assert [stored(each.log) for each in cluster.replicas(ORDERS)] == [before] * 3
+    assert append(cluster, "orders", b"4", base_sequence=4, **PRODUCER) == 4
+    assert origin.store.objects == objects
+
+
+def power_cuts_at_any_moment_leave_no_short_log():
+    origin = origin_with_orders(rounds=5)
+    before = stored(leader(origin).log)
+    cluster = restored(origin)
+    machine, cuts = cluster.machines[11], 0
+    while restoring(cluster):
+        cluster.world.run_for(0.03 * cuts)
+        machine.crash(power_lost=True)
+        machine.start()
+        cluster.world.until("no start", cluster.serves)
+        assert [stored(each.log) for each in cluster.replicas(ORDERS)] in ([], [before])
+        cuts += 1
+    assert cuts
+    assert append(cluster, "orders", b"5") == 5
+
+
+def one_node_takes_writes_and_its_topics_regain_their_replicas():
+    origin = origin_with_orders(brokers=3, rounds=1, configs={"min.insync.replicas": "2"})
+    create(origin, "pair", factor=2)
+    create(origin, "lone")
+    back_up(origin)
+    cluster = restored(origin, settings={"autopilot.enable": "true", "autopilot.stabilization.ms": "100"})
+    assert append(cluster, "orders", b"1") == 1
+    for broker_id in (12, 13):
+        cluster.machines[broker_id] = Machine(cluster.site, broker_id, DiskConditions())
+        cluster.machines[broker_id].start()
+
+    def shapes():
+        in_sync = {each.name: len(each.partitions[0].isr) for each in cluster.image.topics}
+        return in_sync, cluster.image.configs.topic("orders")
+
+    wanted = {"orders": 3, "pair": 2, "lone": 1}, {"min.insync.replicas": "2"}
+    cluster.world.until("the topics do not grow", lambda: shapes() == wanted)
+    assert back_up(cluster).number > origin.catalog.name.number
+
+
+def a_bad_object_stops_only_its_topic_until_either_remedy():
+    origin = origin_with_orders()
+    for name in ("lost", "intact"):
+        create(origin, name)
+        append(origin, name, b"a")
+        back_up(origin)
+    damaged, lost = (
+        segments(origin, name)[at].content.object_name for name, at in (("orders", 1), ("lost", 0))
+    )
+    origin.store.objects[damaged] = origin.store.objects[damaged][:10]
+    copy = origin.store.objects.pop(lost)
+    cluster = restored(origin)
+    await_logs(cluster, but=("orders", "lost"))
+    problems = cluster.broker(11).context.bucket.service.access.problems
+    assert f"orders waits: {damaged} is cut" in problems["restore of orders"]
+    assert f"lost waits: {lost} is missing" in problems["restore of lost"]
+    assert refusal(cluster, Side.fetch, "lost").code is ErrorCode.NOT_LEADER_OR_FOLLOWER
+    origin.store.objects[lost] = copy
+    set_default(cluster, *problems["restore of orders"].strip("`").split()[-1].split("="))
+    await_logs(cluster)
+    assert ask(cluster, Side.values, "orders") == {0: b"0", 2: b"2"}
+    assert ask(cluster, Side.values, "lost") == {0: b"a"}
+    cluster.world.until("a problem stays", lambda: not problems)
+
+
+def a_tiered_topic_is_served_from_the_bucket():
+    origin = origin_with_orders(configs={"remote.storage.enable": "true"})
+    ask(origin, Side.call, RESTORE_TOPIC, RestoreTopic("orders", "again"))
+    await_logs(origin)
+    back_up(origin)
+    cluster = restored(origin)
+    await_logs(cluster)
+    assert (leader(cluster).log.start_offset, leader(cluster).log.size) == (0, 0)
+    for name in ("orders", "again"):
+        ask(cluster, Side.has, name, {0: b"0", 1: b"1", 2: b"2"})
+    assert append(cluster, "orders", b"2", base_sequence=2, **PRODUCER) == 2
+
+
+def a_deleted_topic_comes_back_from_one_read_of_a_catalog():
+    cluster = origin_with_orders(rounds=2, configs={"retention.ms": "-1"})
+    old_id, asked = leader(cluster).key[0], RestoreTopic("orders", "orders")
+    assert refusal(cluster, Side.call, RESTORE_TOPIC, asked).code is ErrorCode.TOPIC_ALREADY_EXISTS
+    cluster.do(lambda client: Admin(client).delete_topic("orders"))
+    for name in "abc":
+        create(cluster, name)
+        newest = back_up(cluster)
+    cluster.store.requests.clear()
+    preview = ask(cluster, Side.call, RESTORE_TOPIC, replace(asked, validate_only=True))
+    assert sum(verb == "get" and name.startswith("catalogs") for verb, name in cluster.store.requests) == 1
+    assert "orders" not in cluster.image.topics
+    for wrong, words in (
+        (replace(asked, number=newest.number), "has no topic orders"),
+        (replace(asked, at_ms=1), "the oldest restore point is"),
+        (replace(asked, name=TRANSACTION_STATE), "only with the whole cluster"),
+    ):
+        assert words in refusal(cluster, Side.call, RESTORE_TOPIC, wrong).message
+    assert ask(cluster, Side.call, RESTORE_TOPIC, asked) == preview
+    assert append(cluster, "orders", b"new", base_sequence=0, **PRODUCER) == 3  # no duplicate of offset 0
+    assert ask(cluster, Side.values, "orders") == {0: b"0", 1: b"1", 3: b"new"}
+    assert leader(cluster).key[0] != old_id
+    assert cluster.image.configs.topic("orders") == {"retention.ms": "-1"}
+
+
+def without_last_batch(remote):
+    last = replace(remote.spans[-1], next_offset=remote.end_offset - 1)
+    return replace(remote, end_offset=last.next_offset, spans=(*remote.spans[:-1], last), producers=None)
+
+
+def origin_with_a_point_between_two_markers():
+    origin = scripted_cluster(brokers=1)
+    create(origin, "orders", partitions=2)
+
+    async def write(client):
+        async with TransactionalProducer(client, "a") as open_, TransactionalProducer(client, "b") as decided:
+            for producer, value in ((open_, b"open"), (decided, b"decided")):
+                await producer.init()
+                producer.begin()
+                for index in (0, 1):
+                    await producer.send("orders", value, partition=index)
+            await until(
+                lambda: [leader(origin, ("orders", each)).log.end_offset for each in (0, 1)] == [2, 2]
+            )
+            await decided.commit()
+            await until(lambda: leader(origin, ("orders", 1)).log.end_offset == 3)
+            await BucketCluster.back_up(side_of(client))
+            return origin.catalog
+
+    catalog = origin.do(write)
+    topics = {
+        topic_id: replace(each, partitions=(*each.partitions[:-1], without_last_batch(each.partitions[-1])))
+        for topic_id, each in catalog.topics.items()
+    }
+    origin.store.objects[str(catalog.name)] = encode_catalog(replace(catalog, topics=topics))
+    return origin, catalog.name.number
+
+
+def a_topic_has_each_transaction_whole_or_not_at_all():
+    cluster, number = origin_with_a_point_between_two_markers()
+    ask(cluster, Side.call, RESTORE_TOPIC, RestoreTopic("orders", "copy", number=number))
+    await_logs(cluster)
+    assert [committed_values(leader(cluster, ("copy", index)).log) for index in (0, 1)] == [[b"decided"]] * 2
+
+
+def a_coordinator_waits_for_its_whole_log_and_then_ends_the_transactions():
+    origin, number = origin_with_a_point_between_two_markers()
+    hidden = segments(origin, TRANSACTION_STATE)[0].content.object_name
+    copy = origin.store.objects.pop(hidden)
+    cluster = restored(origin, settings={"restore.point": str(number)})
+    listed = cluster.do(lambda client: client.call_any(ApiKey.LIST_TRANSACTIONS, ListTransactionsRequest()))
+    assert listed.error_code == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
+    origin.store.objects[hidden] = copy
+    await_logs(cluster)
+    logs = [leader(cluster, ("orders", index)).log for index in (0, 1)]
+    cluster.world.until("a transaction hangs", lambda: all(each.first_undecided() is None for each in logs))
+    assert list(map(committed_values, logs)) == [[b"decided"]] * 2
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        a_dead_broker_does_not_hold_up_the_end_and_returns_with_all_records,
+        power_cuts_at_any_moment_leave_no_short_log,
+        one_node_takes_writes_and_its_topics_regain_their_replicas,
+        a_bad_object_stops_only_its_topic_until_either_remedy,
+        a_tiered_topic_is_served_from_the_bucket,
+        a_deleted_topic_comes_back_from_one_read_of_a_catalog,
+        a_topic_has_each_transaction_whole_or_not_at_all,
+        a_coordinator_waits_for_its_whole_log_and_then_ends_the_transactions,
+    ],
+)
+def test_script(script):
+    in_a_child(script)
