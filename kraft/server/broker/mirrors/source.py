@@ -29,6 +29,8 @@ from logstore.disk.storage import StorageError
 from logstore.invariants import ViolatedInvariantError
 from replication.mirrors.partition_copy import FETCH_BYTES
 
+READ_ATTEMPTS: Final = 10
+"""A tiered source responds without records when its bucket takes longer than half a second."""
 REQUEST_TIMEOUT: Final = 10.0
 EARLIEST, LATEST = -2, -1
 SMALLEST_FETCH: Final = 4096
@@ -218,7 +220,14 @@ class SourceCluster:
         return found
 
     async def read(self, topic: str, index: int, offset: int, max_bytes: int) -> FetchResult:
-        """Fetch once from the partition's known leader, without a wait."""
+        """Fetch from the partition's known leader, without a wait for new records."""
+        for _ in range(READ_ATTEMPTS):
+            result = await self._read_once(topic, index, offset, max_bytes)
+            if result.records.size or result.error_code or offset >= result.high_watermark:
+                break
+        return result
+
+    async def _read_once(self, topic: str, index: int, offset: int, max_bytes: int) -> FetchResult:
         if (leader := self.client.known_leader(topic, index)) is None:
             raise SourceError(ProblemKind.UNREACHABLE, f"the source has no leader for {topic}-{index}")
         max_bytes = min(max_bytes, self.fetch_limit.max_bytes)

@@ -70,7 +70,7 @@ class RemoteFetchLoads:
         self._timer = asyncio.get_running_loop().call_later(wait, self._end_wait)
 
     def holds_back(self, fetched: FetchResults) -> bool:
-        """Start the awaited loads, and return whether the response must wait. No records wait for others."""
+        """Start the awaited loads, and return whether the response must wait for them."""
         for index, load in fetched.awaited_remote.items():
             before = self._joined.get(index)
             if not load.is_done and (before is None or before[0] is not load):
@@ -79,7 +79,7 @@ class RemoteFetchLoads:
                 load.join(waiter)
                 if before is not None:
                     before[0].leave(before[1])
-        return not (self._is_over or fetched.size or fetched.is_urgent)
+        return not (self._is_over or fetched.is_urgent) and fetched.may_wait_for_bucket
 
     def close(self) -> None:
         """Stop waiting. The loads go on."""

@@ -17,6 +17,7 @@ from kraft.server.stepping.budgets import BACKLOG_BYTES_PER_STEP, FETCHED_PARTIT
 from kraft.server.stepping.steps import Steps
 from logstore.log import LogSlice
 from logstore.segments.loads import Load, RemoteLoad
+from logstore.segments.slices import VirtualFile
 
 READ_COMMITTED: Final = 1
 MAX_LOADS: Final = 64
@@ -93,6 +94,16 @@ class FetchResults:
     def has_fresh_records(self) -> bool:
         """Whether the results have records from the tail of a log."""
         return any(each.size and not each.is_old for each in map(_records, self.results))
+
+    @property
+    def may_wait_for_bucket(self) -> bool:
+        """Whether no records would be delayed. Only without `min_bytes` do remote records wait for others.
+
+        Such a fetch is a single look, whose client may not ask again.
+        """
+        if not self.size or self._min_bytes > 0:
+            return not self.size
+        return all(isinstance(each.file, VirtualFile) for each in map(_records, self.results))
 
     def tailed_partition(self) -> tuple[TopicRef, int] | None:
         """The lowest partition with records, if the results have all records that the client may read."""
