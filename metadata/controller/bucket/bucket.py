@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.bucket_keys import STORE_URL
 from metadata.controller.bucket.upkeep import expire_catalogs, finish_object_copy
-from metadata.controller.bucket.urls import check_move, wanted_url
+from metadata.controller.bucket.urls import check_move, dependent_topic, wanted_url
 from metadata.controller.commands.bucket_commands import (
     BucketCommand,
     BucketReply,
@@ -35,7 +35,7 @@ def decide_bucket(view: View, command: BucketCommand) -> Decision[BucketReply]:
         case SetBucket():
             records = _set_bucket(image, command.url)
         case CommitCatalog():
-            records = _commit(image.bucket, command)
+            records = _commit(image, command)
         case ExpireCatalogs():
             records = expire_catalogs(image, command)
         case FinishObjectCopy():
@@ -59,19 +59,33 @@ def _set_bucket(image: MetadataImage, url: str) -> list[BucketRecord]:
     return [replace(bucket, url=url, catalog="", restore_point="", next_number=next_number)]
 
 
-def _commit(bucket: BucketRecord, command: CommitCatalog) -> list[BucketRecord]:
+def check_commit(image: MetadataImage, command: CommitCatalog) -> None:
+    """Raise KafkaError unless the catalog may follow the image's catalog."""
+    bucket = image.bucket
+    if not bucket.url or not bucket.next_number == command.expected < command.next_number:
+        raise KafkaError(ErrorCode.INVALID_UPDATE_VERSION, "another round has ended meanwhile")
+    if command.revives and command.expired_below != bucket.expired_below:
+        raise KafkaError(ErrorCode.INVALID_UPDATE_VERSION, "objects have expired during the round")
+    if not command.catalog and (topic := dependent_topic(image)) is not None:
+        raise KafkaError(
+            ErrorCode.POLICY_VIOLATION,
+            f"{bucket.catalog} is damaged or missing, and the topic '{topic}' needs it. "
+            "Put the object back, or restore the cluster from an earlier point",
+        )
+
+
+def _commit(image: MetadataImage, command: CommitCatalog) -> list[BucketRecord]:
+    bucket = image.bucket
     if (bucket.catalog, bucket.next_number) == (command.catalog, command.next_number):
         return []
-    if not bucket.url or not bucket.next_number == command.expected < command.next_number:
-        raise KafkaError(
-            ErrorCode.INVALID_UPDATE_VERSION, f"The next catalog is not number {command.expected} any more."
-        )
+    check_commit(image, command)
+    is_point_lost = not command.catalog and bucket.restore_point == bucket.catalog
     return [
         replace(
             bucket,
             catalog=command.catalog,
             next_number=command.next_number,
-            restore_point=command.restore_point or bucket.restore_point,
+            restore_point="" if is_point_lost else command.restore_point or bucket.restore_point,
             revivals=bucket.revivals + (command.catalog,) * command.revives,
         )
     ]

@@ -18,7 +18,8 @@ class CommitCatalog(msgspec.Struct, frozen=True):
     """Let `catalog` count, if the bucket's next number is still `expected`. Raises INVALID_UPDATE_VERSION.
 
     Without `restore_point`, the earlier restore point stays. A catalog that `revives` has objects of a
-    restored topic that its predecessor lacks.
+    restored topic that its predecessor lacks, so the bucket must still have the cut's `expired_below`.
+    The empty `catalog` gives up a lost catalog, unless a topic depends on it.
     """
 
     expected: int
@@ -26,6 +27,7 @@ class CommitCatalog(msgspec.Struct, frozen=True):
     next_number: int
     restore_point: str = ""
     revives: bool = False
+    expired_below: int = 0
 
 
 class ConfirmMetadata(msgspec.Struct, frozen=True):

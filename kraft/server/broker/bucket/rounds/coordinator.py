@@ -64,8 +64,8 @@ class BackupCoordinator(Part):
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
         """See `Part`."""
-        if self._tenure is not None and delta.old.configs is not delta.new.configs:
-            self._tenure.woken.set()
+        if self._tenure is not None:
+            self._tenure.metadata_changed(delta)
 
     async def _create(self, ticket: str) -> CreatedBackup:
         if self._tenure is None:
@@ -77,7 +77,7 @@ class Tenure:
     """The time of one coordinator with one bucket. Tickets count the requests for a restore point."""
 
     def __init__(self, access: BucketAccess, calls: Calls) -> None:
-        self.woken = asyncio.Event()
+        self._woken = asyncio.Event()
         """Set to have the time of the next round reconsidered."""
         self._access = access
         self._calls = calls
@@ -87,8 +87,16 @@ class Tenure:
         self._asked = self._serving = self._served = 0
         self._asked_at = -inf
         self._round_ended = asyncio.Condition()
-        self._has_adopted = False
+        self._has_adopted = self._has_new_broker = False
         self._problems: dict[str, str] = {}
+
+    def metadata_changed(self, delta: MetadataDelta) -> None:
+        """Follow a new interval. A broker that returns gets a round at once, and with it the backup's age."""
+        self._has_new_broker |= any(
+            new and new.active and not (old and old.active) for old, new in delta.brokers.values()
+        )
+        if self._has_new_broker or delta.old.configs is not delta.new.configs:
+            self._woken.set()
 
     async def create(self, ticket: str) -> CreatedBackup:
         """Wait a little for the ticket's restore point. Another tenure's ticket counts as a new request."""
@@ -97,7 +105,7 @@ class Tenure:
         if not 0 < number <= self._asked:
             number = self._asked = self._asked + 1
         self._asked_at = self._now()
-        self.woken.set()
+        self._woken.set()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(CREATE_WAIT), self._round_ended:
                 await self._round_ended.wait_for(lambda: self._served >= number)
@@ -124,7 +132,7 @@ class Tenure:
             self._note({})
 
     async def _serve(self, began: float) -> Result:
-        is_asked = self._is_asked
+        is_asked, self._has_new_broker = self._is_asked, False
         if self._serving == self._served:  # until then, later requests must not move the awaited log ends
             self._serving = self._asked
         result = await self._round(f"{self._token}-{self._serving}" if is_asked else "")
@@ -159,12 +167,14 @@ class Tenure:
         ended = self._now()
         with contextlib.suppress(TimeoutError):
             while True:
-                self.woken.clear()
+                self._woken.clear()
                 pause = self._pause(ended - began, retry_after)
                 async with asyncio.timeout(max(0.0, ended + pause - self._now())):
-                    await self.woken.wait()
+                    await self._woken.wait()
 
     def _pause(self, duration: float, retry_after: float | None) -> float:
+        if self._has_new_broker:
+            return FIRST_PAUSE
         access = self._access
         interval = (
             0 if self._is_asked else access.base.configuration.current(access.image, BACKUP_INTERVAL) / 1000

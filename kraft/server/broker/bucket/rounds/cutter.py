@@ -14,8 +14,9 @@ from replication.backups.moments import Cut, Moment, Notes, is_confirmed, judge
 
 HOLD_LIMIT: Final = 0.25
 """Seconds for which a record may wait for a cut. A broker must reply within half of its limit."""
-SLOW_HOLD_LIMIT: Final = 3.0
-"""The limit of a broker that has missed a cut."""
+SLOW_HOLD_LIMIT: Final = 2.0
+SLOW_FOR: Final = 600.0
+"""The limit of a broker that has missed a cut within so many seconds."""
 
 
 class Cutter:
@@ -25,22 +26,21 @@ class Cutter:
         self._access = access
         self._base = access.base
         self._calls = calls
-        self._slow: set[int] = set()
+        self._slow_until: dict[int, float] = {}
 
     async def cut(self, polled: Mapping[int, Notes]) -> tuple[Cut, int]:
         """A cut among the brokers that have just answered a poll, and its time. Raises KafkaError."""
         base, token = self._base, self._access.token()
         others = polled.keys() - {base.identity.node_id}
-        slow, began = others & self._slow, base.clock.monotonic()
+        now = base.clock.monotonic()
+        slow = {each for each in others if self._slow_until.get(each, now) > now}
         offsets = await self._hold(slow, Hold(token, SLOW_HOLD_LIMIT))
         offsets |= await self._hold(others - slow, Hold(token, HOLD_LIMIT))
         held = {each for each, offset in offsets.items() if offset <= base.replicas.image_offset}
         moment, time_ms = Moment(base.replicas), base.directories.expiry.now_ms()
-        if base.clock.monotonic() - began < HOLD_LIMIT / 4:
-            self._slow -= slow
         released, _ = await self._calls.ask_each(RELEASE, dict.fromkeys(others, token), SLOW_HOLD_LIMIT)
         notes = {each: found for each, found in released.items() if each in held}
-        self._slow |= others - notes.keys()
+        self._slow_until |= dict.fromkeys(others - notes.keys(), now + SLOW_FOR)
         notes[base.identity.node_id] = await base.turns.finish(moment.notes())
         if not is_confirmed(moment.image, await self._calls.command(ConfirmMetadata()), notes):
             raise KafkaError(ErrorCode.FENCED_LEADER_EPOCH, "a broker outside the cut has become a leader")

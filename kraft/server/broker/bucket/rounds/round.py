@@ -14,11 +14,13 @@ from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.calls import POLL, UPLOAD, Calls, Poll, Polled, Upload, serving_brokers
 from kraft.server.broker.bucket.rounds.cutter import Cutter
 from kraft.server.broker.bucket.rounds.member import UPLOAD_BUDGET
+from kraft.server.broker.bucket.rounds.takeover import is_lost, load_or_begin_anew
 from kraft.server.object_store.secrets import metadata_of, split_metadata
 from kraft.server.stepping.pace import in_turns
 from logstore.remote.extents import BucketError
 from logstore.remote.remote_log import RemoteLog
 from metadata.configs.bucket_keys import SECRETS_KEY
+from metadata.controller.bucket.bucket import check_commit
 from metadata.controller.commands.bucket_commands import CommitCatalog, ConfirmMetadata
 from metadata.image import MetadataImage
 from replication.backups import rounds
@@ -64,14 +66,18 @@ class Rounds:
         self.problems = {}
         if ticket:
             await self._calls.command(ConfirmMetadata())
-        before = await access.current_catalog()
+        before = await load_or_begin_anew(access, self._calls)
         image = access.image
         polled = await self._poll(image, ticket)
+        has_work = any(each.has_work for each in polled.values())
+        is_doubted = bool(ticket) or len(polled) < len(serving_brokers(image))
+        if before and is_doubted and not has_work and await is_lost(access, str(before.name)):
+            self._saved = before.name, None, None  # so the copy in memory gives a new catalog
         notes = {each: reply.notes for each, reply in polled.items()}
         cut, has_backlog = await finish(judge(image, notes, notes)), False
         if (
             before is None
-            or any(each.has_work for each in polled.values())
+            or has_work
             or not (before.name.is_whole or cut.behind)
             or not await self._has_metadata(before, image)
         ):
@@ -160,14 +166,16 @@ class Rounds:
         deleted = deleted_topics(before, image.topics.by_name, image.bucket.expired_below)
         catalog = Catalog(name, cluster_id, topics, metadata, secrets, rounds.origins(image), deleted)
         data, store = await asyncio.to_thread(encode_catalog, catalog), await access.store()
+        point, revives = str(name) if name.is_whole else "", rounds.revives(image, before, catalog)
+        commit = CommitCatalog(
+            name.number, str(name), name.number + 1, point, revives, image.bucket.expired_below
+        )
         # Readers trust each stored catalog, and the uploads rest on the predecessor of this number.
-        if (await self._calls.command(ConfirmMetadata())).bucket.next_number != name.number:
-            raise BucketError("another coordinator has written the catalog")
+        check_commit(await self._calls.command(ConfirmMetadata()), commit)
         await store.put(str(name), data)
         access.offer(catalog)
         self._saved = name, key, rounds.restorable(image)
-        point, revives = str(name) if name.is_whole else "", rounds.revives(image, before, catalog)
-        await self._calls.command(CommitCatalog(name.number, str(name), name.number + 1, point, revives))
+        await self._calls.command(commit)
 
 
 def _restores_alike(catalog: Catalog, image: MetadataImage, key: str | None) -> bool:

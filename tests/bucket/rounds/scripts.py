@@ -1,0 +1,131 @@
+"""Steps for tests of simulated clusters."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+from itertools import cycle
+
+from chaos.mirrors.operators import call
+from kafkawire.apis import ApiKey
+from kafkawire.private.backups import CREATE_BACKUP, DESCRIBE_BACKUPS, CreateBackup
+from kafkawire.private.call import Nothing
+from kafkawire.produce import ProducePartition, ProduceRequest
+from kafkawire.records import build_batch
+from metadata.controller.commands import all_commands as commands
+from metadata.records import ConfigResourceType
+from replication.backups.catalog import decode_catalog
+from tests.chaos.children import in_a_child
+
+_SCRIPTS = {}
+
+
+def _run(key, arguments):
+    _SCRIPTS[key](**arguments)
+
+
+def forked(test):
+    """Run the test in a child process."""
+    _SCRIPTS[id(test)] = test
+    return functools.wraps(test)(lambda **arguments: in_a_child(_run, id(test), arguments))
+
+
+def spawn(cluster, broker_id, work):
+    return cluster.machines[broker_id].process.spawn(work)
+
+
+def order(cluster, command):
+    """The controller's reply."""
+    sender = next(each for each in cluster.brokers if cluster.broker(each))
+    task = spawn(cluster, sender, cluster.broker(sender)._base.controller.call(command, 10))
+    cluster.world.until("the controller does not reply", task.done)
+    return task.result()
+
+
+def new_topic(name, *replicas, configs=()):
+    assignments = tuple(commands.ReplicaAssignment(*each) for each in enumerate(replicas))
+    entries = tuple(commands.ConfigEntry(*each) for each in dict(configs).items())
+    return commands.CreateTopics((commands.NewTopic(name, assignments=assignments, configs=entries),))
+
+
+def create(cluster, *replicas, configs=()):
+    order(cluster, new_topic("t", *replicas, configs=configs))
+    for index, each in enumerate(replicas):
+        cluster.world.until("no log", lambda i=index, n=each: len([*cluster.replicas(("t", i))]) == len(n))
+
+
+def setting(name, value, broker=""):
+    op = commands.AlterConfigOp.DELETE if value is None else commands.AlterConfigOp.SET
+    change = commands.ConfigAlteration(name, op, value)
+    return commands.IncrementalAlterConfigs(
+        (commands.AlterConfigsResource(ConfigResourceType.BROKER, broker, (change,)),)
+    )
+
+
+async def produce(client, *indexes, acks=-1):
+    """One record for each of these partitions, which have one leader."""
+    batch = memoryview(build_batch([(-1, b"key", b"value")]))
+    request = ProduceRequest(None, acks, 10_000, [ProducePartition("t", each, batch) for each in indexes])
+    response = await client.call((await client.leader("t", indexes[0])).node_id, ApiKey.PRODUCE, request)
+    assert not any(each.error_code for each in response.results)
+
+
+def append(cluster, *indexes, acks=-1):
+    cluster.do(lambda client: produce(client, *indexes, acks=acks))
+
+
+def append_in_turn(cluster, indexes, seconds):
+    """Send each record when the record before is acknowledged. Returns the waits."""
+
+    async def work(client):
+        now, waits, turns = asyncio.get_running_loop().time, [], cycle(indexes)
+        while sum(waits) < seconds:
+            began = now()
+            await produce(client, next(turns))
+            waits.append(now() - began)
+        return waits
+
+    return cluster.do(work)
+
+
+def ask(cluster, ticket=""):
+    return cluster.do(lambda client: call(CREATE_BACKUP, CreateBackup(ticket), client))
+
+
+def back_up(cluster, ticket=""):
+    for _ in range(50):
+        if (created := ask(cluster, ticket)).restore_point:
+            return created.restore_point
+        ticket = created.ticket
+    raise AssertionError(created)
+
+
+def status(cluster, broker=-1):
+    async def work(client):
+        await client.metadata([])
+        return await call(DESCRIBE_BACKUPS, Nothing(), client, broker)
+
+    return cluster.do(work)
+
+
+def problems(cluster):
+    return "\n".join(each.message for each in status(cluster).problems)
+
+
+def restart(cluster, *node_ids):
+    for each in node_ids:
+        cluster.machines[each].crash(power_lost=False)
+    for each in node_ids:
+        cluster.machines[each].start()
+    cluster.world.until("the cluster does not come up", cluster.serves)
+
+
+def points(cluster):
+    objects = sorted(cluster.store.objects.items())
+    return [decode_catalog(name, data) for name, data in objects if name.endswith(".whole")]
+
+
+def ends(catalog, name="t"):
+    return [
+        log.end_offset for each in catalog.topics.values() if each.name == name for log in each.partitions
+    ]
