@@ -136,7 +136,12 @@ def bridged(content: LogContent, remote: RemoteLog, start: int) -> RemoteLog:
         raise OvertakenError
     if not remote.spans:
         return RemoteLog(first, first, source=remote.source)
-    return replace(remote, end_offset=first, compacted_to=max(first, remote.compacted_to), last_checksum=None)
+    return with_gap(remote, first)
+
+
+def with_gap(remote: RemoteLog, end: int) -> RemoteLog:
+    """`remote`, extended to `end` without batches."""
+    return replace(remote, end_offset=end, compacted_to=max(end, remote.compacted_to), last_checksum=None)
 
 
 def epochs_after(content: LogContent, remote: RemoteLog) -> EpochCache:

@@ -25,7 +25,13 @@ from logstore.producers.snapshots import encode_snapshot
 from logstore.recovery.integrity import Integrity
 from logstore.remote.remote_log import RemoteLog
 from logstore.remote.spans import Span
-from logstore.remote.upload.basis import OvertakenError, epochs_after, epochs_within, has_missed_purges
+from logstore.remote.upload.basis import (
+    OvertakenError,
+    epochs_after,
+    epochs_within,
+    has_missed_purges,
+    with_gap,
+)
 from logstore.remote.upload.drafts import Draft
 from logstore.remote.upload.local_reads import confirm_gap, find_batches, read_range
 from logstore.remote.upload.merging import Merged, choose_merged, small_tail
@@ -44,11 +50,11 @@ _BATCH_COST: Final = 16 << 10
 
 
 class _Verified(NamedTuple):
-    """The facts of new batches. `last_gap` is an offset that is missing before the last batch, if any."""
+    """The facts of new batches. `last_gap` has the last offsets that are missing between them, if any."""
 
     base_offset: int
     last: BatchHeader
-    last_gap: int | None
+    last_gap: range
     max_timestamp: int
     aborted: AbortedTransactions
 
@@ -99,7 +105,7 @@ class Growth:
         self._note_cleanings()
         if not found.size:
             yield from confirm_gap(self._integrity, offset, self._end)
-            self.remote = replace(self.remote, end_offset=self._end, last_checksum=None)
+            self.remote = with_gap(self.remote, self._end)
             return None
         merged = choose_merged(tail, segment, found.position, found.size)
         data, checksum = yield from read_range(
@@ -115,8 +121,8 @@ class Growth:
             raise
         if batches.base_offset > offset:
             yield from confirm_gap(self._integrity, offset, self._end)
-        if batches.last_gap is not None:  # only its successor shows that a batch's offset is too high
-            yield from confirm_gap(self._integrity, batches.last_gap, self._end)
+        if batches.last_gap:  # only its successor shows that a batch's offset is too high
+            yield from confirm_gap(self._integrity, batches.last_gap.start, self._end)
         extent, aborted = packer.add_segment(data, checksum, merged.aborted + batches.aborted.encode())
         ends = batches.base_offset, batches.last.next_offset
         span = Span(*ends, len(data), batches.max_timestamp, segment.written_ms, extent, aborted=aborted)
@@ -140,7 +146,7 @@ class Growth:
         header = first = read_header(data)
         # Only the log start may lie inside a batch.
         lowest = offset if self.remote.spans else segment.base_offset
-        position, work, timestamp, gap, aborted = 0, 0, -1, None, AbortedTransactions()
+        position, work, timestamp, gap, aborted = 0, 0, -1, range(0), AbortedTransactions()
         while position < size:
             header = read_header(data, position)
             base_offset, next_offset = header.base_offset, header.next_offset
@@ -153,7 +159,8 @@ class Growth:
                 marker = control_of(data, position, header)
                 if ended := note_batch(self._producers, header, marker, base_offset, segment.written_ms):
                     aborted.append(ended)
-            gap = offset if base_offset > offset else None
+            if base_offset > offset:
+                gap = range(offset, base_offset)
             timestamp = max(timestamp, header.largest_timestamp)
             lowest = offset = next_offset
             position += header.size
@@ -176,6 +183,7 @@ class Growth:
             self.remote,
             end_offset=span.next_offset,
             spans=(*spans[: len(spans) - len(merged.spans)], span),
+            compacted_to=max(self.remote.compacted_to, batches.last_gap.stop),
             last_checksum=comparable_checksum(batches.last),
         )
         return span

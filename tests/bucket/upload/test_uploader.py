@@ -252,6 +252,16 @@ def test_a_compacted_log_is_renewed_over_several_whole_rounds(broker):
     assert renewing > 20
 
 
+def test_gaps_count_as_compacted_although_the_log_has_forgotten_its_cleaning(broker):
+    fill(replica := broker.host(COMPACTED), 11)
+    replica.configure(replace(replica.settings, has_bucket=False))
+    clean(replica)
+    replica.log.compaction.cleaned_to = 0
+    assert broker.round()
+    assert offsets(broker.store.batches(replica.log.remote)) == [4, 9, 10]
+    assert replica.log.remote.compacted_to == 9
+
+
 def test_the_cleaner_waits_until_the_bucket_has_the_marker(broker):
     replica = broker.host(COMPACTED)
     write(replica, b"a", b"old")
