@@ -39,6 +39,7 @@ MEASURED = (
     "failover",
     "paused_leader",
     "autopilot",
+    "tiered_replacement",
     "startup",
     "idle_memory",
     "test_kit",

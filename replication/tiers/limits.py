@@ -13,7 +13,7 @@ SMALL_LOG: Final = 1 << 20
 def covered_end(log: Log, high_watermark: int, *, is_mirrored: bool) -> int:
     """The offset below which the bucket may stand in for the disk, from the log start on; else 0.
 
-    A mirror keeps the segment with its last batch, which the leader compares with the source.
+    A mirror keeps the segment with its last batch, so that it compares with its source without the store.
     """
     remote = log.remote
     if remote is None or not log.config.offloads or remote.start_offset > log.start_offset:

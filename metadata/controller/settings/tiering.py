@@ -22,7 +22,8 @@ def check_tiered(view: View, topic: str, overrides: Mapping[str, str]) -> None:
     """Raise KafkaError(INVALID_CONFIG) unless a tiered topic may have these overrides."""
     layers = view.layers(overrides)
     url = view.image.bucket.url or layers.static.get(STORE_URL, "")  # a new URL counts before its claim
-    if not layers.cluster.get(STORE_URL, url).strip():
+    was_tiered = is_tiered(view.image.configs.topic(topic))  # a restored topic may have only its origin
+    if not was_tiered and not layers.cluster.get(STORE_URL, url).strip():
         raise _invalid(f"Tiered storage needs a bucket. Set {STORE_URL} before {REMOTE_STORAGE}=true.")
     if topic in INTERNAL_TOPICS:
         raise _invalid(f"The internal topic {topic} cannot be tiered.")

@@ -21,6 +21,8 @@ from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 from replication.tiers.heads import adopt_start
 
+PAUSE: Final = 0.2
+"""Seconds between two looks at all replicas. A failover changes roles in many steps."""
 _SUBJECT: Final = "retention"
 
 
@@ -61,6 +63,7 @@ class LogStarts(Part):
                     self._base.on_failure(error)
             if spared is not None:
                 self._access.note_problem(_SUBJECT, problem)
+            await asyncio.sleep(PAUSE)
 
     def _follow_catalog(self, replica: LocalReplica) -> None:
         access = self._access

@@ -1,0 +1,190 @@
+"""Tiered partitions on the shipped brokers, in virtual time."""
+
+from __future__ import annotations
+
+import pytest
+
+from chaos.bucket.stores import Trouble
+from logstore.checkpoints import LEADER_EPOCHS
+from logstore.manifest import MANIFEST
+from tests.bucket.tiers.scenes import Scene
+from tests.chaos.children import in_a_child
+
+pytestmark = pytest.mark.cluster
+UNCLEAN = {"unclean_leader_election_enable": "true", "min_insync_replicas": 1}
+
+
+def only_uploaded_records_leave_or_expire():
+    """KAFKA-15272: an idle topic's last segment. KAFKA-17062: failed uploads. Aiven 820: the work resumes."""
+    scene = Scene(retention_bytes=12_000)
+    assert scene.positions() == [0, 0, -1, 0]
+    scene.produce(range(5))
+    scene.until_all(0, 5, 5)
+    scene.set_store(Trouble.LOSES_REPLIES)
+    scene.produce(range(5, 10))
+    scene.world.run_for(6)
+    assert scene.positions() == [0, 5, 4, 5]
+    scene.set_store(None)
+    scene.until_all(0, 10, 10)
+
+
+def the_start_reaches_followers_and_the_catalog():
+    """KAFKA-15352."""
+    scene = Scene()
+    scene.produce(range(80))
+    scene.until_all(0, 80, 80)
+    scene.delete_records(3)
+    assert set(scene.ranges()) == {(3, 80, 80)}
+    scene.configure(retention_bytes=scene.remote.spans[-1].size)
+    scene.until_all(scene.remote.spans[-1].base_offset, 80, 80)
+    scene.configure(retention_ms=1)
+    scene.until_all(80, 80, 80)
+    scene.world.until("the catalog keeps records", lambda: not scene.remote.spans)
+    assert scene.positions() == [80, 80, -1, 80]
+
+
+def the_next_leader_learns_the_start_from_the_catalog():
+    """KAFKA-15351."""
+    scene = Scene(2, **UNCLEAN)
+    scene.produce(range(8))
+    scene.until_all(0, 8, 8)
+    leader, follower = scene.state.replicas
+    scene.stop(follower)
+    scene.until_in_sync(1)
+    scene.delete_records(5)
+    scene.world.until("the catalog keeps its start", lambda: scene.remote.start_offset == 5)
+    scene.stop(leader)
+    scene.machines[follower].start()
+    scene.until_all(5, 8, 8)
+
+
+def replaced_brokers_copy_the_tail_while_the_store_is_away():
+    """KAFKA-19523: nobody has a catalog at the end."""
+    scene = Scene(local_retention_ms=-2, flush_messages=1)
+    first, second, third = scene.state.replicas
+    scene.produce(range(7))
+    scene.world.until("nothing is uploaded", lambda: scene.replicas[0].uploaded_end() == 7)
+    scene.set_store(Trouble.AWAY)
+    for broker in (second, third, first):
+        scene.replace(broker)
+    assert set(scene.ranges()) == {(0, 7, 7)}
+    assert scene.produce([6, 7]) == [6, 7]
+    assert (scene.positions(), scene.epoch_end(0)) == ([0, 7, -1, -1], 7)
+    scene.set_store(None)
+    scene.world.until("the upload does not go on", lambda: scene.remote.end_offset == 8)
+    assert scene.read(0) == list(range(8))
+
+
+def lost_files_and_an_absent_store_do_not_move_the_start():
+    scene = Scene(1)
+    scene.produce(range(6))
+    scene.until_all(0, 6, 6)
+    scene.delete_records(1)
+    scene.world.until("the catalog keeps its start", lambda: scene.remote.start_offset == 1)
+    machine, directory = scene.machines[1], scene.replicas[0].log.directory
+    scene.set_store(Trouble.AWAY)
+    machine.crash(power_lost=True)
+    for name in (MANIFEST, LEADER_EPOCHS):
+        machine.storage.remove(f"{directory}/{name}")
+    machine.start()
+    scene.until_in_sync()
+    assert scene.produce([5, 6]) == [5, 6]
+    assert scene.positions()[0] <= 1
+    scene.set_store(None)
+    scene.until_all(1, 7, 7)
+    assert scene.remote.epochs[0] == (0, 1)
+
+
+def diverged():
+    """The first broker has offloaded ten records and is down. The second leads with four of them."""
+    scene = Scene(2, **UNCLEAN)
+    first, second = scene.state.replicas
+    scene.produce(range(4))
+    scene.until_all(0, 4, 4)
+    scene.stop(second)
+    scene.until_in_sync(1)
+    scene.produce(range(4, 10))
+    scene.until_all(0, 10, 10)
+    scene.stop(first)
+    scene.machines[second].start()
+    scene.until_in_sync(1)
+    return scene, first, second
+
+
+def an_unclean_leader_cuts_the_bucket_and_its_follower():
+    """KAFKA-15241."""
+    scene, first, _ = diverged()
+    scene.set_store(Trouble.AWAY)
+    scene.produce(range(4, 6))
+    scene.machines[first].start()
+    scene.until_in_sync()
+    scene.world.run_for(3)
+    assert set(scene.ranges()) == {(0, 4, 6)}
+    scene.set_store(None)
+    scene.until_all(0, 6, 6)
+    assert (scene.remote.end_offset, scene.remote.epochs[-1].start_offset) == (6, 4)
+
+
+def a_second_unclean_leader_goes_on_behind_its_lost_records():
+    scene, first, second = diverged()
+    scene.produce(range(4, 6))
+    scene.until_all(0, 6, 6)
+    scene.stop(second)
+    scene.machines[first].start()
+    scene.until_in_sync(1)
+    scene.machines[second].start()
+    scene.produce(range(10, 12))
+    scene.until_in_sync()
+    scene.until_all(0, 12, 12)
+    assert scene.read(0) == [0, 1, 2, 3, 10, 11]
+
+
+def tiering_is_switched_on_stopped_and_switched_off():
+    scene = Scene(remote_storage_enable="false")
+    scene.produce(range(4))
+    scene.world.run_for(3)
+    assert scene.positions() == [0, 0, -1, -1]
+    scene.configure(remote_storage_enable="true")
+    scene.until_all(0, 4, 4)
+    scene.configure(remote_log_copy_disable="true", local_retention_ms=-2)
+    scene.produce(range(4, 9))
+    scene.world.until("nothing is uploaded", lambda: scene.replicas[0].uploaded_end() == 9)
+    scene.replace(scene.state.replicas[1])
+    assert set(scene.ranges()) == {(0, 4, 9)}
+    scene.configure(remote_storage_enable="false", remote_log_delete_on_disable="true")
+    scene.until_all(4, 4, 9)
+    scene.world.until("the catalog keeps its start", lambda: scene.remote.start_offset == 4)
+
+
+def a_topic_outgrows_its_disk_without_a_refused_write():
+    settings = {"log.dir.reserve.bytes": "500000", "log.retention.check.interval.ms": "300000"}
+    scene = Scene(1, settings, local_retention_ms=-2, internal_segment_bytes=1 << 30, segment_ms=1 << 30)
+    scene.stop(1)
+    scene.machines[1].storage.capacity = 3_000_000
+    scene.machines[1].start()
+    scene.until_in_sync()
+    for sequence in range(70):
+        scene.produce([sequence], value=bytes(100_000))
+        scene.world.run_for(0.4)
+    ((start, local_start, end),) = scene.ranges()
+    assert (start, end) == (0, 70)
+    assert local_start > 40
+    assert scene.read(0) == list(range(70))
+
+
+@pytest.mark.parametrize(
+    "story",
+    [
+        only_uploaded_records_leave_or_expire,
+        the_start_reaches_followers_and_the_catalog,
+        the_next_leader_learns_the_start_from_the_catalog,
+        replaced_brokers_copy_the_tail_while_the_store_is_away,
+        lost_files_and_an_absent_store_do_not_move_the_start,
+        an_unclean_leader_cuts_the_bucket_and_its_follower,
+        a_second_unclean_leader_goes_on_behind_its_lost_records,
+        tiering_is_switched_on_stopped_and_switched_off,
+        a_topic_outgrows_its_disk_without_a_refused_write,
+    ],
+)
+def test_story(story):
+    in_a_child(story)
