@@ -612,7 +612,7 @@ class LogContent:
                 interval=self.config.index_interval_bytes,
                 now_ms=self.now_ms,
             )
-            new.load_closed(old[-1].next_offset)
+            new.load_closed(old[-1].next_offset, is_new=True)
             new.written_ms = old[-1].written_ms
             self.segments.replace(old, new)
             self.replacements += 1

@@ -5,7 +5,7 @@ marker) and the last stable offset at that moment, each int64. Source:
 `org.apache.kafka.storage.internals.log.AbortedTxn` and `TransactionIndex`.
 
 A wrong entry would show aborted records or hide committed records. So `.txncrc` has the CRC-32C of the index,
-as uint32, and recovery rebuilds an index that differs. Loading adds a missing checksum.
+as uint32, and recovery rebuilds an index whose checksum differs or is missing.
 """
 
 from __future__ import annotations
@@ -89,8 +89,13 @@ class AbortedTransactions:
         return [path] if data and not durable else []
 
     @classmethod
-    def load(cls, storage: Storage, directory: str, base_offset: int) -> AbortedTransactions:
-        """Read and verify a segment's index. Raises CorruptIndexError, StorageError."""
+    def load(
+        cls, storage: Storage, directory: str, base_offset: int, *, is_new: bool = False
+    ) -> AbortedTransactions:
+        """Read and verify a segment's index. Raises CorruptIndexError, StorageError.
+
+        An index that `is_new` was just written by this process, and gets its checksum.
+        """
         data = read_whole(storage, path_of(directory, base_offset, ABORTED_INDEX)) or b""
         index = cls.decode(base_offset, data)
         checksum_path = path_of(directory, base_offset, ABORTED_CHECKSUM)
@@ -98,6 +103,8 @@ class AbortedTransactions:
         if len(stored) >= _CHECKSUM.size and stored != _CHECKSUM.pack(crc32c(data)):
             raise CorruptIndexError("the checksum is wrong")
         if data and len(stored) < _CHECKSUM.size:
+            if not is_new:
+                raise CorruptIndexError("the checksum is missing")
             _save_checksum(storage, checksum_path, data)
         return index
 
@@ -130,6 +137,6 @@ def stored_from(data: Buffer, offset: int) -> Iterator[AbortedTransaction]:
 
 
 def _save_checksum(storage: Storage, path: str, index: bytes) -> None:
-    # Not synced, and not needed on a full disk: the next load writes a missing checksum.
+    # Not synced, and not needed on a full disk: without a checksum, the next start rebuilds the index.
     with contextlib.suppress(StorageError):
         write_whole(storage, path, _CHECKSUM.pack(crc32c(index)))

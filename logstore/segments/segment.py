@@ -190,7 +190,7 @@ class Segment:
 
     # Opening.
 
-    def load_closed(self, next_offset: int) -> None:
+    def load_closed(self, next_offset: int, *, is_new: bool = False) -> None:
         """Open a closed segment without reading batches, unless an index needs rebuilding.
 
         Raises CorruptIndexError (the transaction index), StorageError, KafkaError.
@@ -198,7 +198,7 @@ class Segment:
         self.size = self.file.size()
         self.next_offset = next_offset
         self._start_recent(next_offset)
-        self._load_aborted()
+        self._load_aborted(is_new=is_new)
         self._indexes = None
         try:
             self._largest = peek_largest_timestamp(
@@ -266,8 +266,10 @@ class Segment:
             interval=self._interval,
         )
 
-    def _load_aborted(self) -> None:
-        self.aborted = AbortedTransactions.load(self._storage, self._directory, self.base_offset)
+    def _load_aborted(self, *, is_new: bool = False) -> None:
+        self.aborted = AbortedTransactions.load(
+            self._storage, self._directory, self.base_offset, is_new=is_new
+        )
 
     def load_tail(self) -> bool:
         """Scan headers from the last index entry to find the segment's end and newest batches.

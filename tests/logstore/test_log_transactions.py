@@ -213,6 +213,22 @@ def test_no_flipped_bit_in_a_transaction_index_changes_the_aborted_transactions(
             log.close()
 
 
+@pytest.mark.parametrize("clean", [True, False])
+def test_a_transaction_index_without_its_checksum_is_rebuilt(
+    memory: MemoryStorage, open_log: OpenLog, clean: bool
+) -> None:
+    log = open_log(segment_bytes=300)
+    for number in range(4):
+        write(log, 7, number)
+        mark(log, 7, ControlType.ABORT)
+    log.close()
+    first = "/data/t-0/00000000000000000000"
+    memory.flip_bit(f"{first}.txnindex", 28)  # in the producer id
+    memory.remove(f"{first}.txncrc")
+    log = open_log(segment_bytes=300, clean=clean, recovery_point=8)
+    assert log.aborted_transactions(0, 8) == [(7, start) for start in range(0, 8, 2)]
+
+
 def test_a_missing_transaction_index_is_rebuilt(memory: MemoryStorage, open_log: OpenLog) -> None:
     log = open_log(segment_bytes=300)
     for number in range(4):
