@@ -16,6 +16,7 @@ from chaos.harness.options import (
     parse_libraries,
     parse_nodes,
     parse_seed,
+    parse_store,
     parse_workloads,
 )
 from chaos.harness.trial import run_chaos
@@ -46,6 +47,7 @@ def run_trial(
     secure: Annotated[
         bool, typer.Option("--secure", help="Use TLS for clients and between nodes, SCRAM and ACLs")
     ] = False,
+    store: Annotated[str | None, typer.Option(help="Back up to a bucket: file or seaweedfs")] = None,
     every: Annotated[str, typer.Option(help="Minimum time between faults")] = "8s",
     seed: Annotated[str | None, typer.Option(help="Seed of the fault schedule (default: random)")] = None,
     records: Annotated[
@@ -66,7 +68,7 @@ def run_trial(
 ) -> None:
     """Run clients against a cluster of real processes, inject faults, read everything back, and judge."""
     console = Console(emoji=False, markup=False)
-    text = RunText(nodes, nemesis, for_, every, seed, workload, clients, secure, failovers)
+    text = RunText(nodes, nemesis, for_, every, seed, workload, clients, secure, failovers, store)
     try:
         status = run_chaos(parse_options(text, records, out, keep=keep), console)
     except (OptionError, ReportError, OSError) as error:
@@ -86,6 +88,7 @@ class RunText(NamedTuple):
     clients: str | None
     secure: bool = False
     failovers: int | None = None
+    store: str | None = None
 
 
 def parse_options(text: RunText, records: int | None, out: Path | None, *, keep: bool) -> HarnessOptions:
@@ -96,7 +99,8 @@ def parse_options(text: RunText, records: int | None, out: Path | None, *, keep:
     duration_text = usual if text.duration is None else text.duration
     duration = parse_duration(duration_text)
     seed = parse_seed(text.seed)
-    nemeses = choose(text.nemesis, controllers, brokers)
+    store, workloads = parse_store(text.store), parse_workloads(text.workload)
+    nemeses = choose(text.nemesis, controllers, brokers, store, workloads)
     records = int(duration * RECORDS_A_SECOND) if records is None else records
     command = (
         f"kraft chaos run --nodes {text.nodes} --nemesis {','.join(nemeses)} --for {duration_text} "
@@ -104,6 +108,7 @@ def parse_options(text: RunText, records: int | None, out: Path | None, *, keep:
     )
     command += "" if text.failovers is None else f" --failovers {text.failovers}"
     command += " --secure" * text.secure
+    command += "" if store is None else f" --store {store}"
     return HarnessOptions(
         controllers=controllers,
         brokers=brokers,
@@ -112,11 +117,12 @@ def parse_options(text: RunText, records: int | None, out: Path | None, *, keep:
         every=every,
         seed=seed,
         records=records,
-        workloads=parse_workloads(text.workload),
+        workloads=workloads,
         libraries=parse_libraries(text.clients),
         out=out or Path(f"chaos-{seed}"),
         keep=keep,
         command=command if text.clients is None else f"{command} --clients {text.clients}",
         secure=text.secure,
         failovers=text.failovers,
+        store=store,
     )

@@ -32,6 +32,13 @@ class Workload(StrEnum):
     """A share group whose workers accept, release, reject, overstay their locks and vanish."""
 
 
+class StoreKind(StrEnum):
+    """The stores that a run can back up to."""
+
+    FILE = "file"
+    SEAWEEDFS = "seaweedfs"
+
+
 class OptionError(Exception):
     """An unusable command-line option; the message is one line."""
 
@@ -58,6 +65,7 @@ class HarnessOptions:
     command: str
     secure: bool = False
     failovers: int | None = None
+    store: StoreKind | None = None
 
     @property
     def replication_factor(self) -> int:
@@ -103,6 +111,15 @@ def parse_seed(text: str | None, option: str = "--seed") -> int:
 def parse_workloads(text: str) -> tuple[Workload, ...]:
     """Parse comma-separated workload names. Raises OptionError."""
     return tuple(Workload(name) for name in _names(text, "--workload", [*Workload]))
+
+
+def parse_store(text: str | None) -> StoreKind | None:
+    """Parse the name of a store. Raises OptionError."""
+    if text not in {None, *StoreKind}:
+        raise OptionError(f"--store {text}: is unknown. Choose from {', '.join(StoreKind)}.")
+    if text == StoreKind.SEAWEEDFS and importlib.util.find_spec("obstore") is None:
+        raise OptionError(f"--store {text}: needs the extra `bucket`. Install it with pip.")
+    return None if text is None else StoreKind(text)
 
 
 def parse_libraries(text: str | None) -> tuple[Library, ...]:

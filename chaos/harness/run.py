@@ -33,13 +33,14 @@ from chaos.harness.schedule import BOUND, NotRecoveredError, Schedule
 from chaos.harness.skewed_node import set_offset
 from chaos.harness.small_disks import SmallDisks
 from chaos.harness.stage import NodeEndedError, Stage, clock_file
+from chaos.harness.stores.bucket import RunBucket, run_bucket
 from chaos.harness.watcher import RunWatcher
 from chaos.launch import module_command
 from chaos.queues.queue import HARNESS_QUEUE, SHORT_LOCKS, prepare_queue
 from kafkawire.errors import KafkaError
 from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.connections import CONNECTION_FAILURES
-from kraft.launch.children import StartError
+from kraft.launch.children import StartError, spawn_program
 from kraft.launch.local_cluster import ClusterPlan, LocalCluster, NodePlan, kraft_program, plan_cluster
 from kraft.testing.network.links import Network, behind_proxies
 from kraft.testing.observer import Observer
@@ -102,7 +103,8 @@ class Run:
         observations = Observations()
         async with (
             self._disks(plan) as disks,
-            LocalCluster(plan, self._settings(), self._program(plan), secure=self.options.secure) as nodes,
+            run_bucket(self.options.store, self.directory / "store", self.options.brokers) as bucket,
+            self._cluster(plan, bucket) as nodes,
             Network(plan, self.directory / "proxy.log") as network,
             _own_client(nodes) as client,
             _own_client(nodes) as eye,
@@ -113,7 +115,7 @@ class Run:
             people = cast(self.options, plan.bootstrap, self.directory / "clients")
             stage = Stage(
                 nodes, network, Observer(client, BOUND), DemoFaults(nodes, _ignore_fault, BOUND),
-                list(people.topics), list(people.groups), disks,
+                list(people.topics), list(people.groups), disks, bucket, crew,
             )  # fmt: skip
             schedule = Schedule(stage, self.options.nemeses, self.options.seed, self.options.every)
             scene = Scene(time.monotonic(), people.records, observations, RunWatcher(eye), schedule)
@@ -145,6 +147,8 @@ class Run:
                 },
             )
         await stage.until_recovered()
+        if stage.bucket is not None:
+            await stage.back_up()
         await crew.start(people.tasks)
         scene.phase = "hurting"
         wanted = self.options.failovers or math.inf
@@ -166,6 +170,10 @@ class Run:
         stage.check_that_all_run()
         await stage.nodes.stop()
         self.differing = await asyncio.to_thread(differing, stage.nodes.plan, people.topics)
+
+    def _cluster(self, plan: ClusterPlan, bucket: RunBucket | None) -> LocalCluster:
+        spawn, secure = spawn_program if bucket is None else bucket.spawn, self.options.secure
+        return LocalCluster(plan, self._settings(), self._program(plan), spawn=spawn, secure=secure)
 
     def _program(self, plan: ClusterPlan) -> Callable[[NodePlan], Sequence[str]]:
         """The nodes' command line, with adjustable clocks if the run skews clocks."""

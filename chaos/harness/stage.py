@@ -8,13 +8,28 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
+from typing import TypeVar
+
+import msgspec
 
 from chaos.demo.faults import DemoFaults
+from chaos.harness.clients.crew import Crew
 from chaos.harness.power.disks import Disks
 from chaos.harness.small_disks import SmallDisks
+from chaos.harness.stores.bucket import RunBucket
+from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.private.backups import CREATE_BACKUP, CreateBackup
+from kafkawire.private.call import PrivateCall
+from kafkawire.protocol.cluster.private_call import PrivateCallRequest
 from kraft.launch.local_cluster import LocalCluster, NodePlan
 from kraft.testing.network.links import Network
 from kraft.testing.observer import Observer
+
+Argument = TypeVar("Argument")
+Reply = TypeVar("Reply")
+
+CALL_TIMEOUT_MS = 5000
 
 
 class NodeEndedError(Exception):
@@ -32,6 +47,8 @@ class Stage:
     topics: list[tuple[str, int]] = field(default_factory=list)
     groups: list[str] = field(default_factory=list)
     disks: Disks | SmallDisks | None = None
+    bucket: RunBucket | None = None
+    crew: Crew | None = None
 
     @property
     def brokers(self) -> list[int]:
@@ -97,6 +114,26 @@ class Stage:
                 return await self.a_coordinator(rng), "a coordinator"
             case _:
                 return rng.choice(self.everybody), "a node"
+
+    async def back_up(self) -> None:
+        """Wait for a restore point with all that is acknowledged. Raises TimeoutError."""
+        ticket = ""
+
+        async def is_created() -> bool:
+            nonlocal ticket
+            created = await self.call(CREATE_BACKUP, CreateBackup(ticket))
+            ticket = created.ticket
+            return created.restore_point is not None
+
+        await self.observer.until(is_created)
+
+    async def call(self, call: PrivateCall[Argument, Reply], argument: Argument) -> Reply:
+        """Make a private call at any broker. Raises KafkaError, or one of CONNECTION_FAILURES."""
+        request = PrivateCallRequest(call.name, msgspec.json.encode(argument), CALL_TIMEOUT_MS)
+        response = await self.observer.client.call_any(ApiKey.PRIVATE_CALL, request)
+        if response.error_code:
+            raise KafkaError(ErrorCode(response.error_code), response.error_message or "")
+        return call.decode_reply(bytes(response.reply))
 
     async def heal(self) -> None:
         """Restore all links and get all nodes running."""

@@ -23,6 +23,7 @@ from chaos.harness.verdict import held, verdict_lines
 from chaos.judge.anomalies import Judgement, check
 from chaos.judge.history import Event
 from chaos.judge.history_file import HistoryWriter
+from chaos.judge.lost_times import after_restores
 from chaos.report.writing import require_drawing, write_report
 from kraft.process.printable import printable
 
@@ -84,8 +85,13 @@ async def _interruptible(run: Run, interruptions: Interruptions) -> int:
 
 
 def history(run: Run) -> Iterator[Event]:
-    """The events in the run's journals."""
-    return events(run.journals, time.monotonic() if run.scene is None else run.scene.began)
+    """The events in the run's journals, without the promises that restores have taken back."""
+    began = time.monotonic() if run.scene is None else run.scene.began
+    bucket = None if run.scene is None else run.scene.schedule.stage.bucket
+    if bucket is None:
+        return events(run.journals, began)
+    losses = [(start - began, end - began) for start, end in bucket.losses]
+    return after_restores(events(run.journals, began), losses)
 
 
 def judge(run: Run, interruptions: Interruptions) -> Judgement:

@@ -16,13 +16,13 @@ from chaos.harness.clients.client_process import GAVE_UP
 from chaos.harness.clients.observations import Observations, Tail
 from chaos.harness.clients.tasks import ClientRole, Task, encode_task
 from chaos.launch import module_command
-from kraft.launch.children import ManagedProcess, StartError
+from kraft.launch.children import ManagedProcess, StartError, concurrently
 
 MAX_PROCESSES = 50
-"""Maximum number of successive processes per client."""
+"""Maximum number of successive processes per client, between two restores."""
 
 RECORDS_PER_PROCESS = 10**8
-RECORDS_PER_CLIENT = MAX_PROCESSES * RECORDS_PER_PROCESS
+RECORDS_PER_CLIENT = 10**6 * RECORDS_PER_PROCESS
 DRAIN_TIMEOUT = 150.0
 
 
@@ -62,6 +62,10 @@ class Crew:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
+        await self.kill()
+
+    async def kill(self) -> None:
+        """Kill all clients."""
         watches = [member.watch for member in self._members.values() if member.watch is not None]
         for watch in watches:
             watch.cancel()
@@ -69,6 +73,13 @@ class Crew:
         for member in self._members.values():
             if member.process.running:
                 await member.process.kill()
+
+    async def revive(self) -> None:
+        """Let new processes go on with the work of the killed clients. Raises CrewError."""
+        killed = [each for each in self._members.values() if each.watch and each.watch.cancelled()]
+        await concurrently([self._replace(member) for member in killed])
+        for member in killed:
+            member.watch = asyncio.create_task(self._watch(member))
 
     @property
     def journals(self) -> list[Path]:
@@ -93,21 +104,25 @@ class Crew:
 
     async def _watch(self, member: _Member) -> None:
         """Supervise a client until it finishes. Raises CrewError if it cannot."""
+        last = member.number + MAX_PROCESSES - 1
         while (status := await member.process.wait()) != 0:
-            if status != GAVE_UP or member.number >= MAX_PROCESSES:
+            if status != GAVE_UP or member.number >= last:
                 output = member.process.log_path.read_text(errors="replace").strip().splitlines()
                 words = output[-1] if output else "no output"
                 raise CrewError(f"client {member.process.name} ended with status {status}: {words}")
-            self.read_journals()
-            self.replaced += 1
-            member.number += 1
-            task = self._successor(member)
-            member.process, member.is_ready = self._process(task), False
-            try:
-                await member.process.start()
-            except StartError as error:
-                raise CrewError(str(error)) from None
-            member.is_ready = True
+            await self._replace(member)
+
+    async def _replace(self, member: _Member) -> None:
+        self.read_journals()
+        self.replaced += 1
+        member.number += 1
+        task = self._successor(member)
+        member.process, member.is_ready = self._process(task), False
+        try:
+            await member.process.start()
+        except StartError as error:
+            raise CrewError(str(error)) from None
+        member.is_ready = True
 
     def _successor(self, member: _Member) -> Task:
         """The remaining work, as a task for the client's next process."""
@@ -129,6 +144,15 @@ class Crew:
         for member in self._members.values():
             if member.watch is not None and member.watch.done() and not member.watch.cancelled():
                 member.watch.result()
+
+    async def until_at_work(self) -> None:
+        """Wait until copies are acknowledged, or records in a run without copiers, or the producers end."""
+        members = self._of([ClientRole.COPY]) or self._of([ClientRole.PRODUCE])
+        self.read_journals()
+        counts = [self._observations.clients[member.task.name] for member in members]
+        before = sum(each.acknowledged for each in counts)
+        while self.running(ClientRole.PRODUCE) and sum(each.acknowledged for each in counts) == before:
+            await self.done(ClientRole.PRODUCE, timeout=0.1)
 
     def running(self, *roles: ClientRole) -> list[str]:
         """The running clients with these roles."""

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections.abc import Collection
 from random import Random
 from typing import ClassVar
 
+from chaos.harness.options import StoreKind, Workload
 from chaos.harness.stage import Stage
 
 
@@ -28,6 +30,12 @@ class Nemesis(ABC):
     def refusal(cls, controllers: int, brokers: int) -> str | None:
         """A one-line reason why this nemesis cannot run here; None if it can."""
         del controllers, brokers
+        return None
+
+    @classmethod
+    def conflict(cls, store: StoreKind | None, workloads: Collection[Workload]) -> str | None:
+        """A one-line reason why this nemesis does not go with these options; None if it does."""
+        del store, workloads
         return None
 
     @abstractmethod

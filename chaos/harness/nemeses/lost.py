@@ -8,15 +8,13 @@ from collections.abc import Mapping
 from chaos.harness.nemeses.base import Nemesis
 from chaos.harness.nemeses.replaced import empty
 from kafkawire.apis import ApiKey
-from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.autopilot import DESCRIBE_AUTOPILOT, AutopilotStatus
-from kafkawire.protocol.cluster.private_call import PrivateCallRequest
+from kafkawire.private.call import Nothing
 from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
 from metadata.controller.commands.config_commands import AlterConfigOp
 from metadata.records import CLUSTER_DEFAULT, ConfigResourceType
 
 SETTINGS = {"autopilot.replace.after.ms": "2000", "autopilot.stabilization.ms": "500"}
-TIMEOUT_MS = 3000
 
 
 class LostMachine(Nemesis):
@@ -68,11 +66,7 @@ class LostMachine(Nemesis):
         await self.stage.observer.until(is_tidy)
 
     async def _status(self) -> AutopilotStatus:
-        request = PrivateCallRequest(DESCRIBE_AUTOPILOT.name, b"{}", TIMEOUT_MS)
-        response = await self.stage.observer.client.call_any(ApiKey.PRIVATE_CALL, request)
-        if response.error_code:
-            raise KafkaError(ErrorCode(response.error_code), response.error_message or "")
-        return DESCRIBE_AUTOPILOT.decode_reply(bytes(response.reply))
+        return await self.stage.call(DESCRIBE_AUTOPILOT, Nothing())
 
     async def _configure(self, values: Mapping[str, str]) -> None:
         resource = IncrementalAlterConfigsRequest.AlterConfigsResource

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from chaos.harness.nemeses.base import Nemesis
 from chaos.harness.nemeses.behind import ControllerBehind
 from chaos.harness.nemeses.clocks import ClockSkew
@@ -20,10 +22,11 @@ from chaos.harness.nemeses.network import (
 from chaos.harness.nemeses.power import PowerCut
 from chaos.harness.nemeses.processes import Kill, KillAll, PauseNode, RollingRestart
 from chaos.harness.nemeses.replaced import ReplacedDisk
+from chaos.harness.nemeses.stores import Restore, StoreAway, StoreLosesResponses, StoreSlow, StoreThrottles
 from chaos.harness.nemeses.swaps import PartKill, PauseKill
 from chaos.harness.nemeses.topics import BigTopics
 from chaos.harness.nemeses.voters import ChangeVoters
-from chaos.harness.options import OptionError, parse_nemeses
+from chaos.harness.options import OptionError, StoreKind, Workload, parse_nemeses
 
 ALL: tuple[type[Nemesis], ...] = (
     Kill,
@@ -51,22 +54,37 @@ ALL: tuple[type[Nemesis], ...] = (
     ControllerBehind,
     ChangeVoters,
     PowerCut,
+    Restore,
+    StoreAway,
+    StoreSlow,
+    StoreThrottles,
+    StoreLosesResponses,
 )
 NEMESES = {nemesis.name: nemesis for nemesis in ALL}
 EVERY = "all"
 
 
-def choose(text: str | None, controllers: int, brokers: int) -> tuple[str, ...]:
+def choose(
+    text: str | None,
+    controllers: int,
+    brokers: int,
+    store: StoreKind | None = None,
+    workloads: Collection[Workload] = (),
+) -> tuple[str, ...]:
     """Parse `--nemesis`. Without the option, return the default nemeses that can run here.
 
     Raises OptionError for a nemesis that is unknown or cannot run here.
     """
+
+    def refusal_of(nemesis: type[Nemesis]) -> str | None:
+        return nemesis.conflict(store, workloads) or nemesis.refusal(controllers, brokers)
+
     if text is None or text.strip() == EVERY:
         wanted = [nemesis for nemesis in ALL if text is not None or nemesis.in_default]
-        return tuple(nemesis.name for nemesis in wanted if nemesis.refusal(controllers, brokers) is None)
+        return tuple(nemesis.name for nemesis in wanted if refusal_of(nemesis) is None)
     names = parse_nemeses(text, [*NEMESES])
     for name in names:
-        refusal = NEMESES[name].refusal(controllers, brokers)
+        refusal = refusal_of(NEMESES[name])
         if refusal is not None:
             raise OptionError(f"--nemesis {name}: {refusal}")
     return names

@@ -81,7 +81,7 @@ def _install(prefix: Path) -> None:
 
 @contextlib.contextmanager
 def running_seaweed(directory: Path) -> Iterator[Seaweed]:
-    """Start a server, which blocks for some seconds. The server dies with this thread. Raises StartError."""
+    """Start a server, which blocks for about 20 s. The server dies with this thread. Raises StartError."""
     program, secret = find_weed(), secrets.token_hex(16)
     directory.mkdir(parents=True, exist_ok=True)
     users = [
@@ -91,11 +91,9 @@ def running_seaweed(directory: Path) -> Iterator[Seaweed]:
     (directory / "s3.json").write_text(json.dumps({"identities": users}))
     ports = {name: reserve_pair(GRPC_DISTANCE) for name in ("master", "volume", "filer", "s3")}
     command = module_command(__name__, str(os.getpid()), program, *_arguments(ports))
-    # The server would wait 13 s before it creates a second volume.
-    environment = {**os.environ, "WEED_MASTER_VOLUME_GROWTH_COPY_1": "1"}
     with open(directory / "weed.log", "wb") as log:
         process = subprocess.Popen(
-            command, cwd=directory, env=environment, stdout=log, stderr=log, start_new_session=True
+            command, cwd=directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
         )
     try:
         deadline = time.monotonic() + START_TIMEOUT
@@ -123,10 +121,13 @@ def _arguments(ports: dict[str, int]) -> list[str]:
 
 
 def _is_ready(ports: dict[str, int]) -> bool:
-    """A first object creates the bucket and its volumes. The filer takes that object without a signature."""
-    return (
-        _status(ports["s3"], "GET", f"/{BUCKET}") in {HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND}
-        and _status(ports["filer"], "PUT", f"/buckets/{BUCKET}/ready", b"ready") == HTTPStatus.CREATED
+    """A first put creates the bucket, and a second waits out the 13 s in which the server then stalls.
+
+    The filer takes these puts without a signature.
+    """
+    return _status(ports["s3"], "GET", f"/{BUCKET}") in {HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND} and all(
+        _status(ports["filer"], "PUT", f"/buckets/{BUCKET}/ready", b"ready") == HTTPStatus.CREATED
+        for _ in range(2)
     )
 
 
