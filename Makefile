@@ -120,7 +120,7 @@ test-simulations: $(WITH)test-long bytecode
 test-long-runs: $(WITH)test-long bytecode
 	$(PYTEST) --target=test-long -n auto $(addprefix --ignore=,$(SIMULATIONS))
 
-# The console in a browser, the metrics in Prometheus, and `kraft top` in a terminal.
+# The console in a browser, the metrics in Prometheus, `kraft top` in a terminal, and buckets in SeaweedFS.
 test-tools: lint-console bytecode
 	$(PYTEST) --target=test-tools -n auto $(ARGS)
 
@@ -153,6 +153,7 @@ LIBRARY_TESTS := $(addprefix tests/, \
 	$(addprefix security/,tls sasl/test_oauth.py) joining/test_certificate_keeper.py schemas \
 	$(addprefix admin/,frame as_code records/test_decoding.py top console) \
 	$(addprefix sdk/,schemas celery telemetry reading/test_arrow.py sending/test_value_types.py) \
+	$(addprefix bucket/store/,test_cloud.py test_secrets.py) \
 	chaos/test_report.py cluster/test_cluster_failover.py::test_sigterm_moves_leaderships_first)
 
 # The chords need the databases' libraries of test-full.

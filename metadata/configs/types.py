@@ -299,10 +299,17 @@ def checked_value(key: ConfigKey, text: str) -> ConfigValue:
 
 def invalid_value(key: ConfigKey, text: str, problem: str) -> KafkaError:
     """The error for an invalid value, in Kafka's words. A sensitive value is omitted."""
-    shown = "[hidden]" if key.sensitive else text
+    shown = "[hidden]" if key.sensitive else without_credentials(text)
     return KafkaError(
         ErrorCode.INVALID_CONFIG, f"Invalid value {shown} for configuration {key.name}: {problem}"
     )
+
+
+def without_credentials(text: str) -> str:
+    """A refused value as an error may quote it. A URL loses its user, its password and its query."""
+    scheme, mark, rest = text.partition("://")
+    place, query, _ = rest.rpartition("@")[2].partition("?")
+    return f"{scheme}{mark}{'***@' * ('@' in rest)}{place}{query and '?***'}"
 
 
 def format_value(value: ConfigValue) -> str | None:

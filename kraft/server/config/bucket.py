@@ -3,10 +3,22 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import PurePath
 
+from kraft.server.config.reader import SettingsReader
+from metadata.configs.bucket_keys import STORE_URL
 from metadata.configs.store_urls import StoreUrl
+from metadata.configs.types import ConfigValue
+
+
+def check_bucket(reader: SettingsReader, values: Mapping[str, ConfigValue], log_dirs: Iterable[str]) -> None:
+    """Refuse a static URL that `check_outside` refuses."""
+    if url := values.get(STORE_URL):
+        try:
+            check_outside(str(url), log_dirs)
+        except ValueError as error:
+            reader.refuse(STORE_URL, str(error))
 
 
 def check_outside(url: str, log_dirs: Iterable[str]) -> None:

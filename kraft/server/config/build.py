@@ -8,6 +8,7 @@ from typing import Final
 
 from kraft.credentials.secret_keys import is_secret_key, variable_of
 from kraft.server.config.acls import check_acls
+from kraft.server.config.bucket import check_bucket
 from kraft.server.config.cluster import read_cluster, read_membership
 from kraft.server.config.cordons import check_cordoned
 from kraft.server.config.links import check_links, is_secured, needs_login
@@ -52,6 +53,7 @@ def build_config(
     secrets = {name: Secret(str(values.pop(name))) for name in tuple(values) if keys[name].sensitive}
     check_acls(reader, values, network)
     _check_cordons(reader, values.get(CORDONED_LOG_DIRS), log_dirs)
+    check_bucket(reader, values, (*log_dirs, metadata_dir))
     _check_listener_keys(reader, keys, network)
     reader.finish()
     return NodeConfig(

@@ -7,7 +7,15 @@ from functools import partial
 from typing import TypeVar
 
 from kraft.server.config.setting import ConfigError, Setting
-from metadata.configs.types import INT_MAX, LONG_MAX, Between, ConfigKey, ConfigValue, checked_value
+from metadata.configs.types import (
+    INT_MAX,
+    LONG_MAX,
+    Between,
+    ConfigKey,
+    ConfigValue,
+    checked_value,
+    without_credentials,
+)
 
 T = TypeVar("T")
 
@@ -91,7 +99,7 @@ class SettingsReader:
 
     def _line(self, name: str, reason: str, value: str | None = None) -> str:
         origin = f"{self.given[name].origin}: " if name in self.given else ""
-        subject = name if value is None else f"{name}={value}"
+        subject = name if value is None else f"{name}={without_credentials(value)}"
         line = f"{origin}{subject}: {reason}{'' if reason.endswith(('.', '?')) else '.'}"
         return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in line)
 

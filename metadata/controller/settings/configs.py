@@ -8,7 +8,7 @@ from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.broker_keys import CORDONED_LOG_DIRS
-from metadata.configs.bucket_keys import STORE_URL
+from metadata.configs.bucket_keys import BUCKET, STORE_URL
 from metadata.configs.client_metrics_keys import CLIENT_METRICS_KEYS
 from metadata.configs.foreign_keys import find_broker_key, plugin_key
 from metadata.configs.keys import (
@@ -186,7 +186,7 @@ def _alter(
     if target.type is ConfigResourceType.BROKER:
         _check_reachable(view, target, after)
         _check_cordons(view, target, after)
-        _check_bucket(view, before.get(STORE_URL), after.get(STORE_URL))
+        _check_bucket(view, before, after)
     names = [alteration.name for alteration in resource.ops]
     if command.replace:
         names += [name for name in before if name not in after]
@@ -200,10 +200,12 @@ def _alter(
     ]
 
 
-def _check_bucket(view: View, before: str | None, after: str | None) -> None:
-    if after is not None and after != before:
-        _require_level(view, Level.BUCKET, STORE_URL)
-        check_move(view.image, after)
+def _check_bucket(view: View, before: Mapping[str, str], after: Mapping[str, str]) -> None:
+    changed = [key.name for key in BUCKET if after.get(key.name) not in {None, before.get(key.name)}]
+    for name in changed:
+        _require_level(view, Level.BUCKET, name)
+    if STORE_URL in changed:
+        check_move(view.image, after[STORE_URL])
 
 
 def _check_cordons(view: View, target: ConfigResource, values: Mapping[str, str]) -> None:

@@ -364,6 +364,18 @@ def test_a_topic_keeps_unfinished_tasks_only_once_each_broker_would(scene, level
 
 
 @pytest.mark.parametrize(
+    "name", ["object.storage.region", "object.storage.secrets.key", "backup.interval.ms"]
+)
+@pytest.mark.parametrize(
+    ("level", "code"), [(Level.SCHEMAS, ErrorCode.INVALID_CONFIG), (Level.BUCKET, ErrorCode.NONE)]
+)
+def test_the_keys_of_a_bucket_are_set_only_once_each_broker_knows_them(scene, name, level, code):
+    scene.inherit(FeatureLevelRecord(CLUSTER_VERSION, level))
+    (altered,) = alter(scene, AlterConfigsResource(BROKER, "", (ConfigAlteration(name, SET, "1" * 16),)))
+    assert altered.error_code == code
+
+
+@pytest.mark.parametrize(
     ("level", "code"), [(Level.MIRRORS, ErrorCode.INVALID_CONFIG), (Level.SCHEMAS, ErrorCode.NONE)]
 )
 def test_a_topic_validates_schemas_only_once_each_broker_would(scene, level, code):

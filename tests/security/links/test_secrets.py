@@ -41,6 +41,7 @@ KEY = NODE.key.private_bytes(
 ).decode()
 SETTINGS = {
     **dict.fromkeys(SENSITIVE, MARKER),
+    "object.storage.options": f"session_token={MARKER}",
     "ssl.keystore.key": KEY,
     "ssl.keystore.certificate.chain": NODE.certificate_pem,
     "ssl.truststore.certificates": AUTHORITY.certificate_pem,

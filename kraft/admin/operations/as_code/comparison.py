@@ -17,7 +17,7 @@ from kraft.admin.operations.reassignment.throttling import LIST_KEYS
 PASSING_KEYS: Final = frozenset({*LIST_KEYS, *RATE_KEYS, MOVE_RATE, CORDONS})
 """Keys that moves and maintenance set for a while. They count only in a file that names them."""
 _SET_BY_CONTROLLERS: Final = (Kind.CLUSTER, "min.insync.replicas")
-_SECRET: Final = re.compile(r"password|passphrase|secret|jaas\.config|\.key$")
+_SECRET: Final = re.compile(r"password|passphrase|secret|jaas\.config|\.key$|\.storage\.options$")
 
 
 class Action(StrEnum):

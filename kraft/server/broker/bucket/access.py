@@ -43,7 +43,7 @@ class BucketAccess(Part):
         """A line for each subject that fails now."""
         self.damaged: dict[TopicIdPartition, int] = {}
         """The offsets from which remote logs are to be uploaded again."""
-        self._stores = OpenStores(open_store, base.directories.paths)
+        self._stores = OpenStores(open_store, base.directories.paths, base.clock.monotonic)
         self._stores.configure(base.configuration.store_settings(self.image))
         self._catalogs = CatalogFollower(base, self._stores, self.note_problem)
         self._pages = PageCache()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from kraft.server.config.bucket import check_outside
@@ -14,12 +14,16 @@ from kraft.server.object_store.store import ObjectStore, OpenStore
 from logstore.remote.extents import BucketError
 
 MAX_OPEN: Final = 16
+MARKER_TRUSTED_FOR = 3600.0
+"""Seconds after which the next write looks for the marker again. Somebody may have emptied the prefix."""
 
 
 class OpenStores:
     """Keeps stores until the settings change, and remembers in which store the marker was seen."""
 
-    def __init__(self, open_store: OpenStore | None, log_dirs: Sequence[str]) -> None:
+    def __init__(
+        self, open_store: OpenStore | None, log_dirs: Sequence[str], now: Callable[[], float]
+    ) -> None:
         self.counters = StoreCounters()
         self.settings: Mapping[str, str] = {}
         self._open_store = open_store or opening.open_store
@@ -27,6 +31,8 @@ class OpenStores:
         self._open: dict[str, ObjectStore] = {}
         self._opening = asyncio.Lock()
         self._owned: ObjectStore | None = None
+        self._now = now
+        self._seen_at = 0.0
 
     def configure(self, settings: Mapping[str, str]) -> None:
         """Use these `object.storage.*` keys from now on."""
@@ -48,14 +54,15 @@ class OpenStores:
         """Put the marker `owner` into an unused prefix."""
         store = await self._open_for_writes(url)
         await claim_prefix(store, owner)
-        self._owned = store
+        self._owned, self._seen_at = store, self._now()
 
     async def owned(self, url: str, owner: str) -> ObjectStore:
         """The store of a URL, if it has the marker `owner`."""
-        if self._owned is None or self._owned is not self._open.get(url):
+        is_old = self._now() - self._seen_at > MARKER_TRUSTED_FOR
+        if is_old or self._owned is None or self._owned is not self._open.get(url):
             store = await self._open_for_writes(url)
             await check_owner(store, owner)
-            self._owned = store
+            self._owned, self._seen_at = store, self._now()
         return self._owned
 
     async def _open_for_writes(self, url: str) -> ObjectStore:
