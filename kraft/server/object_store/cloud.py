@@ -1,4 +1,4 @@
-"""The stores of `s3://`, `gs://` and `az://` URLs, by obstore. Only this module imports the library."""
+"""The stores of `s3://`, `gs://` and `az://` URLs, by obstore. `opening` imports this module late."""
 
 from __future__ import annotations
 
@@ -7,22 +7,21 @@ import contextlib
 import os
 from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
 from datetime import timedelta
-from functools import cache
 from typing import Any, Final, TypeVar
 
 from obstore.exceptions import BaseError
-from obstore.store import AzureStore, GCSStore, MemoryStore, S3Store
+from obstore.store import AzureStore, GCSStore, S3Store
 
 from kafkawire.aliases import Buffer
 from kraft.server.object_store.cloud_errors import CloudFailure
 from kraft.server.object_store.cloud_options import cloud_options
+from kraft.server.object_store.cloud_threads import start_threads
 from kraft.server.object_store.store import StoredObject, check_name
 from logstore.remote.extents import BucketError, MissingObjectError
 from metadata.configs.store_urls import StoreUrl
 
 T = TypeVar("T")
 
-THREADS: Final = 2
 TIMEOUT = 180.0
 """Seconds for a call with all its attempts, whatever the options say."""
 NAMES_PER_CALL: Final = 1000
@@ -45,7 +44,7 @@ class CloudStore:
 
     def __init__(self, url: StoreUrl, settings: Mapping[str, str]) -> None:
         self.url = str(url)
-        if _start_threads() != os.getpid():  # each request would hang
+        if start_threads() != os.getpid():  # each request would hang
             raise BucketError(
                 f"cannot open {url}: this process was forked after its parent had used a bucket"
             )
@@ -119,11 +118,3 @@ class CloudStore:
             raise MissingObjectError(f"{name} is missing in {self.url}")
         kind = _PastEndError if failure.is_past_end else BucketError
         raise kind(f"cannot {verb} {self.url}: {failure.cause(self._endpoint)}")
-
-
-@cache
-def _start_threads() -> int:
-    """Start the library's threads, and return the id of the process that has them."""
-    os.environ.setdefault("TOKIO_WORKER_THREADS", str(THREADS))  # the default is a thread for each core
-    asyncio.run(MemoryStore().put_async("start", b""))
-    return os.getpid()

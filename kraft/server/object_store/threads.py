@@ -22,7 +22,7 @@ def in_own_thread(work: Callable[[], T]) -> asyncio.Future[T]:
         give_way()
         try:
             result.set_result(work())
-        except Exception as error:  # noqa: BLE001 - the caller gets the error through the future
+        except BaseException as error:  # noqa: BLE001 - the caller gets the error through the future
             result.set_exception(error)
 
     threading.Thread(target=run, args=(result,), name="bucket", daemon=True).start()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import ssl
+import subprocess
 import sys
 
 import pytest
@@ -16,6 +17,7 @@ from chaos.harness.stores.proxy import Away, Delayed, Refusing, StoreProxy
 from kraft.launch.children import reserve_port
 from kraft.server.object_store import cloud
 from kraft.server.object_store.cloud_options import cloud_options
+from kraft.server.object_store.cloud_threads import THREADS
 from kraft.server.object_store.opening import open_store
 from logstore.remote.extents import BucketError, MissingObjectError
 from metadata.configs.bucket_keys import ACCESS_KEY, ACCESS_SECRET, STORE_ENDPOINT, STORE_OPTIONS
@@ -170,7 +172,7 @@ async def test_neither_an_open_request_nor_a_fork_hangs_a_process(proxy):
     process = await asyncio.create_subprocess_exec(sys.executable, "-c", program, stdin=pipe, stderr=pipe)
     await until(lambda: proxy.requests)
     threads = map(int, os.listdir(f"/proc/{process.pid}/task"))
-    assert sum(map(gives_way, threads)) >= cloud.THREADS
+    assert sum(map(gives_way, threads)) >= THREADS
     process.stdin.close()
     _, errors = await asyncio.wait_for(process.communicate(), PATIENCE)
     assert process.returncode == 0
@@ -182,3 +184,25 @@ def gives_way(thread):
         return os.sched_getscheduler(thread) == os.SCHED_BATCH
     except ProcessLookupError:
         return False
+
+
+EXITS_DURING_A_HAND_OVER = """
+import asyncio, time
+from obstore.store import MemoryStore
+from kraft.server.object_store import cloud_threads
+
+class Loop(asyncio.SelectorEventLoop):
+    def call_soon_threadsafe(self, *arguments, **options):
+        super().call_soon_threadsafe(*arguments, **options)
+        time.sleep(0.2)
+        print("handed over")
+
+cloud_threads.EXIT_WAIT = 120
+cloud_threads.start_threads()
+Loop().run_until_complete(MemoryStore().put_async("a", b""))
+"""
+
+
+@pytest.mark.cluster
+def test_an_exit_waits_for_a_thread_that_hands_over_a_result():
+    assert subprocess.check_output([sys.executable, "-c", EXITS_DURING_A_HAND_OVER]) == b"handed over\n"
