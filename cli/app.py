@@ -84,6 +84,14 @@ _Assignments = Annotated[
 _LogDirs = Annotated[
     str | None, typer.Option(help="Data directories, comma-separated (default: /tmp/kafka-logs)")
 ]
+_Listeners = Annotated[
+    str | None,
+    typer.Option(help="Listeners for clients: NAME://host:port,… (default: PLAINTEXT://:9092)"),
+]
+_NodeListener = Annotated[
+    str | None,
+    typer.Option(help="Listener for other nodes: host:port (default: as in the voters, or :9093)"),
+]
 _Role = Annotated[str | None, typer.Option(help="broker, controller, or both (default: broker,controller)")]
 _NodeId = Annotated[int | None, typer.Option(help="This node's id, unique in the cluster (node.id)")]
 
@@ -103,20 +111,14 @@ def run(
         Path | None, typer.Option(help="A file with Kafka's keys: server.properties, or TOML as *.toml")
     ] = None,
     node_id: _NodeId = None,
-    listeners: Annotated[
-        str | None,
-        typer.Option(help="Listeners for clients: NAME://host:port,… (default: PLAINTEXT://:9092)"),
-    ] = None,
+    listeners: _Listeners = None,
     advertised_listeners: Annotated[
         str | None, typer.Option(help="Addresses that clients are given: NAME://host:port,…")
     ] = None,
     controller_quorum_voters: Annotated[
         str | None, typer.Option(help="All controllers: id@host:port,… of their node listeners")
     ] = None,
-    node_listener: Annotated[
-        str | None,
-        typer.Option(help="Listener for other nodes: host:port (default: as in the voters, or :9093)"),
-    ] = None,
+    node_listener: _NodeListener = None,
     log_dirs: _LogDirs = None,
     set_: _Assignments = None,
     log_format: Annotated[LogStyle, typer.Option(help="Format of the log on stderr")] = LogStyle.HUMAN,

@@ -52,6 +52,8 @@ class Catalog(msgspec.Struct, frozen=True):
     """The URLs of the backups that have the objects which this prefix lacks after a restore."""
     deleted: Mapping[str, int] = {}
     """The number of the last catalog with each deleted topic, by name, the oldest first."""
+    defaults: Mapping[str, str] = {}
+    """The topics' defaults from the static keys of the broker that has written the catalog."""
 
     def remote_log(self, key: TopicIdPartition) -> RemoteLog | None:
         """A partition's remote log, or None."""

@@ -59,6 +59,9 @@ class PartitionElections:
             if not change.new.recovering or leader in old.isr or leader in old.elr:
                 continue
             reason = unclean_reason(old, leader, delta.new)
+            topic = delta.new.topics.by_id[change.topic_id]
+            if reason is UncleanReason.LOG_LOST and topic.awaits_log(change.partition):
+                continue  # the broker has restarted during a restore, and the backup has the log
             self.unclean[reason] += 1
             if self._may_name(reason, now):
                 self._events.warning(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 from msgspec.structs import replace
 
@@ -15,7 +17,10 @@ from kafkawire.private.backups import RESTORE_TOPIC, RestoreTopic
 from kafkawire.protocol.transactions.list_transactions import ListTransactionsRequest
 from kraft.client.admin import Admin
 from kraft.client.transactions import TransactionalProducer
+from kraft.server.broker.bucket.restore import source
+from kraft.server.controller.elections import UncleanReason
 from logstore.remote import spans
+from logstore.remote.upload import growth, merging, packing
 from metadata.image import TRANSACTION_STATE
 from replication.backups.catalog import encode_catalog
 from tests.bucket.clusters import BucketCluster
@@ -43,8 +48,10 @@ PRODUCER = {"producer_id": 7, "producer_epoch": 0}
 
 
 def origin_with_orders(brokers=1, rounds=3, configs=None):
-    """Each record lies in an object of its own. Some lie behind an index page."""
-    spans.SPANS_PER_PAGE = 3
+    """Each record comes in a round of its own. Some records lie behind index pages."""
+    source.LARGE_BYTES = source.LARGE_TOGETHER = 1
+    spans.SPANS_PER_PAGE, growth.SEGMENT_BYTES = 3, 1
+    packing.LARGE_BYTES = merging.LARGE_BYTES = 1
     origin = scripted_cluster(brokers=brokers)
     create(origin, "orders", factor=brokers, configs=configs)
     for number in range(rounds):
@@ -93,6 +100,7 @@ def a_dead_broker_does_not_hold_up_the_end_and_returns_with_all_records():
 
 def power_cuts_at_any_moment_leave_no_short_log():
     origin = origin_with_orders(rounds=5)
+    assert segments(origin, "orders")[0].height
     before = stored(leader(origin).log)
     cluster = restored(origin)
     machine, cuts = cluster.machines[11], 0
@@ -104,6 +112,8 @@ def power_cuts_at_any_moment_leave_no_short_log():
         assert [stored(each.log) for each in cluster.replicas(ORDERS)] in ([], [before])
         cuts += 1
     assert cuts
+    service = cluster.machines[cluster.site.controllers[0]].process.member.service
+    assert not service.elections.unclean[UncleanReason.LOG_LOST]
     assert append(cluster, "orders", b"5") == 5
 
 
@@ -134,7 +144,7 @@ def a_bad_object_stops_only_its_topic_until_either_remedy():
         append(origin, name, b"a")
         back_up(origin)
     damaged, lost = (
-        segments(origin, name)[at].content.object_name for name, at in (("orders", 1), ("lost", 0))
+        segments(origin, name)[at].content.object_name for name, at in (("orders", -1), ("lost", 0))
     )
     origin.store.objects[damaged] = origin.store.objects[damaged][:10]
     copy = origin.store.objects.pop(lost)
@@ -147,9 +157,35 @@ def a_bad_object_stops_only_its_topic_until_either_remedy():
     origin.store.objects[lost] = copy
     set_default(cluster, *problems["restore of orders"].strip("`").split()[-1].split("="))
     await_logs(cluster)
-    assert ask(cluster, Side.values, "orders") == {0: b"0", 2: b"2"}
+    assert ask(cluster, Side.values, "orders") == {0: b"0", 1: b"1"}
+    assert append(cluster, "orders", b"3") == 3
     assert ask(cluster, Side.values, "lost") == {0: b"a"}
     cluster.world.until("a problem stays", lambda: not problems)
+
+
+def the_origins_static_defaults_count_unless_the_new_node_has_its_own():
+    origin = scripted_cluster({"log.retention.hours": "1000", "log.retention.bytes": "5000"}, brokers=1)
+    create(origin, "orders")
+    back_up(origin)
+    cluster = restored(origin, settings={"log.retention.bytes": "9000"})
+    await_logs(cluster)
+    config = leader(cluster).log.config
+    assert (config.retention_ms, config.retention_bytes) == (1000 * 3_600_000, 9000)
+
+
+def a_log_without_room_waits_and_leaves_the_disk_to_other_topics():
+    cluster = origin_with_orders(rounds=0)
+    append(cluster, "orders", bytes(500_000))
+    back_up(cluster)
+    set_default(cluster, "log.dir.reserve.bytes", "0")
+    storage, problems = cluster.machines[1].storage, cluster.broker(1).context.bucket.service.access.problems
+    storage.capacity = storage.used + 200_000
+    ask(cluster, Side.call, RESTORE_TOPIC, RestoreTopic("orders", "copy"))
+    cluster.world.until("no problem", lambda: "has no room" in problems.get("restore of copy", ""))
+    assert append(cluster, "orders", b"more") == 1
+    storage.capacity *= 10
+    await_logs(cluster)
+    assert ask(cluster, Side.values, "copy") == {0: bytes(500_000)}
 
 
 def a_tiered_topic_is_served_from_the_bucket():
@@ -200,7 +236,8 @@ def origin_with_a_point_between_two_markers():
     create(origin, "orders", partitions=2)
 
     async def write(client):
-        async with TransactionalProducer(client, "a") as open_, TransactionalProducer(client, "b") as decided:
+        make = partial(TransactionalProducer, client, clock_ms=origin.machines[1].clock.wall_ms)
+        async with make("a") as open_, make("b") as decided:
             for producer, value in ((open_, b"open"), (decided, b"decided")):
                 await producer.init()
                 producer.begin()
@@ -251,6 +288,8 @@ def a_coordinator_waits_for_its_whole_log_and_then_ends_the_transactions():
         power_cuts_at_any_moment_leave_no_short_log,
         one_node_takes_writes_and_its_topics_regain_their_replicas,
         a_bad_object_stops_only_its_topic_until_either_remedy,
+        the_origins_static_defaults_count_unless_the_new_node_has_its_own,
+        a_log_without_room_waits_and_leaves_the_disk_to_other_topics,
         a_tiered_topic_is_served_from_the_bucket,
         a_deleted_topic_comes_back_from_one_read_of_a_catalog,
         a_topic_has_each_transaction_whole_or_not_at_all,

@@ -26,7 +26,8 @@ from metadata.configs.restore_keys import SKIP_DAMAGED
 from metadata.delta import MetadataDelta
 from metadata.image import INTERNAL_TOPICS, TopicImage
 
-BUILT_TOGETHER: Final = 4
+BUILT_TOGETHER: Final = 16
+"""Small logs mostly wait for syncs. `RestoreSource` lets fewer large logs download."""
 REVIEW_INTERVAL: Final = 0.1
 """Seconds between reviews, and as many more for each MANY_LOGS logs."""
 MANY_LOGS: Final = 1000

@@ -19,9 +19,11 @@ from logstore.remote.extents import BucketError
 from metadata.configs.restore_keys import RESTORE_BROKERS, RESTORE_POINT, RESTORE_URL, WITHOUT_SECRETS
 from metadata.controller.commands.bucket_commands import BucketReply
 from metadata.controller.commands.restore_commands import CompleteRestore, RestoreCommand
+from metadata.replay import replay
 from replication.backups.choice import choose_catalog, number_in, time_of
 from replication.backups.names import CatalogName
 from replication.backups.restored_metadata import first_command, import_commands, source_of
+from replication.backups.topic_defaults import inherited_defaults
 
 TIMEOUT: Final = 30.0
 """Seconds for a command, and again for its records to arrive."""
@@ -77,6 +79,8 @@ class ClusterRestore:
             topics=len(catalog.topics),
         )
         await self._await_brokers()
+        defaults = inherited_defaults(catalog.defaults, self._base.configuration.layers(image).static)
+        image = replay(image, defaults, image.next_offset)
         for command in import_commands(source_of(url, catalog), image):
             await self._base.controller.call(command, TIMEOUT)
         await self._send(CompleteRestore())

@@ -22,6 +22,9 @@ from replication.backups.catalog import Catalog
 READS_AHEAD: Final = 16
 BYTES_AHEAD: Final = 8 << 20
 """A log begins no further read while so many of its bytes are in flight."""
+LARGE_BYTES: Final = 1 << 20
+LARGE_TOGETHER: Final = 3
+"""Logs above LARGE_BYTES that download at one time."""
 
 
 class RestoreSource:
@@ -37,6 +40,7 @@ class RestoreSource:
         self._catalog: Catalog | None = None
         self._committed: frozenset[int] | None = None
         self._loading, self._scanning = asyncio.Lock(), asyncio.Lock()
+        self._large = asyncio.Semaphore(LARGE_TOGETHER)
 
     async def catalog(self) -> Catalog:
         """The catalog, which is read once."""
@@ -60,6 +64,8 @@ class RestoreSource:
         """The remote segments that end after `offset`, with their bytes. A skipped span may be a page."""
         waiting = deque(spans)
         reads: deque[tuple[Span, asyncio.Task[Buffer | None]]] = deque()
+        if is_large := sum(each.size for each in spans if each.next_offset > offset) > LARGE_BYTES:
+            await self._large.acquire()
         try:
             while waiting or reads:
                 if waiting and _has_room([span for span, _ in reads]):
@@ -73,6 +79,8 @@ class RestoreSource:
                 else:
                     yield span, data
         finally:
+            if is_large:
+                self._large.release()
             for _, read in reads:
                 read.cancel()
             await asyncio.gather(*(read for _, read in reads), return_exceptions=True)

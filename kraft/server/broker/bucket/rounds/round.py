@@ -27,6 +27,7 @@ from replication.backups import rounds
 from replication.backups.catalog import Catalog, CatalogTopic, deleted_topics, encode_catalog
 from replication.backups.moments import Cut, Obstacle, judge
 from replication.backups.names import CatalogName
+from replication.backups.topic_defaults import static_defaults
 
 UPLOAD_TIMEOUT: Final = UPLOAD_BUDGET + 155
 CUT_PAUSES: Final = (0.1, 0.4)
@@ -164,7 +165,10 @@ class Rounds:
         metadata, secrets = await asyncio.to_thread(split_metadata, image, key)
         cluster_id = self._base.identity.cluster_id
         deleted = deleted_topics(before, image.topics.by_name, image.bucket.expired_below)
-        catalog = Catalog(name, cluster_id, topics, metadata, secrets, rounds.origins(image), deleted)
+        defaults = static_defaults(self._base.configuration.layers(image))
+        catalog = Catalog(
+            name, cluster_id, topics, metadata, secrets, rounds.origins(image), deleted, defaults
+        )
         data, store = await asyncio.to_thread(encode_catalog, catalog), await access.store()
         point, revives = str(name) if name.is_whole else "", rounds.revives(image, before, catalog)
         commit = CommitCatalog(

@@ -1,0 +1,97 @@
+"""The controller's part in restores."""
+
+from __future__ import annotations
+
+from uuid import UUID
+
+from msgspec.structs import replace
+
+from kafkawire.errors import ErrorCode
+from kafkawire.private.mirrors import MirrorSettings, MirrorSource
+from metadata.controller.commands.all_commands import CreateTopics, DeleteTopics, NewTopic
+from metadata.controller.commands.restore_commands import (
+    BackedUpTopic,
+    BackupSource,
+    BeginRestore,
+    BuiltPartition,
+    CompleteRestore,
+    ReportBuiltLogs,
+    RestoreOneTopic,
+)
+from metadata.controller.partitions.former_isr import LOST
+from metadata.records import (
+    AutopilotRecord,
+    BucketRecord,
+    ConfigRecord,
+    ConfigResourceType,
+    LoweredMinIsr,
+    MirrorRecord,
+)
+from metadata.snapshot import decode_snapshot, encode_snapshot
+from replication.backups import restored_metadata
+
+SOURCE = BackupSource(("file:///bucket",), "catalogs/7", 7)
+ONE = RestoreOneTopic(SOURCE, BackedUpTopic("t", UUID(int=5), 2, 3, {"min.insync.replicas": "3"}))
+BROKER, GROUP = ConfigResourceType.BROKER, ConfigResourceType.GROUP
+
+
+def test_an_import_may_be_repeated_and_leaves_out_what_belongs_to_machines(
+    cluster, make_cluster, monkeypatch
+):
+    monkeypatch.setattr(restored_metadata, "COMMAND_BYTES", 10)
+    moving = {"min.insync.replicas": "1", "leader.replication.throttled.replicas": "*"}
+    topic = cluster.create("t", (1, 2, 3), **moving)
+    cluster.create("u", (2,))
+    cluster.inherit(
+        AutopilotRecord(lowered=(LoweredMinIsr(topic.topic_id, 1, "2"),)),
+        ConfigRecord(BROKER, "1", "log.retention.ms", "1"),
+        ConfigRecord(BROKER, "", "log.retention.ms", "-1"),
+        ConfigRecord(BROKER, "", "object.storage.url", "file:///bucket"),
+        ConfigRecord(GROUP, "work", "share.auto.offset.reset", "earliest"),
+        MirrorRecord("old", MirrorSource("localhost:1"), "source", MirrorSettings()),
+    )
+    commands = list(restored_metadata.import_commands(SOURCE, cluster.image))
+    assert max(len(each.records + each.topics) for each in commands) == 1
+    assert cluster.refused(BeginRestore(SOURCE, ())).code is ErrorCode.POLICY_VIOLATION
+
+    new = make_cluster()
+    new.start(1)
+    new.ask(BeginRestore(SOURCE, ()))
+    new.ask(BeginRestore(replace(SOURCE, catalog="catalogs/8"), ()))
+    assert new.ask(CreateTopics((NewTopic("t", 1, 1),))).topics[0].error_code.retriable
+    for command in (*commands[:-1], *commands, CompleteRestore(), DeleteTopics(("u",)), *commands):
+        new.ask(command)
+    configs = new.image.configs
+    assert [(each.topic_id, each.wanted_replicas) for each in new.image.topics] == [(topic.topic_id, 3)]
+    assert configs.topic("t") == {"min.insync.replicas": "2"}
+    assert configs.cluster_defaults.items() - {("min.insync.replicas", "1")} == {("log.retention.ms", "-1")}
+    assert (configs.broker(1), configs.group("work")) == ({}, {"share.auto.offset.reset": "earliest"})
+    assert new.image.mirrors["old"].settings.is_paused
+    assert decode_snapshot(encode_snapshot(new.image)) == new.image
+
+
+def test_a_topic_is_restored_once_and_not_from_an_expired_catalog(cluster):
+    cluster.inherit(BucketRecord(SOURCE.urls[0], expired_below=7))
+    assert "has expired" in cluster.refused(replace(ONE, source=replace(SOURCE, number=6))).message
+    assert cluster.ask(ONE) == cluster.ask(ONE)
+    later = replace(ONE, source=replace(SOURCE, catalog="catalogs/8"))
+    assert cluster.refused(later).code is ErrorCode.TOPIC_ALREADY_EXISTS
+
+
+def test_a_replica_that_will_begin_empty_is_not_eligible(cluster):
+    cluster.inherit(BucketRecord(SOURCE.urls[0]))
+    cluster.ask(ONE)
+    topic_id = cluster.image.topics.get("t").topic_id
+
+    def awaited_after(number, epoch):
+        cluster.ask(ReportBuiltLogs((BuiltPartition(topic_id, number, epoch, (1, 2)),)))
+        return [each for each in (0, 1) if cluster.image.topics.get("t").awaits_log(each)]
+
+    assert awaited_after(0, 0) == [0, 1]  # broker 3 is in sync
+    cluster.fence(3)
+    assert cluster.partition().elr == (3,)
+    assert awaited_after(0, 0) == [0, 1]  # the report is stale
+    assert awaited_after(0, 1) == [1]
+    assert (cluster.partition().elr, cluster.partition().former_isr) == ((), ((3, LOST),))
+    assert awaited_after(1, 1) == []
+    assert cluster.image.topics.get("t").restored is None
