@@ -57,6 +57,9 @@ SECTIONS: Final[dict[str, dict[str, NounEntry]]] = {
         "autopilot": NounEntry(
             "cli.commands.cluster.autopilot", "Show and pause what the cluster does by itself."
         ),
+        "backups": NounEntry(
+            "cli.commands.backups.backups", "Create, list and verify restore points; restore a topic."
+        ),
         "configs": NounEntry("cli.commands.cluster.configs", "Get, set and compare configs; check files."),
         "reassign": NounEntry(
             "cli.commands.cluster.reassign", "Move replicas: balance, drain, change the replication factor."

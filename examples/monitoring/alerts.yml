@@ -222,6 +222,20 @@ groups:
         annotations:
           summary: "Mirror {{ $labels.mirror }} has been paused for an hour. Run kraft mirrors resume."
 
+      - alert: KafkaBackupOld
+        expr: max by (job) (kraft_backup_age_seconds) > max by (job) (kraft_backup_interval_seconds) + 300 or max by (job) (kraft_backup_restore_point_timestamp_seconds) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup has no recent restore point, and retention waits for it. Run kraft backups status."
+
+      - alert: KafkaBucketProblem
+        expr: max by (job) (kraft_bucket_problems) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A broker has a problem with the bucket. Run kraft backups status."
+
       - alert: KafkaCertificateExpiresSoon
         expr: min by (job, instance, subject) (kraft_certificate_expiry_timestamp_seconds) - time() < 30 * 86400
         labels: {severity: warning}

@@ -451,6 +451,43 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: kraft_backup_age_seconds{job="kafka"}
+        values: 0+60x20
+      - series: kraft_backup_interval_seconds{job="kafka"}
+        values: 30x20
+      - series: kraft_backup_age_seconds{job="hourly"}
+        values: 0+60x20
+      - series: kraft_backup_interval_seconds{job="hourly"}
+        values: 3600x20
+      - series: kraft_backup_restore_point_timestamp_seconds{job="never"}
+        values: 0x20
+    alert_rule_test:
+      - {alertname: KafkaBackupOld, eval_time: 4m}
+      - alertname: KafkaBackupOld
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kafka}
+            exp_annotations:
+              summary: "The backup has no recent restore point, and retention waits for it. Run kraft backups status."
+          - exp_labels: {severity: warning, job: never}
+            exp_annotations:
+              summary: "The backup has no recent restore point, and retention waits for it. Run kraft backups status."
+
+  - interval: 1m
+    input_series:
+      - series: kraft_bucket_problems{job="kafka",instance="a"}
+        values: 1 1 0x5 1x10
+    alert_rule_test:
+      - {alertname: KafkaBucketProblem, eval_time: 6m}
+      - alertname: KafkaBucketProblem
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kafka}
+            exp_annotations:
+              summary: "A broker has a problem with the bucket. Run kraft backups status."
+
+  - interval: 1m
+    input_series:
       - series: kraft_certificate_expiry_timestamp_seconds{job="kafka",instance="a",listener="SSL",store="keystore",subject="CN=a"}
         values: 2593800x60
     alert_rule_test:

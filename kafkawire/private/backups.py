@@ -91,6 +91,10 @@ class RestoredTopic(msgspec.Struct, frozen=True):
 DESCRIBE_BACKUPS: Final = PrivateCall(
     "backups.describe", Nothing, BackupStatus, AclOperation.DESCRIBE, changes=False
 )
+GLANCE_AT_BACKUPS: Final = PrivateCall(
+    "backups.glance", Nothing, BackupStatus, AclOperation.DESCRIBE, changes=False
+)
+"""As DESCRIBE_BACKUPS, but without the problems of other brokers, so that no silent broker delays it."""
 CREATE_BACKUP: Final = PrivateCall(
     "backups.create", CreateBackup, CreatedBackup, AclOperation.ALTER, changes=True
 )

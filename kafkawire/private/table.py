@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from kafkawire.private.autopilot import DESCRIBE_AUTOPILOT, DRAIN_BROKER, PAUSE_AUTOPILOT, RELEASE_TOPIC
-from kafkawire.private.backups import CREATE_BACKUP, DESCRIBE_BACKUPS, RESTORE_TOPIC
+from kafkawire.private.backups import CREATE_BACKUP, DESCRIBE_BACKUPS, GLANCE_AT_BACKUPS, RESTORE_TOPIC
 from kafkawire.private.call import PrivateCall
 from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS
 from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
@@ -14,6 +14,7 @@ from kafkawire.private.joining import ROTATE_JOIN_TOKEN
 from kafkawire.private.mirrors import MIRROR_CALLS
 from kafkawire.private.queues import DESCRIBE_TASKS
 from kafkawire.private.registry import ASK_REGISTRY
+from kafkawire.private.restore_points import POINT_CALLS
 
 _CALLS: Final[list[PrivateCall[Any, Any]]] = [
     # the autopilot
@@ -22,6 +23,8 @@ _CALLS: Final[list[PrivateCall[Any, Any]]] = [
     DRAIN_BROKER,
     RELEASE_TOPIC,
     # backups
+    *POINT_CALLS,
+    GLANCE_AT_BACKUPS,
     DESCRIBE_BACKUPS,
     CREATE_BACKUP,
     RESTORE_TOPIC,

@@ -1,4 +1,4 @@
-"""Backup and restore as docs/operations.md describes them, and controllers that do not fit the brokers."""
+"""Copied directories as docs/recovery.md describes them, and controllers that do not fit the brokers."""
 
 from __future__ import annotations
 

@@ -29,6 +29,7 @@ from tests.admin.commands.clients.scenes import fill_topic, join_classic, open_t
 from tests.admin.queues.scenes import fail_one_task, schedule
 from tests.admin.records.registry import SubjectRegistry, avro_record, serving_registry
 from tests.admin.support import settled
+from tests.bucket.admin.scenes import turn_on
 from tests.joining.nodes import Machine
 from tests.own_nodes import OwnNodes
 from tests.sdk.servers.apache import BROKER_SETTINGS
@@ -68,6 +69,7 @@ class Stage:
             **dict.fromkeys(("kafka-1:9092", "site-a:9092"), self._second.plan.bootstrap),
             "node-a:9092": self._founder.bootstrap,
             "http://localhost:8081": f"http://{HOST}:{self._registry_port}",
+            "file:///tmp/bucket": (directory / "bucket").as_uri(),
             **{f"/mnt/{name}": str(directory / name) for name in ("disk1", "disk2")},
         }
         """The real address for each address that a line may name."""
@@ -133,6 +135,9 @@ class Stage:
         settings, source = MirrorSettings(("pay*",)), MirrorSource(self._second.plan.bootstrap)
         await put_mirror(self._target, "old", settings, source)
         await wait_until_listed(self._target, lambda listing: bool(listing.topics), "the mirror")
+
+    async def add_bucket(self) -> None:
+        await turn_on(self._target, self.addresses["file:///tmp/bucket"])
 
     async def add_founded_cluster(self) -> None:
         self._stack.push_async_callback(self._founder.kill)
@@ -201,6 +206,7 @@ PREPARATIONS: dict[str, Callable[[Stage], Awaitable[None]]] = {
     "a cluster made by --init": Stage.add_founded_cluster,
     "a source cluster": Stage.add_source_cluster,
     "a mirror": Stage.add_mirror,
+    "a bucket": Stage.add_bucket,
     "two contexts": Stage.add_second_cluster,
     "a fourth broker": Stage.add_loaded_broker,
     "that broker to be stopped": Stage.stop_fourth_broker,

@@ -128,7 +128,7 @@ def kraft(arguments: list[str], terminal: Terminal) -> int:
             return run_until("Following the source", *arguments)
         case ["top", *_]:
             return run_until("brokers", *arguments)
-        case ["cluster" | "doctor", *_]:  # the verdict depends on this machine's disk and load
+        case ["cluster" | "doctor", *_] | ["backups", "status"]:  # the verdict depends on disk and load
             status = run([*arguments, f"--timeout={PATIENCE}"], terminal)
             return 0 if status in (DEGRADED, UNAVAILABLE) else status
         case ["consume", *flags] if not {"--exit", "-e", "--file", "-f"} & {*flags}:

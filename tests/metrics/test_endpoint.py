@@ -13,6 +13,7 @@ import pytest
 from kraft.server.metrics import exporter, exposition
 from kraft.server.metrics.catalogue import (
     SECTIONS,
+    BucketMetrics,
     CertificateMetrics,
     ClusterMetrics,
     LoginMetrics,
@@ -31,11 +32,13 @@ from tests.registry.rest_client import Rest
 
 HERE = Path(__file__).parent
 PLAIN_SECTIONS = [
-    each for each in SECTIONS if each not in {CertificateMetrics, LoginMetrics, QueueMetrics, MirrorMetrics}
+    each
+    for each in SECTIONS
+    if each not in {CertificateMetrics, LoginMetrics, QueueMetrics, MirrorMetrics, BucketMetrics}
 ]
 """tests/cli/test_certificate_expiry.py has a node with certificates, and tests/security/sasl/ has logins.
 
-tests/admin/queues/ has queues, and tests/admin/mirror_views/ has mirrors.
+tests/admin/queues/ has queues, tests/admin/mirror_views/ has mirrors, and tests/bucket/admin/ has a bucket.
 """
 CATALOGUE = [metric for section in PLAIN_SECTIONS for metric in metrics_of(section).values()]
 

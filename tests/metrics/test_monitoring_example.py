@@ -86,7 +86,7 @@ def test_promtool_accepts_the_configuration_and_each_alert_passes_its_test() -> 
 async def test_every_query_has_data_and_a_killed_broker_raises_alerts(tmp_path: Path) -> None:
     plan = plan_cluster(1, 2, tmp_path)
     async with (
-        LocalCluster(plan, SETTINGS) as nodes,
+        LocalCluster(plan, SETTINGS | {"object.storage.url": (tmp_path / "bucket").as_uri()}) as nodes,
         prometheus(plan) as query,
         contextlib.AsyncExitStack() as working,
     ):

@@ -62,6 +62,13 @@ mirrors truncate: old payments --execute
 mirrors promote: old --execute
 mirrors reverse: old --to {source} --execute
 mirrors delete: old
+backups status:  # needs a bucket
+backups create: --execute
+backups list:
+backups describe:
+backups verify:
+backups repair: --execute
+backups restore: orders --as restored --execute
 bench: --records 1 --samples 1
 groups list:
 groups describe: billing

@@ -8,10 +8,11 @@ from typing import Annotated, Final
 
 import typer
 
+from cli.commands.backups.age import age_cell
 from cli.frame.execution import DEGRADED, UNAVAILABLE
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
-from cli.terminal.tables import Block, Cell, Styled, Table, ids
+from cli.terminal.tables import Block, Cell, Styled, Table, ids, size
 from kraft.admin.operations.cluster.diagnosis import Health
 from kraft.admin.operations.cluster.overview import (
     ClusterOverview,
@@ -62,6 +63,9 @@ def cluster_view(overview: ClusterOverview) -> Iterator[Block]:
         replication = "replication unknown without a quorum" if overview.outdated else short
         yield f"{counts}, {replication}{internal if overview.internal_topics else ''}"
         yield from _lagging_view(overview.lagging)
+        yield ""
+    if backup := overview.backup:
+        yield ["backup: ", age_cell(backup), f", {size(backup.size).text} in {backup.url}"]
         yield ""
     for symptom in overview.symptoms:
         yield [_label(symptom.health), ": ", symptom.text]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from cli.terminal.tables import Block, Cell, Remark, Styled, Table, bound, count, ids, size
@@ -20,8 +20,9 @@ _MAX_LEADERS: Final = 6
 _PLACEMENT: Final = ("topic", "partition", "leader", "epoch", "replicas", "in sync")
 
 
-def topic_table(topics: Iterable[TopicSummary]) -> Table:
+def topic_table(topics: Sequence[TopicSummary]) -> Table:
     """A row for each topic."""
+    has_bucket = any(each.bucket_size is not None for each in topics)
     rows = (
         (
             Styled(each.name, "dim" if each.internal else ""),
@@ -29,6 +30,7 @@ def topic_table(topics: Iterable[TopicSummary]) -> Table:
             count(each.replication_factor),
             records_cell(each.records),
             size_cell(each),
+            *[size(each.bucket_size)] * has_bucket,
             count(each.rate),
             _leaders(each),
             health_cell(each),
@@ -36,7 +38,8 @@ def topic_table(topics: Iterable[TopicSummary]) -> Table:
         )
         for each in topics
     )
-    header = ("topic", "partitions", "replicas", "records", "size", "in/s", "leaders", "health", "cleanup")
+    sizes = ("size", *["in bucket"] * has_bucket)
+    header = ("topic", "partitions", "replicas", "records", *sizes, "in/s", "leaders", "health", "cleanup")
     return Table(header, rows, optional=("leaders", "in/s", "cleanup", "replicas"))
 
 
@@ -60,11 +63,12 @@ def size_notes(topics: Iterable[TopicSummary]) -> list[str]:
 def topic_page(topic: TopicDetail) -> Iterator[Block]:
     """A topic's totals and configs, then a row for each partition."""
     summary = topic.summary
+    in_bucket = "" if summary.bucket_size is None else f", {size(summary.bucket_size).text} in the bucket"
     totals = (
         f"  {counted(summary.partitions, 'partition')}, {counted(summary.replication_factor, 'replica')}, "
         f"{records_text(summary.records)}, "
         f"{size_text(summary.size, summary.size_is_local)} "
-        f"({size(summary.disk_size).text} on all disks)  "
+        f"({size(summary.disk_size).text} on all disks{in_bucket})  "
     )
     yield [Styled(summary.name, "bold cyan"), totals, health_cell(summary)]
     if topic.mirror:

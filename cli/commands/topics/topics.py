@@ -308,6 +308,10 @@ async def delete(
             session.done(f"deleted {plan.name}")
     lines = [f"would delete {each}" for each in losses] if session.is_preview else session.finished.values()
     session.show({"topics": plans}, lambda: lines, (plan.name for plan in plans))
+    if any(plan.bucket_size for plan in plans):
+        session.note(
+            "The bucket keeps the records for `kraft backups restore`, until their restore points expire."
+        )
 
 
 def _loss(plan: TopicDeletionPlan) -> str:

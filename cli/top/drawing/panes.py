@@ -85,6 +85,15 @@ class TablePane(Pane, Generic[T]):
         position = f"{min(self._cursor + 1, len(self.rows)):,}/{len(self.rows):,}"
         return f"{position} of {len(self._items):,}" if self.words else position
 
+    def add_column(self, column: Column[T], *, after: str) -> None:
+        """Add a column behind the column with the title `after`, once."""
+        if column not in self.columns:
+            at = [each.title for each in self.columns].index(after) + 1
+            self.columns = [*self.columns[:at], column, *self.columns[at:]]
+            self._wanted.insert(at, 0)
+            if self._sorted_by is not None and self._sorted_by >= at:
+                self._sorted_by += 1
+
     def update(self, items: Sequence[T]) -> None:
         """Replace the items. The caller must not change the sequence afterwards."""
         if items is not self._items:

@@ -8,12 +8,13 @@ from typing import Final
 
 from textual.strip import Strip
 
+from cli.commands.backups.age import age_cell
 from cli.commands.cluster.cluster import HEALTH_COLOURS
 from cli.terminal.tables import Styled, count, ids, size
 from cli.top.drawing.charts import chart
 from cli.top.drawing.columns import Column, table_lines
 from cli.top.drawing.lines import BLANK, beside, line, paragraph
-from cli.top.views.base import Navigator, TextView
+from cli.top.views.base import Navigator, TextView, facts
 from cli.top.views.groups import lag_columns
 from cli.top.views.nodes import EVENT_COLUMNS, node_columns, quorum_facts
 from cli.top.views.topics import current_rate, rate_columns
@@ -52,7 +53,9 @@ class DashboardView(TextView):
                 for part in paragraph(each.text, width, HEALTH_COLOURS[each.health])
             ],
             _traffic(cluster, width, rows),
-            table_lines(node_columns(self.navigator), overview.brokers, width) + quorum_facts(cluster, width),
+            table_lines(node_columns(self.navigator), overview.brokers, width)
+            + quorum_facts(cluster, width)
+            + _backup(cluster, width),
             self._rankings(width, rows),
             table_lines(EVENT_COLUMNS, cluster.events[::-1][: 2 * rows], width),
             table_lines(_LAGGING, overview.lagging[: 4 * rows], width),
@@ -80,6 +83,11 @@ class DashboardView(TextView):
             ),
             half + _GUTTER,
         )
+
+
+def _backup(cluster: ClusterView, width: int) -> list[Strip]:
+    backup = cluster.overview.backup
+    return facts({"backup": age_cell(backup), "in the bucket": size(backup.size)}, width) if backup else []
 
 
 def _traffic(cluster: ClusterView, width: int, height: int) -> list[Strip]:

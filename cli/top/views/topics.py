@@ -34,6 +34,7 @@ _PARTITIONS: Final[Sequence[Column[PartitionDetail]]] = (
     numbers("SIZE", lambda each: each.size, size),
     numbers("IN/S", lambda each: each.rate, optional=True),
 )
+_IN_BUCKET: Final[Column[TopicSummary]] = numbers("BUCKET", lambda each: each.bucket_size, size)
 _TRUNCATE_ADVICE: Final = "All records, or add --before '7d ago' or --before-offset N. A preview comes first."
 
 
@@ -79,6 +80,8 @@ class TopicsView(TableView[TopicSummary]):
         if self.navigator.cluster and listed.topics is not self._listed:
             self._listed, self.gaps = listed.topics, listed.gaps
             self.loaded = sorted(listed.topics, key=lambda each: each.internal)
+            if any(each.bucket_size is not None for each in listed.topics):
+                self.pane.add_column(_IN_BUCKET, after="SIZE")
         return self.loaded
 
     def actions(self) -> Iterator[KeyAction]:
@@ -119,6 +122,7 @@ class PartitionsView(TableView[PartitionDetail]):
             "records": records_cell(topic.summary.records),
             "size": size_cell(topic.summary),
             "on all disks": size(topic.summary.disk_size),
+            "in the bucket": None if topic.summary.bucket_size is None else size(topic.summary.bucket_size),
             **topic.configs,
         }
 

@@ -468,6 +468,44 @@ class MirrorMetrics:
     PAUSED = plain("kraft_mirror_paused", "1 if the mirror is paused.", "mirror")
 
 
+class BucketMetrics:
+    """Bucket.
+
+    On each broker of a cluster with a bucket. Scope `partitions` has the series of topics, and scope `node`
+    the others. An object has records of many topics, so requests have no topic, unlike in Kafka.
+    """
+
+    AGE = plain(
+        "kraft_backup_age_seconds",
+        "Time since the newest restore point last equalled the cluster. An idle cluster does not age.",
+    )
+    POINT_TIME = plain(
+        "kraft_backup_restore_point_timestamp_seconds",
+        "The newest restore point, in seconds since 1970; 0 before the first.",
+    )
+    INTERVAL = plain("kraft_backup_interval_seconds", "The value of `backup.interval.ms`.")
+    PROBLEMS = plain("kraft_bucket_problems", "This broker's problems, as in `kraft backups status`.")
+    REQUESTS = plain(
+        "kraft_bucket_requests_total",
+        "Requests to put, get, list or delete. The pages of a listing and retries are not counted.",
+        "verb",
+    )
+    ERRORS = plain("kraft_bucket_errors_total", "Failed requests. A missing object is no failure.", "verb")
+    DOWNLOADED = plain("kraft_bucket_downloaded_bytes_total", "Bytes read for any purpose.")
+    COPIED = mbean(f"{_TOPICS}.RemoteCopyBytesPerSec", "Bytes uploaded.")
+    COPIES = mbean(f"{_TOPICS}.RemoteCopyRequestsPerSec", "Uploads.")
+    FAILED_COPIES = mbean(f"{_TOPICS}.RemoteCopyErrorsPerSec", "Failed uploads.")
+    FETCHED = mbean(f"{_TOPICS}.RemoteFetchBytesPerSec", "Bytes downloaded for readers of tiered topics.")
+    FETCHES = mbean(f"{_TOPICS}.RemoteFetchRequestsPerSec", "Downloads for readers of tiered topics.")
+    FAILED_FETCHES = mbean(f"{_TOPICS}.RemoteFetchErrorsPerSec", "Such downloads that failed.")
+    DELETIONS = mbean(f"{_TOPICS}.RemoteDeleteRequestsPerSec", "Deletions, each of many objects.")
+    FAILED_DELETIONS = mbean(f"{_TOPICS}.RemoteDeleteErrorsPerSec", "Failed deletions.")
+    SIZE = mbean(
+        f"{_TOPICS}.RemoteLogSizeBytes", "Bytes of the led partitions in the newest catalog.", "topic"
+    )
+    LAG = plain("kraft_backup_lag", "Offsets of the led partitions that are not uploaded yet.", "topic")
+
+
 class RegistryMetrics:
     """Schema registry.
 
@@ -496,6 +534,7 @@ SECTIONS: Final = (
     GroupMetrics,
     QueueMetrics,
     MirrorMetrics,
+    BucketMetrics,
     RegistryMetrics,
 )
 

@@ -18,6 +18,7 @@ from kraft.server.metrics.catalogue import NodeMetrics
 from kraft.server.metrics.collectors.audit import collect_audit
 from kraft.server.metrics.collectors.autopilot import collect_autopilot
 from kraft.server.metrics.collectors.broker import BrokerCollector
+from kraft.server.metrics.collectors.bucket import collect_bucket, collect_remote_logs
 from kraft.server.metrics.collectors.certificates import collect_certificates
 from kraft.server.metrics.collectors.clients import collect_clients
 from kraft.server.metrics.collectors.controller import ControllerCollector, collect_cluster
@@ -76,6 +77,7 @@ class Exporter:
         if broker is not None:
             node.collectors += [
                 BrokerCollector(broker),
+                partial(collect_bucket, broker),
                 partial(collect_quotas, broker),
                 partial(collect_replica_totals, broker.replicas),
                 RequestCollector(broker.dispatcher, broker.context.clock.monotonic),
@@ -85,6 +87,7 @@ class Exporter:
             node.collectors.append(partial(collect_registry, broker.context.registry))
             partitions.collectors.append(partial(collect_partitions, broker.replicas))
             partitions.collectors.append(partial(collect_mirrors, broker))
+            partitions.collectors.append(partial(collect_remote_logs, broker))
             groups.collectors.append(partial(collect_groups, broker))
             clients.collectors.append(partial(collect_clients, broker.context))
 

@@ -20,6 +20,7 @@ from tests.admin.console.calling import ApiClient, console_of
 from tests.admin.mirror_views.scenes import Sites, own_site
 from tests.admin.queues.scenes import create_queue
 from tests.admin.records.registry import avro_record, serving_registry
+from tests.bucket.admin.scenes import turn_on
 from tests.example_counts import scaled
 from tests.waiting import PATIENCE
 
@@ -50,6 +51,7 @@ ACL = {
 VALID_BODIES = {
     "post_pause": {"is_paused": False},
     "post_mirror_pause": {"is_paused": True},
+    "post_restore_point": {},
     "post_topic": {"name": "another"},
     "preview_topic_change": {"set": {"retention.ms": "-1"}},
     "preview_truncation": {"before": "end"},
@@ -101,7 +103,10 @@ async def mirror(own_target: Target, tmp_path: Path) -> AsyncIterator[None]:
 
 @pytest.mark.long
 @pytest.mark.usefixtures("mirror")
-async def test_generated_requests_get_described_responses(own_api: ApiClient, own_target: Target) -> None:
+async def test_generated_requests_get_described_responses(
+    own_api: ApiClient, own_target: Target, tmp_path: Path
+) -> None:
+    await turn_on(own_target, (tmp_path / "bucket").as_uri())
     await own_api.post("topics", name="orders")
     await own_api.post("topics/orders/records", key="k", value='{"a": 1}', headers={"h": None})
     await own_api.post("topics", name="payments")

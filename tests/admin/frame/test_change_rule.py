@@ -38,7 +38,7 @@ UNCHANGING = {
     "schemas settings",
     *("cluster", "doctor", "autopilot", "log-dirs", "quorum", "export", "join-token create"),
     *("run", "dev", "top", "console", "queues dead-letters", "queues depth", "queues scheduled"),
-    "mirrors verify",
+    *("mirrors verify", "backups verify"),
 }
 """Commands that only read or print, and those that run a program."""
 DESTROYING = {
@@ -52,6 +52,7 @@ WITHOUT_PATTERNS = {
     *("groups reset to_group", "transactions abort topic", "consume topic", "consume group"),
     *("queues create dead_letter_topic", "queues alter dead_letter_topic"),
     *("mirrors create schemas_topic", "mirrors alter schemas_topic", "schemas import topic"),
+    "backups restore topic",
 }
 """Parameters that name something new, a destination, or one source."""
 

@@ -193,6 +193,14 @@ def test_each_private_call_needs_describe_and_each_that_changes_needs_more(node:
     assert refused(describer) == {name for name, call in PRIVATE_CALLS.items() if call.changes}
 
 
+def test_the_verification_of_a_backup_needs_alter_on_the_cluster(node: GuardedNode) -> None:
+    _, describer = node.user(("DESCRIBE", "CLUSTER"))
+    response = describer.call(
+        ApiKey.PRIVATE_CALL, 0, name="backups.verify_point", argument=b'{"catalog": ""}'
+    )
+    assert response.error_code == CLUSTER_DENIED
+
+
 def test_the_comparison_of_a_mirror_needs_read_on_the_topic(node: GuardedNode) -> None:
     asked = b'{"name": "old", "topic": "orders", "partition": 0, "start": 0, "end": 1}'
     _, describer = node.user(("DESCRIBE", "CLUSTER"))

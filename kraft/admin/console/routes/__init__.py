@@ -13,6 +13,7 @@ from kraft.admin.console.permissions import EVERY, ResourceAction
 from kraft.admin.console.routes import (
     acls,
     autopilot,
+    backups,
     brokers,
     cluster,
     groups,
@@ -122,6 +123,9 @@ ROUTES: Final[tuple[ApiRoute, ...]] = (
     ApiRoute("GET", "/api/queues/{queue}/depth", queues.get_depth, _QUEUE),
     ApiRoute("GET", "/api/queues/{queue}/scheduled", queues.get_scheduled, _QUEUE),
     ApiRoute("POST", "/api/queues/{queue}/cancel", queues.preview_task_cancellation, _QUEUE),
+    ApiRoute("GET", "/api/backups", backups.get_backups, _OVERVIEW),
+    ApiRoute("GET", "/api/backups/points", backups.get_restore_points, _cluster(Acl.DESCRIBE)),
+    ApiRoute("POST", "/api/backups/points", backups.post_restore_point, _ALTER, writes=True),
     ApiRoute("GET", "/api/mirrors", mirrors.get_mirrors, _ALL_NAMES),
     ApiRoute("GET", "/api/mirrors/{mirror}", mirrors.get_mirror, _ALL_NAMES),
     ApiRoute("POST", "/api/mirrors/{mirror}/pause", mirrors.post_mirror_pause, _ALTER, writes=True),

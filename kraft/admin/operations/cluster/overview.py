@@ -9,6 +9,7 @@ from typing import Literal
 import msgspec
 from msgspec.structs import replace
 
+from kraft.admin.operations.backups.status import BackupSummary
 from kraft.admin.operations.cluster.diagnosis import (
     SILENT_MS,
     Health,
@@ -80,6 +81,7 @@ class ClusterOverview(msgspec.Struct, frozen=True):
     Without a quorum, leaders and in-sync replicas may be `outdated`. `hidden` names the parts that ACLs hide
     from the caller; `health` says nothing about those parts. `health_text` is the health for people.
     `topics` includes the `internal_topics`. `lagging` begins with the partitions of the users' topics.
+    The `backup` does not count for the health. It is None without a bucket, or if it is unknown.
     """
 
     cluster_id: str | None
@@ -96,6 +98,7 @@ class ClusterOverview(msgspec.Struct, frozen=True):
     hidden: tuple[str, ...] = ()
     internal_topics: int = 0
     health_text: str = ""
+    backup: BackupSummary | None = None
 
     @property
     def brokers(self) -> list[NodeOverview]:
@@ -116,7 +119,7 @@ async def describe_cluster(target: Target, timeout: float | None = None) -> Clus
 
 
 def with_marks(overview: ClusterOverview, marks: NodeMarks) -> ClusterOverview:
-    """Add the drains and the full disks, in place of earlier marks. A full disk is a symptom."""
+    """Add the drains, the full disks and the backup, in place of earlier marks. A full disk is a symptom."""
     drains = {each.node_id: each.state for each in marks.piloted if each.state in ("draining", "drained")}
     nodes = tuple(
         replace(each, drain=drains.get(each.node_id), full_disks=marks.full_disks.get(each.node_id, 0))
@@ -124,7 +127,7 @@ def with_marks(overview: ClusterOverview, marks: NodeMarks) -> ClusterOverview:
     )
     earlier = _of_full_disks(overview.nodes)
     symptoms = (*(each for each in overview.symptoms if each not in earlier), *_of_full_disks(nodes))
-    return _with_symptoms(replace(overview, nodes=nodes), symptoms)
+    return _with_symptoms(replace(overview, nodes=nodes, backup=marks.backup), symptoms)
 
 
 def _of_full_disks(nodes: Sequence[NodeOverview]) -> list[Symptom]:

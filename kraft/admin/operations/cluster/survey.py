@@ -20,8 +20,10 @@ from msgspec.structs import replace
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.autopilot import DESCRIBE_AUTOPILOT, PilotedNode
+from kafkawire.private.backups import GLANCE_AT_BACKUPS
 from kafkawire.private.disks import DESCRIBE_SPACE
 from kafkawire.protocol.cluster.private_call import PrivateCallRequest, PrivateCallResponse
+from kraft.admin.operations.backups.status import BackupSummary, summary_of
 from kraft.admin.operations.errors import FailureKind, explain_failure
 from kraft.admin.operations.target import DEFAULT_TIMEOUT, Target
 from kraft.admin.operations.unreachable import explain_unreachable
@@ -91,10 +93,11 @@ class Survey(msgspec.Struct, frozen=True):
 
 
 class NodeMarks(msgspec.Struct, frozen=True):
-    """The facts about nodes that only kraft-node tells. `full_disks` counts log directories by broker."""
+    """The facts that only kraft-node tells. `full_disks` counts log directories by broker."""
 
     piloted: tuple[PilotedNode, ...] = ()
     full_disks: Mapping[int, int] = {}
+    backup: BackupSummary | None = None
 
 
 def address_of(host: str, port: int) -> str:
@@ -157,11 +160,12 @@ class Surveyor:
         return survey
 
     async def node_marks(self, survey: Survey) -> NodeMarks:
-        """The drains and the full disks, as far as they are known. Apache Kafka is not asked."""
+        """The drains, the full disks and the backup, as far as they are known. Apache Kafka is not asked."""
         if not survey.versions or isinstance(survey.quorum, Unknown):
             return NodeMarks()
         running = [each for each in survey.brokers if each.node_id not in survey.unreachable]
-        piloted, counts = await asyncio.gather(
+        backup, piloted, counts = await asyncio.gather(
+            self._try(survey.source, self._backup),
             self._try(survey.source, self._piloted_nodes),
             asyncio.gather(
                 *(self._try(address_of(each.host, each.port), self._full_disks) for each in running)
@@ -174,7 +178,12 @@ class Surveyor:
                 for each, count in zip(running, counts, strict=True)
                 if isinstance(count, int)
             },
+            None if isinstance(backup, Unknown) else backup,
         )
+
+    async def _backup(self, admin: Admin) -> BackupSummary | None:
+        reply = await self._call_private(admin, GLANCE_AT_BACKUPS.name)
+        return None if reply is None else summary_of(GLANCE_AT_BACKUPS.decode_reply(reply))
 
     async def _piloted_nodes(self, admin: Admin) -> tuple[PilotedNode, ...]:
         reply = await self._call_private(admin, DESCRIBE_AUTOPILOT.name)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Mapping
 from typing import Final
 
 from kafkawire.apis import ApiKey
 from kafkawire.protocol.configs.describe_configs import DescribeConfigsResponse
+from kraft.admin.operations.backups.status import visible_status
 from kraft.admin.operations.configs.reading import ConfigScope, NewValues, describe_request, inherited_value
 from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.records.copying.topic_configs import retention_limit
@@ -16,14 +18,23 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.listing import records_text
 from kraft.admin.operations.topics.lookup import PartitionKey, fetch_topics
 from kraft.admin.operations.topics.offsets import EARLIEST, LATEST, list_offsets
-from kraft.admin.operations.topics.sizes import replica_sizes
+from kraft.admin.operations.topics.sizes import bucket_sizes, replica_sizes, topic_storage
 from kraft.admin.operations.units import format_duration, format_size
 from kraft.client.cluster import CachedTopic
 from kraft.process.clock import SystemClock
 
 _POLICY, _TIME, _SIZE = "cleanup.policy", "retention.ms", "retention.bytes"
 KEEPS_TASKS: Final = "retention.keep.unfinished.tasks"
-CLEANUP_DEFAULTS: Final = {_POLICY: "delete", _TIME: "604800000", _SIZE: "-1", KEEPS_TASKS: "false"}
+_TIERED: Final = "remote.storage.enable"
+_BACKUP_TIME: Final = "backup.retention.ms"
+_EARLIEST_LOCAL: Final = -4
+CLEANUP_DEFAULTS: Final = {
+    _POLICY: "delete",
+    _TIME: "604800000",
+    _SIZE: "-1",
+    KEEPS_TASKS: "false",
+    _TIERED: "false",
+}
 """The keys of a topic that decide which records stay, with Kafka's defaults."""
 _OF_BROKERS: Final = ("log.cleanup.policy", "log.retention.ms", "log.retention.bytes")
 _TINY: Final = {_TIME: (60_000, format_duration, "d"), _SIZE: (1024, format_size, "GiB")}
@@ -53,7 +64,7 @@ async def record_losses(
             for name, configs in values.items()
             for key in _OF_BROKERS
             if configs.get(key, "-1") != "-1"
-        }
+        } | await _backup_losses(target, values)
     touched = {name: models.get(name, name) for name in values if values[name].keys() & CLEANUP_DEFAULTS}
     if scope is not ConfigScope.TOPIC or not touched:
         return {}
@@ -65,10 +76,21 @@ async def record_losses(
         return {name: f"the change may delete records of {name}: {error.reason}" for name in stricter}
 
 
+async def _backup_losses(target: Target, values: NewValues) -> dict[str, str]:
+    new = {key: value for configs in values.values() for key, value in configs.items()}
+    if _BACKUP_TIME not in new:
+        return {}
+    text = (new[_BACKUP_TIME] or CLEANUP_DEFAULTS[_TIME]).strip()  # both keys have one default
+    status = await visible_status(target, None, is_glance=True)
+    if status.url is None or not text.isdecimal() or int(text) >= status.retention_ms:
+        return {}
+    return {status.url: f"the brokers delete the restore points older than {format_duration(int(text))}"}
+
+
 async def _stricter_limits(
     target: Target, names: list[str], values: NewValues
 ) -> dict[str, dict[str, float]]:
-    """The limits that become lower, by topic and key. New compaction counts as a limit of 0.
+    """The limits that become lower, by topic and key. New compaction and the end of tiering are limits of 0.
 
     KEEPS_TASKS is among the keys if only the time becomes lower, and the topic keeps its unfinished tasks.
     """
@@ -95,6 +117,8 @@ async def _stricter_limits(
             limits[KEEPS_TASKS] = 0
         if "compact" in after[_POLICY] and "compact" not in before[_POLICY]:
             limits[_POLICY] = 0
+        if before[_TIERED] == "true" and after[_TIERED].strip().lower() != "true":
+            limits[_TIERED] = 0
         if limits:
             stricter[result.resource_name] = limits
     return stricter
@@ -114,7 +138,12 @@ async def _counted_losses(target: Target, limits: Mapping[str, Mapping[str, floa
     losses = {}
     for name, (deleted, present) in totals.items():
         records = f"{records_text(present)} of {name}"
-        if deleted:
+        if _TIERED in limits[name]:  # more segments may leave the disks before the change
+            losses[name] = (
+                "the end of tiering deletes the records that are only in the bucket: "
+                f"now about {deleted:,} of {records}"
+            )
+        elif deleted:
             spared = ", except the unfinished tasks" * (KEEPS_TASKS in limits[name])
             losses[name] = f"the new retention deletes about {deleted:,} of {records}{spared}"
         elif _POLICY in limits[name]:
@@ -128,7 +157,7 @@ async def _beyond_limits(
     held: Mapping[PartitionKey, range],
     limits: Mapping[str, Mapping[str, float]],
 ) -> dict[PartitionKey, int]:
-    """The number of each partition's offsets that are too old, or beyond the size."""
+    """The number of each partition's offsets that are too old, beyond the size, or no longer readable."""
     lost, now_ms = dict.fromkeys(held, 0), SystemClock().wall_ms()
     by_age: dict[float, list[PartitionKey]] = {}
     for key in held:
@@ -138,10 +167,36 @@ async def _beyond_limits(
             found = await list_offsets(target, topics, now_ms - int(age), partitions=keys)
             for key, first in found.complete().items():
                 lost[key] = len(held[key]) if first < 0 else max(0, first - held[key].start)
-    if sized := [key for key in held if _SIZE in limits[key[0]]]:
-        sizes = (await replica_sizes(target, topics)).sizes
-        for key in sized:
-            size = max(sizes.get(key, {}).values(), default=math.inf)
+    if sized := {key: offsets for key, offsets in held.items() if _SIZE in limits[key[0]]}:
+        for key, size in (await _log_sizes(target, topics, sized)).items():
             share = max(0.0, 1 - limits[key[0]][_SIZE] / max(1, size))
             lost[key] = max(lost[key], round(share * len(held[key])))
+    untiered = [key for key in held if _TIERED in limits[key[0]]]
+    for key, first in (await _local_starts(target, topics, untiered)).items():
+        lost[key] = max(lost[key], first - held[key].start)
     return lost
+
+
+async def _log_sizes(
+    target: Target, topics: list[CachedTopic], held: Mapping[PartitionKey, range]
+) -> dict[PartitionKey, float]:
+    """The bytes of whole logs; infinite if unknown. A remote record counts with an average size."""
+    on_disks, storage = await replica_sizes(target, topics), await topic_storage(target, topics, {})
+    sizes = {key: max(on_disks.sizes.get(key, {}).values(), default=math.inf) for key in held}
+    tiered = [key for key in held if key[0] in storage and storage[key[0]].is_tiered]
+    in_bucket, records = await bucket_sizes(target, on_disks) if tiered else {}, Counter[str]()
+    for key in tiered:
+        records[key[0]] += len(held[key])
+    for key, first in (await _local_starts(target, topics, tiered)).items():
+        remote, local = max(0, first - held[key].start), held[key].stop - first
+        if key[0] in in_bucket:
+            sizes[key] += remote * in_bucket[key[0]] / records[key[0]]
+        elif remote:  # Apache Kafka does not tell the remote size
+            sizes[key] += remote * sizes[key] / local if local > 0 else math.inf
+    return sizes
+
+
+async def _local_starts(
+    target: Target, topics: list[CachedTopic], keys: list[PartitionKey]
+) -> dict[PartitionKey, int]:
+    return (await list_offsets(target, topics, _EARLIEST_LOCAL, partitions=keys)).complete() if keys else {}

@@ -12,8 +12,10 @@ from typing import Final, TypeVar, get_args
 import msgspec
 from msgspec.structs import replace
 
+from kafkawire.private.backups import BackupStatus
 from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS
 from kraft.admin.operations.access.acls import has_authorizer
+from kraft.admin.operations.backups.status import visible_status
 from kraft.admin.operations.cluster.autopilot import is_autopilot_on
 from kraft.admin.operations.cluster.certificates import read_certificate
 from kraft.admin.operations.cluster.features import FeatureList, list_features
@@ -24,6 +26,7 @@ from kraft.admin.operations.configs.reading import topic_values
 from kraft.admin.operations.configs.retention import KEEPS_TASKS
 from kraft.admin.operations.coordinators import Coordinators
 from kraft.admin.operations.doctor import (
+    backup_rules,
     client_rules,
     damage_rules,
     mirror_rules,
@@ -73,6 +76,9 @@ RULES: Final = {
     "leaders": topic_rules.leaders,
     "racks": topic_rules.racks,
     "throttles": topic_rules.throttles,
+    "backups": backup_rules.backup,
+    "secrets in backups": backup_rules.secrets,
+    "restored topics": backup_rules.origins,
     "mirrors": mirror_rules.problems,
     "mirror lag": mirror_rules.lag,
     "promotions": mirror_rules.unfinished_changes,
@@ -121,6 +127,7 @@ async def examine_cluster(target: Target, limits: DoctorLimits | None = None) ->
     await target.open()
     gaps += (*survey.hidden, *await hidden_groups(target))
     evidence = await _with_details(target, evidence, ended_ms, gaps)
+    evidence = replace(evidence, backup=await _backup(target, evidence, gaps))
     mirrors = await _mirrors(target)
     evidence, gaps = replace(evidence, mirrors=mirrors.mirrors), [*gaps, *mirrors.gaps]
     return DoctorReport(apply_rules(evidence), tuple(RULES), tuple(sorted(set(gaps))))
@@ -183,6 +190,15 @@ async def _with_details(target: Target, evidence: Evidence, now_ms: int, gaps: l
         if future
         else (),
     )
+
+
+async def _backup(target: Target, evidence: Evidence, gaps: list[str]) -> BackupStatus:
+    reachable = target.cluster.brokers.keys() - evidence.unreachable.keys()
+    try:
+        return await visible_status(target, min(reachable, default=None))
+    except FAILURES as failure:
+        gaps.append(explain_failure(failure).reason)
+        return BackupStatus()
 
 
 async def _mirrors(target: Target) -> MirrorList:

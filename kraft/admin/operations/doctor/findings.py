@@ -8,6 +8,7 @@ from typing import Final, Literal
 
 import msgspec
 
+from kafkawire.private.backups import BackupStatus
 from kafkawire.private.clients import UnsupportedClient
 from kafkawire.private.mirrors import MirrorState
 from kraft.admin.operations.cluster.certificates import BrokerCertificate
@@ -90,6 +91,7 @@ class Evidence(msgspec.Struct, frozen=True):
     unsupported_clients: Sequence[UnsupportedClient] = ()
     has_autopilot: bool = False
     mirrors: Sequence[MirrorStatus] = ()
+    backup: BackupStatus = BackupStatus()
 
     @property
     def mirrored_topics(self) -> set[str]:

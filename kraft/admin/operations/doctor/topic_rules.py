@@ -34,12 +34,13 @@ MIN_SPREAD: Final = 10
 
 
 def replicas(evidence: Evidence) -> Iterator[Finding]:
-    """Finds partitions that lack a leader or in-sync replicas. The new replicas of a move may lag."""
+    """Finds partitions that lack a leader or in-sync replicas. New replicas of a move or restore may lag."""
     if evidence.overview.partitions is None:
         summary = "The partitions could not be listed: some may be offline."
         advice = "Raise --timeout, or check the network to the brokers."
         yield Finding("unknown-partitions", "warning", summary, (), advice, "kraft cluster")
     adding = {each.key: each.adding for each in evidence.moves}
+    restoring = {each.name for each in evidence.backup.topics if each.is_restoring}
     overview = evidence.overview
     worse = overview.under_replicated - sum(each.state == "under-replicated" for each in overview.lagging)
     for state in CONSEQUENCES:
@@ -51,6 +52,7 @@ def replicas(evidence: Evidence) -> Iterator[Finding]:
                 each
                 for each in found
                 if set(each.lagging).difference(adding.get((each.topic, each.partition), ()))
+                and (each.down or each.topic not in restoring)
             ]
         if not found:
             continue

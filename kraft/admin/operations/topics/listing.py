@@ -18,7 +18,7 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import PartitionKey, fetch_topics, is_internal, require_topic
 from kraft.admin.operations.topics.mirrored import read_only_topics, visible_mirrors
 from kraft.admin.operations.topics.offsets import EARLIEST, LATEST, list_offsets
-from kraft.admin.operations.topics.sizes import TopicStorage, replica_sizes, topic_storage
+from kraft.admin.operations.topics.sizes import TopicStorage, bucket_sizes, replica_sizes, topic_storage
 from kraft.admin.operations.units import format_size
 from kraft.client.cluster import CachedTopic, Partition
 from kraft.process.clock import SystemClock
@@ -53,6 +53,7 @@ class TopicSummary(msgspec.Struct, frozen=True):
     `rate` is the records a second in the last minute, by the records' timestamps.
     A replica that a reassignment adds is not missing, and is no part of the `replication_factor`.
     `size_is_local` marks the sizes of a tiered topic, which lack the remote segments.
+    `bucket_size` is the bytes in the newest backup, which include these segments; None without a bucket.
     """
 
     name: str
@@ -70,6 +71,7 @@ class TopicSummary(msgspec.Struct, frozen=True):
     cleanup_policy: str | None = None
     records_at_most: bool = False
     size_is_local: bool = False
+    bucket_size: int | None = None
 
 
 class TopicList(msgspec.Struct, frozen=True):
@@ -102,6 +104,7 @@ class TopicMeasures(msgspec.Struct, frozen=True):
     gaps: tuple[str, ...] = ()
     moves: dict[PartitionKey, PartitionMove] = {}
     storage: dict[str, TopicStorage] = {}
+    bucket_sizes: dict[str, int] = {}
 
 
 def is_upper_bound(offsets: int | None) -> bool:
@@ -175,7 +178,8 @@ async def measure_topics(
         topic_storage(target, topics, known or {}),
     )
     used = [key for key, end in ends.offsets.items() if end > 0]
-    starts, recent = await asyncio.gather(
+    in_bucket, starts, recent = await asyncio.gather(
+        bucket_sizes(target, sizes),
         list_offsets(target, topics, EARLIEST, partitions=used),
         list_offsets(target, topics, SystemClock().wall_ms() - RATE_WINDOW * 1000, partitions=used),
     )
@@ -185,7 +189,9 @@ async def measure_topics(
         for key, first in (unused | recent.offsets).items()
     }
     gaps = tuple(dict.fromkeys([*ends.gaps, *sizes.gaps, *starts.gaps, *recent.gaps]))
-    return TopicMeasures(unused | starts.offsets, ends.offsets, rates, sizes.sizes, gaps, moves, storage)
+    return TopicMeasures(
+        unused | starts.offsets, ends.offsets, rates, sizes.sizes, gaps, moves, storage, in_bucket
+    )
 
 
 async def _moves(target: Target, topics: Sequence[CachedTopic]) -> dict[PartitionKey, PartitionMove]:
@@ -249,6 +255,7 @@ def _summary(
         cleanup_policy=storage.cleanup_policy,
         records_at_most=is_upper_bound(records),
         size_is_local=storage.is_tiered,
+        bucket_size=measures.bucket_sizes.get(topic.name),
     )
 
 

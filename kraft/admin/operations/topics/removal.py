@@ -37,6 +37,8 @@ class TopicDeletionPlan(msgspec.Struct, frozen=True):
     size: int | None
     records_at_most: bool = False
     size_is_local: bool = False
+    bucket_size: int | None = None
+    """These bytes stay until their restore points expire."""
 
 
 class PartitionCut(msgspec.Struct, frozen=True):
@@ -80,6 +82,7 @@ async def plan_topic_deletions(
             summary.size,
             summary.records_at_most,
             summary.size_is_local,
+            summary.bucket_size,
         )
         for topic, summary in zip(topics, summaries, strict=True)
     ]

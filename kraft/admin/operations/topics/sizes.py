@@ -1,4 +1,4 @@
-"""Reads the sizes of replicas from the brokers' log directories, and the configs that qualify the sizes."""
+"""Reads the sizes of topics on the disks and in the bucket, and the configs that qualify the sizes."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import msgspec
 
 from kafkawire.apis import ApiKey
 from kafkawire.protocol.topics.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
+from kraft.admin.operations.backups.status import visible_status
 from kraft.admin.operations.configs.reading import topic_values
 from kraft.admin.operations.errors import OperationError, refusal
 from kraft.admin.operations.requests import BrokerResponses, ask_all
@@ -65,6 +66,17 @@ async def replica_sizes(target: Target, topics: Iterable[CachedTopic] | None = N
                 if not each.is_future_key:
                     sizes.setdefault((topic.name, each.partition_index), {})[broker_id] = each.partition_size
     return ReplicaSizes(sizes, asked.gaps)
+
+
+async def bucket_sizes(target: Target, on_disks: ReplicaSizes) -> dict[str, int]:
+    """The bytes in the bucket by topic, from a broker that has told its sizes. Empty if they are unknown."""
+    if not on_disks.sizes:
+        return {}
+    try:
+        status = await visible_status(target, min(map(min, on_disks.sizes.values())), is_glance=True)
+    except OperationError:
+        return {}
+    return {each.name: each.size for each in status.topics if status.url or each.needs_origin}
 
 
 async def topic_storage(

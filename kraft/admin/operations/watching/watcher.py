@@ -45,7 +45,7 @@ _VISIBILITY_SECONDS: Final = 60.0
 _AGE_BYTES: Final = 2 * 1024 * 1024
 """Bytes of records that one measurement reads for the ages of lags."""
 _MARK_MEASUREMENTS: Final = 5
-"""Drains and full disks are read in every so many measurements."""
+"""Drains, full disks and the age of the backup are read in every so many measurements."""
 
 
 class ClusterView(msgspec.Struct, frozen=True):

@@ -81,6 +81,14 @@ class Bucket(Part):
     def _problems(self, _link: Link, _value: Any) -> CallResult:
         return CallResult(list(self.loaded.access.problems.values()) if self.loaded else [])
 
+    async def glance(self, is_visible: Callable[[str], bool]) -> BackupStatus:
+        """Answer GLANCE_AT_BACKUPS."""
+        return (
+            await self.loaded.backup.describe(is_visible, asks_others=False)
+            if self.loaded
+            else BackupStatus()
+        )
+
     async def describe(self, is_visible: Callable[[str], bool]) -> BackupStatus:
         """Answer DESCRIBE_BACKUPS, for a caller that may describe the visible topics."""
         if self.loaded is not None:

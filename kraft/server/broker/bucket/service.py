@@ -6,6 +6,7 @@ import asyncio
 
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.admin.inspector import Inspector
 from kraft.server.broker.bucket.reads.remote_reads import RemoteReads
 from kraft.server.broker.bucket.restore.builds import LogBuilds
 from kraft.server.broker.bucket.restore.reports import BuildReports
@@ -30,6 +31,7 @@ class BucketService:
 
     def __init__(self, base: BrokerBase, open_store: OpenStore | None) -> None:
         access = self.access = BucketAccess(base, open_store)
+        self.inspector = Inspector(access)
         calls = Calls(base)
         self.backup = BackupState(access, calls)
         self._log_starts = LogStarts(access)

@@ -73,6 +73,12 @@ export const queueDepth = (queue) => resource(apiUrl("queues", { queue }, "depth
 export const scheduledTasks = (queue, search) =>
   resource(apiUrl("queues", { queue }, "scheduled") + queryString({ search }).replace("?", "&"), OFTEN_MS);
 
+/** @type {() => Resource<Api.BackupsPage>} */
+export const backupsPage = () => resource(apiUrl("backups"), OFTEN_MS);
+
+/** @type {() => Resource<Api.PointList>} */
+export const restorePoints = () => resource(apiUrl("backups", "points"), SELDOM_MS);
+
 /** @type {() => Resource<Api.MirrorList>} */
 export const mirrorList = () => resource(apiUrl("mirrors"), OFTEN_MS);
 

@@ -3,6 +3,7 @@
 import { session } from "../core/sources.js";
 import { accessScreen } from "../screens/access/screen.js";
 import { autopilotScreen } from "../screens/autopilot/screen.js";
+import { backupsScreen } from "../screens/backups/screen.js";
 import { clusterScreen } from "../screens/cluster/screen.js";
 import { configurationScreen } from "../screens/configuration/screen.js";
 import { groupsScreen } from "../screens/groups/screen.js";
@@ -22,6 +23,7 @@ export const SCREENS = /** @type {const} */ ([
   { name: "schemas", title: "Schemas", view: schemasScreen },
   { name: "queues", title: "Queues", view: queuesScreen },
   { name: "mirrors", title: "Mirrors", view: mirrorsScreen },
+  { name: "backups", title: "Backups", view: backupsScreen },
 ]);
 
 /** The screens of the navigation. Schemas needs a registry. */

@@ -9,6 +9,7 @@ const PATHS = {
   messages: "M3 5h18v14H3zM3 7l9 6 9-6",
   groups: "M9 4a4 4 0 1 0 0 8a4 4 0 0 0 0-8M2 20c1-6 13-6 14 0M17 5c3 1 3 5 0 6M19 16c2 1 3 2 3 4",
   queues: "M3 6v12M8 6v12M13 6v12M17 12h5M19 9l3 3-3 3",
+  backups: "M4 6c0-4 16-4 16 0s-16 4-16 0l2 13c1 3 11 3 12 0l2-13",
   mirrors: "M12 3v18M8 7v10H2zM16 7v10h6z",
   configuration: "M4 7h9M17 7h3M4 17h3M11 17h9M13 4h4v6h-4zM7 14h4v6H7z",
   access: "M8 11a4.5 4.5 0 1 0 0 9a4.5 4.5 0 0 0 0-9M11 12l9-9M16 7l3 3",

@@ -32,6 +32,12 @@ export const recordCount = (records) => (records ? "at most " : "") + count(reco
  */
 export const topicSize = (bytes, isLocal) => (bytes !== null && isLocal ? "at least " : "") + size(bytes);
 
+/**
+ * The figure for a topic's bytes in the bucket, if the cluster has a bucket.
+ * @type {(bytes: number | null) => [string, string][]}
+ */
+export const bucketFigures = (bytes) => (bytes === null ? [] : [["In the bucket", size(bytes)]]);
+
 /** @type {(node: Api.NodeOverview) => Content} */
 export function nodeBadges({ state, drain, full_disks }) {
   return [

@@ -86,9 +86,10 @@ class BackupState:
                 problems.append(BackupProblem(coordinator, lag.line(names_topic=is_visible(lag.topic))))
         return tuple(problems)
 
-    async def describe(self, is_visible: IsVisible) -> BackupStatus:
-        """Answer DESCRIBE_BACKUPS."""
-        problems = await self._problems(is_visible)
+    async def describe(self, is_visible: IsVisible, *, asks_others: bool = True) -> BackupStatus:
+        """Answer DESCRIBE_BACKUPS, or GLANCE_AT_BACKUPS."""
+        own = (BackupProblem(self._base.identity.node_id, each) for each in self._access.problems.values())
+        problems = await self._problems(is_visible) if asks_others else tuple(own)
         with contextlib.suppress(BucketError, TimeoutError):  # the problems have the cause
             async with asyncio.timeout(STATUS_TIMEOUT):
                 await self._access.current_catalog()

@@ -13,13 +13,20 @@ import msgspec
 
 from kafkawire.access.acls import ResourceType
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.private.backups import CREATE_BACKUP, DESCRIBE_BACKUPS, RESTORE_TOPIC, CreateBackup
+from kafkawire.private.backups import (
+    CREATE_BACKUP,
+    DESCRIBE_BACKUPS,
+    GLANCE_AT_BACKUPS,
+    RESTORE_TOPIC,
+    CreateBackup,
+)
 from kafkawire.private.call import Nothing
 from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS, UnsupportedClient
 from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
 from kafkawire.private.mirrors import MIRROR_CALLS
 from kafkawire.private.queues import DESCRIBE_TASKS, GroupTasks
 from kafkawire.private.registry import ASK_REGISTRY
+from kafkawire.private.restore_points import POINT_CALLS
 from kafkawire.private.table import PRIVATE_CALLS
 from kafkawire.protocol.cluster.private_call import PrivateCallRequest, PrivateCallResponse
 from kraft.server.broker.access.rights import caller_of
@@ -27,6 +34,7 @@ from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.cluster.disk_calls import describe_space, list_strays, remove_strays
 from kraft.server.broker.handlers.cluster.mirror_calls import MirrorCalls
 from kraft.server.broker.handlers.cluster.restore_call import restore_topic
+from kraft.server.broker.handlers.cluster.restore_point_calls import answer_point_call
 from kraft.server.broker.network.dispatch import Request
 
 MAX_TIMEOUT = 60.0
@@ -79,12 +87,19 @@ class PrivateCallHandler:
             return msgspec.json.encode(
                 await restore_topic(self._context, request, call.decode_argument(argument))
             )
+        if call is GLANCE_AT_BACKUPS:
+            return msgspec.json.encode(
+                await self._context.bucket.glance(self._context.rights.topic_filter(request))
+            )
         if call in MIRROR_CALLS:
             calls = MirrorCalls(self._context, request)
             return msgspec.json.encode(await calls.answer(call.name, call.decode_argument(argument)))
         if answer := _OWN_CALLS.get(call.name):
             return msgspec.json.encode(await answer(self._context, call.decode_argument(argument)))
         timeout = min(MAX_TIMEOUT, max(1.0, message.timeout_ms / 1000))
+        if call in POINT_CALLS:
+            reply = await answer_point_call(self._context, request, call.decode_argument(argument), timeout)
+            return msgspec.json.encode(reply)
         return await self._context.controller.forward_private(call.name, argument, timeout)
 
     async def _backups(self, request: Request, asked: Nothing | CreateBackup) -> object:

@@ -10,6 +10,7 @@ import { ratePanel, replicaMarks, topicLink } from "../../parts/kafka.js";
 import { badge, figures, notice, panel, prose } from "../../parts/page.js";
 import { gapNotice, loaded, sampleAge } from "../../parts/states.js";
 import { table } from "../../parts/table.js";
+import { backupAge } from "../backups/screen.js";
 import { findingsPanel } from "./findings.js";
 import { nodesPanel } from "./nodes.js";
 import { timelinePanel } from "./timeline.js";
@@ -77,7 +78,7 @@ function trouble({ error, time_ms, overview, gaps }) {
 }
 
 /** @param {Api.ClusterOverview} overview */
-function totals({ nodes, topics, internal_topics, partitions, under_replicated, offline, outdated }) {
+function totals({ nodes, topics, internal_topics, partitions, under_replicated, offline, outdated, backup }) {
   /** Without a quorum, a count of 0 is no good news. @param {number} number */
   const known = (number) => count(outdated && !number ? null : number);
   /** @type {(label: string, role: "broker" | "controller") => Parameters<typeof figures>[0]} */
@@ -103,6 +104,7 @@ function totals({ nodes, topics, internal_topics, partitions, under_replicated, 
     ["Partitions", count(partitions)],
     ["Under-replicated", known(under_replicated), under_replicated > 0 && "warn"],
     ["Offline", known(offline), offline > 0 && "bad"],
+    ...(backup ? [backupAge(backup)] : []),
   );
 }
 

@@ -9,7 +9,7 @@ import { link } from "../../core/route.js";
 import { assignments, optionalNumber } from "../../core/typed_text.js";
 import { openChange } from "../../parts/change.js";
 import { checkbox, field, input, textarea } from "../../parts/controls.js";
-import { configValue, recordCount, topicSize } from "../../parts/kafka.js";
+import { bucketFigures, configValue, recordCount, topicSize } from "../../parts/kafka.js";
 import { figures, notice, prose } from "../../parts/page.js";
 import { table } from "../../parts/table.js";
 
@@ -106,8 +106,14 @@ export function openDeletion({ name: topic, size_is_local }) {
           ["Partitions", count(plan.partitions)],
           ["Records", recordCount(plan.records)],
           ["Size", topicSize(plan.size, size_is_local)],
+          ...bucketFigures(plan.bucket_size),
         ),
-        notice("warn", "The topic's records and the groups' offsets in the topic cannot be restored."),
+        notice(
+          "warn",
+          plan.bucket_size
+            ? "The backup keeps the records until their restore points expire. The groups lose their offsets."
+            : "The topic's records and the groups' offsets in the topic cannot be restored.",
+        ),
       ];
       return { id, view, outcome: () => ({ message: `Deleted ${topic}.`, href: link("topics") }) };
     },

@@ -2,7 +2,7 @@
 
 /** @import { Column } from "../../parts/table.js" */
 import { h } from "../../core/dom.js";
-import { count, plural, rate } from "../../core/format.js";
+import { count, plural, rate, size } from "../../core/format.js";
 import { topicHref } from "../../core/links.js";
 import { link, param } from "../../core/route.js";
 import { topicList } from "../../core/sources.js";
@@ -61,6 +61,8 @@ export function topicBadges({ internal, offline, under_replicated }) {
 /** @type {(screen: string, rows: Api.TopicSummary[], trends: Api.TopicsPage["trends"]) => Column<Api.TopicSummary>[]} */
 function columns(screen, rows, trends) {
   const tab = screen === "messages" ? screen : undefined;
+  /** @type {Column<Api.TopicSummary>} */
+  const inBucket = numbers("In the bucket", (row) => row.bucket_size, { format: size, minor: true });
   return [
     {
       title: "Name",
@@ -80,6 +82,7 @@ function columns(screen, rows, trends) {
       text: (row) => topicSize(row.size, row.size_is_local),
       barAmong: rows,
     }),
+    ...(rows.some((row) => row.bucket_size !== null) ? [inBucket] : []),
     numbers("Rate", (row) => row.rate, { format: rate }),
     {
       title: "Trend",

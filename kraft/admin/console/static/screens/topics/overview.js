@@ -9,6 +9,7 @@ import { topicPage } from "../../core/sources.js";
 import { isWritable } from "../../parts/change.js";
 import { button } from "../../parts/controls.js";
 import {
+  bucketFigures,
   configValue,
   groupLink,
   groupState,
@@ -73,6 +74,7 @@ function totals(summary) {
     ["Records", recordCount(summary.records)],
     ["Size", topicSize(summary.size, summary.size_is_local)],
     ["On all disks", size(summary.disk_size)],
+    ...bucketFigures(summary.bucket_size),
     ["Last minute", rate(summary.rate)],
   );
 }

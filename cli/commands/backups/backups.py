@@ -1,0 +1,261 @@
+"""The verbs of `kraft backups`."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+
+from msgspec.structs import asdict, replace
+
+from cli.commands.backups import options, views
+from cli.frame.changes import Impact
+from cli.frame.execution import DEGRADED
+from cli.frame.invocation import Invocation
+from cli.frame.nouns import Noun
+from kafkawire.private.backups import RESTORE_TOPIC, RestorePoint, RestoreTopic
+from kafkawire.private.restore_points import PointChoice, PointQuery
+from kraft.admin.operations.backups.changes import OnLook, create_restore_point, wait_until_restored
+from kraft.admin.operations.backups.points import BrokerReader, PointReader, Verification, verify_point
+from kraft.admin.operations.backups.repair import ask_for_repair
+from kraft.admin.operations.backups.status import (
+    ask,
+    backup_status,
+    problem_lines,
+    require_bucket,
+    summary_of,
+)
+from kraft.admin.operations.errors import FailureKind, OperationError
+from kraft.admin.operations.safe_text import counted
+from kraft.admin.operations.topics.lookup import fetch_topics
+from kraft.admin.operations.topics.sizes import replica_sizes
+from kraft.admin.operations.units import parse_duration_ms
+from kraft.process.clock import SystemClock
+from kraft.process.complaints import FAILURE
+
+noun = Noun()
+
+_NO_KEY = "the backup leaves out passwords and other secrets: set object.storage.secrets.key on each broker"
+
+
+@noun.command("status", task="show the backup", examples=["kraft backups status"])
+async def status(session: Invocation) -> int:
+    """Show the newest restore point, each topic's bytes, and the problems.
+
+    The exit status is 3 if the bucket has a problem, or its restore point is missing or overdue.
+    """
+    found = await backup_status(session.target)
+    on_disks, summary = Counter[str](), summary_of(found)
+    for (topic, _), sizes in (await replica_sizes(session.target)).sizes.items() if found.topics else ():
+        on_disks[topic] += sum(sizes.values())
+    session.show(found, lambda: views.status(found, on_disks), (each.name for each in found.topics))
+    if summary and found.lacks_secrets:
+        session.warn(_NO_KEY)
+    return DEGRADED if found.problems or (summary and summary.is_overdue) else 0
+
+
+@noun.command(
+    "create",
+    task="create a restore point",
+    changes=True,
+    previews=True,
+    examples=["kraft backups create --execute  # needs a bucket"],
+)
+async def create(session: Invocation, wait: options.Wait = "2m") -> None:
+    """Wait until all that is acknowledged now is in the bucket. Shows a preview without --execute.
+
+    The brokers also make restore points by themselves, every backup.interval.ms.
+    """
+    patience = parse_duration_ms(wait) / 1000
+    if not session.proceeds("create a restore point", Impact.ADDS):
+        session.warn(*problem_lines((await require_bucket(session.target)).problems))
+        return
+    point = await _create(session, patience)  # also waits for a bucket that is just being turned on
+    session.done(f"created restore point {point.number}")
+    found = await backup_status(session.target)
+    if found.lacks_secrets:
+        session.warn(_NO_KEY)
+    line = f"Restore point {views.point_text(point)} is in {found.url or 'the bucket'}."
+    session.show({"url": found.url, "restore_point": point}, lambda: [line], [point.number])
+
+
+async def _create(session: Invocation, patience: float) -> RestorePoint:
+    with _waiting(session, "uploading") as on_look:
+        return await create_restore_point(session.target, patience, on_look)
+
+
+@contextmanager
+def _waiting(session: Invocation, label: str, total: int | None = None) -> Iterator[OnLook]:
+    """Show progress, and each problem once."""
+    said: set[str] = set()
+
+    def on_look(size: int, problems: Sequence[str]) -> None:
+        session.warn(*(each for each in problems if each not in said))
+        said.update(problems)
+        bar.update(size)
+
+    with session.progress(label, total, "bytes") as bar:
+        yield on_look
+
+
+async def _reader(
+    session: Invocation, url: str | None, config: str | None, assignments: list[str] | None
+) -> PointReader:
+    if url is not None or config is not None or assignments:
+        from cli.commands.backups.direct import direct_reader
+
+        return await session.resources.enter_async_context(direct_reader(url, config, assignments or ()))
+    try:
+        await session.connect()
+    except OperationError as error:
+        if error.kind is FailureKind.UNAVAILABLE:
+            error.next_step += " Without a cluster, name the bucket's URL."
+        raise
+    await require_bucket(session.target)
+    return BrokerReader(session.target)
+
+
+@noun.command(
+    "list",
+    task="list the restore points",
+    connect=False,
+    examples=[
+        "kraft backups list  # needs a bucket",
+        "kraft backups list file:///tmp/bucket --before '2h ago'",
+    ],
+)
+async def list_all(
+    session: Invocation,
+    url: options.Url = None,
+    before: options.Before = None,
+    last: options.Last = 10,
+    config: options.Config = None,
+    assignments: options.Assignments = None,
+) -> None:
+    """List the newest restore points. Without a URL, a broker reads its cluster's bucket.
+
+    In a partial point, some partitions are from an earlier moment. Only its number chooses such a point.
+    """
+    query = PointQuery(last, options.time_ms(before))
+    found = await (await _reader(session, url, config, assignments)).list_points(query)
+    session.show(
+        found, lambda: views.listing(found, SystemClock().wall_ms()), (it.number for it in found.points)
+    )
+
+
+@noun.command(
+    "describe",
+    task="describe the restore point",
+    connect=False,
+    examples=["kraft backups describe --at now  # needs a bucket"],
+)
+async def describe(
+    session: Invocation,
+    url: options.Url = None,
+    at: options.At = None,
+    config: options.Config = None,
+    assignments: options.Assignments = None,
+) -> None:
+    """Show the topics of one restore point. Without a URL, a broker reads its cluster's bucket."""
+    choice = options.point_choice(at)
+    content = await (await _reader(session, url, config, assignments)).describe(choice)
+    session.show(content, lambda: views.description(content), (each.name for each in content.topics))
+
+
+@noun.command(
+    "verify",
+    task="verify the restore point",
+    connect=False,
+    examples=[
+        "kraft backups verify  # needs a bucket",
+        "kraft backups verify file:///tmp/bucket --topic orders",
+    ],
+)
+async def verify(
+    session: Invocation,
+    url: options.Url = None,
+    at: options.At = None,
+    topics: options.Topics = None,
+    config: options.Config = None,
+    assignments: options.Assignments = None,
+) -> int:
+    """Download a restore point, and check its checksums and offsets. A fault gives exit status 1.
+
+    Without a URL, a broker reads its cluster's bucket.
+    """
+    choice = options.point_choice(at)
+    found = await _verify(session, await _reader(session, url, config, assignments), choice, topics)
+    session.warn(*found.warnings)
+    session.show(found, lambda: views.verification(found), sorted({it.object_name for it in found.damages}))
+    return FAILURE if found.damages else 0
+
+
+async def _verify(
+    session: Invocation, reader: PointReader, choice: PointChoice, topics: Sequence[str] | None
+) -> Verification:
+    with session.progress("verifying", unit="bytes") as bar:
+        return await verify_point(reader, choice, topics or (), bar.update)
+
+
+@noun.command(
+    "repair",
+    task="repair the backup",
+    changes=True,
+    previews=True,
+    examples=["kraft backups repair --topic orders --execute  # needs a bucket"],
+)
+async def repair(session: Invocation, topics: options.Topics = None, wait: options.Wait = "2m") -> int:
+    """Upload again what is damaged or missing in the newest restore point. Shows a preview without --execute.
+
+    Verifies the point, makes a new point, and verifies that. A fault that is left gives exit status 1.
+    """
+    patience, target, reader = parse_duration_ms(wait) / 1000, session.target, BrokerReader(session.target)
+    await require_bucket(target)
+    found = await _verify(session, reader, PointChoice(), topics)
+    report = await ask_for_repair(target, found.restore_point, found.damages, validate_only=True)
+    if report.repairable and session.proceeds(f"repair {counted(len(report.repairable), 'fault')}"):
+        await ask_for_repair(target, found.restore_point, report.repairable, validate_only=False)
+        point = await _create(session, patience)
+        session.done(f"created restore point {point.number}")
+        left = await _verify(session, reader, PointChoice(point.number), topics)
+        report = await ask_for_repair(target, point, left.damages, validate_only=True)
+        report = replace(report, repaired=max(0, found.damage_count - left.damage_count))
+    names = sorted({each.object_name for each in (*report.repairable, *report.lost)})
+    session.show(report, lambda: views.repair(report, is_preview=session.is_preview), names)
+    return FAILURE if names and not session.is_preview else 0
+
+
+@noun.command(
+    "restore",
+    task="restore topic {topic!r}",
+    changes=True,
+    previews=True,
+    examples=["kraft backups restore orders --as orders-restored --execute  # needs a bucket"],
+)
+async def restore(
+    session: Invocation,
+    topic: options.Topic,
+    name: options.NewName = None,
+    at: options.At = None,
+    wait: options.Wait = "2m",
+) -> None:
+    """Create a topic from the backup, with the same offsets. Shows a preview without --execute.
+
+    Without --at, the newest point that has the topic counts, so a deleted topic comes back.
+    `kraft-node run --init --restore URL` restores a whole cluster.
+    """
+    patience, choice, target = parse_duration_ms(wait) / 1000, options.point_choice(at), session.target
+    asked = RestoreTopic(topic, topic if name is None else name, choice.at_ms, choice.number)
+    await require_bucket(target)
+    if any(each.name == asked.name for each in await fetch_topics(target)):
+        raise OperationError(
+            FailureKind.CONFLICT, f"topic {asked.name!r} exists", "Choose a new name with --as."
+        )
+    plan = session.previewed(await ask(target, RESTORE_TOPIC, replace(asked, validate_only=True)))
+    if is_done := session.proceeds(f"restore topic {asked.name}", Impact.ADDS):
+        plan = await ask(target, RESTORE_TOPIC, replace(asked, at_ms=None, number=plan.restore_point.number))
+        session.done(f"created {asked.name}, whose restore goes on")
+        with _waiting(session, "restoring", plan.size) as on_look:
+            await wait_until_restored(target, asked.name, patience, on_look)
+    document = {"topic": topic, "name": asked.name, **asdict(plan)}
+    session.show(document, lambda: views.restored(topic, asked.name, plan, is_done=is_done), [asked.name])

@@ -1,0 +1,161 @@
+"""The tables and lines of `kraft backups`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from cli.commands.backups.age import age_cell
+from cli.commands.topics.topic_views import records_cell
+from cli.terminal.tables import Block, Cell, Fields, Heading, Remark, Styled, Table, age, count, size
+from kafkawire.private.backups import BackupStatus, RestoredTopic, RestorePoint, TopicInBucket
+from kafkawire.private.restore_points import Damage, PointContent, PointList
+from kraft.admin.operations.backups.points import Verification
+from kraft.admin.operations.backups.repair import RepairReport
+from kraft.admin.operations.backups.status import TURN_ON, problem_lines, summary_of
+from kraft.admin.operations.safe_text import counted
+from kraft.admin.operations.units import format_duration, format_size, format_time
+
+_SHOWN_DAMAGES: Final = 100
+
+
+def point_text(point: RestorePoint) -> str:
+    """`7 of 2025-01-31T14:30:00.000+00:00`."""
+    return f"{point.number} of {format_time(point.time_ms)}{'' if point.is_whole else ' (partial)'}"
+
+
+def status(found: BackupStatus, on_disks: Mapping[str, int]) -> Iterator[Block]:
+    """The newest restore point, a row for each topic, and the problems last."""
+    if (summary := summary_of(found)) is None:
+        yield f"This cluster has no bucket. {TURN_ON}"
+    else:
+        yield Fields(
+            {
+                "bucket": summary.url,
+                "restore point": point_text(found.restore_point) if found.restore_point else None,
+                "backup": age_cell(summary),
+                "size": size(summary.size),
+                "interval": format_duration(found.interval_ms),
+                "kept for": format_duration(found.retention_ms),
+            }
+        )
+    if rows := [
+        (each.name, size(on_disks.get(each.name)), size(each.size), _state(each))
+        for each in sorted(found.topics, key=lambda each: each.name)
+        if summary or each.is_restoring or each.needs_origin
+    ]:
+        yield from ("", Table(("topic", "on all disks", "in bucket", "note"), rows))
+    if found.problems:
+        yield Heading("Problems")
+        yield from (Styled(each, "red") for each in problem_lines(found.problems))
+
+
+def _state(topic: TopicInBucket) -> Cell:
+    notes = (
+        "restoring" * topic.is_restoring,
+        f"{counted(topic.behind, 'partition')} behind" * bool(topic.behind),
+        topic.needs_origin and f"needs {topic.needs_origin}",
+    )
+    return Styled(", ".join(filter(None, notes)), "yellow") if any(notes) else None
+
+
+def listing(found: PointList, now_ms: int) -> Iterator[Block]:
+    """A row for each chosen point, and the range of all points."""
+    if found.oldest is None:
+        yield Remark(f"{found.url} has no restore point.")
+        return
+    rows = [
+        (
+            it.number,
+            format_time(it.time_ms),
+            age(max(0, now_ms - it.time_ms)),
+            "whole" if it.is_whole else "partial",
+        )
+        for it in found.points
+    ]
+    yield Table(("point", "time", "age", "kind"), rows, Remark("No restore point is so old."))
+    yield Remark(
+        f"{found.url} has {counted(found.total, 'point')}. The oldest is {point_text(found.oldest)}."
+    )
+    if len(rows) < found.total:
+        yield Remark("--before TIME and --last N show others.")
+
+
+def description(content: PointContent) -> Iterator[Block]:
+    """A restore point with a row for each topic."""
+    fields: dict[str, Cell] = {
+        "bucket": content.url,
+        "restore point": point_text(content.restore_point),
+        "cluster": content.cluster_id,
+        "secrets": content.secrets,
+    }
+    if content.origins:
+        fields["needs"] = ", ".join(content.origins)
+    rows = [
+        (each.name, count(each.partitions), records_cell(each.records), size(each.size), count(each.behind))
+        for each in content.topics
+    ]
+    header = ("topic", "partitions", "records", "size", "partitions behind")
+    yield from (Fields(fields), "", Table(header, rows, "No topics."))
+
+
+def verification(found: Verification) -> Iterator[Block]:
+    """The faults, and the verdict last."""
+    subject = f"Restore point {point_text(found.restore_point)}"
+    checked = f"{counted(found.topics, 'topic')}, {format_size(found.size)}"
+    if not found.damages:
+        yield Styled(f"{subject} is intact: {checked}.", "green")
+        return
+    yield from _damages(found.damages)
+    yield from ("", Styled(f"{subject} has {counted(found.damage_count, 'fault')} in {checked}.", "bold red"))
+    yield "While the cluster runs, `kraft backups repair` makes an intact restore point."
+    yield "Otherwise put each object back, try an earlier point, or restore with restore.skip.damaged.topics."
+
+
+def _damages(damages: Sequence[Damage]) -> Iterator[Block]:
+    rows = [(each.topic, each.partition, _offsets(each), each.reason) for each in damages[:_SHOWN_DAMAGES]]
+    yield Table(("topic", "partition", "offsets", "fault"), rows)
+    if len(damages) > len(rows):
+        yield Remark(f"--output json has {len(damages) - len(rows):,} more.")
+
+
+def _offsets(damage: Damage) -> str:
+    start, end = damage.start_offset, damage.end_offset
+    return f"{start}-{end - 1}" if start < end else "producers"
+
+
+def repair(report: RepairReport, *, is_preview: bool) -> Iterator[Block]:
+    """The faults that are left, with the commands that give up lost records."""
+    left = len(report.repairable) + len(report.lost)
+    verdict = f"has {counted(left, 'fault')}" if left else "is intact"
+    repaired = f"Repaired {counted(report.repaired, 'fault')}. " * bool(report.repaired)
+    yield f"{repaired}Restore point {point_text(report.restore_point)} {verdict}."
+    if report.repaired:
+        yield Remark("Earlier restore points keep their faults.")
+    if report.repairable:
+        yield Heading(
+            "The leaders can upload these again" if is_preview else "Run the command again for these"
+        )
+        yield from _damages(report.repairable)
+    if report.lost:
+        yield Heading("These records were only in the bucket")
+        yield from _damages(report.lost)
+        yield from ("", "Put a copy of each object back. Or give up these records, and all before them:")
+        for (topic, partition), end in {
+            (it.topic, it.partition): it.end_offset for it in report.lost
+        }.items():
+            yield f"  kraft topics truncate {topic} --partition {partition} --before-offset {end} --execute"
+        yield "  kraft backups repair --execute"
+
+
+def restored(topic: str, name: str, plan: RestoredTopic, *, is_done: bool) -> Iterator[Block]:
+    """The topic that a restore creates."""
+    yield f"{'restored' if is_done else 'would restore'} {topic}{f' as {name}' * (name != topic)}"
+    yield Fields(
+        {
+            "restore point": point_text(plan.restore_point),
+            "partitions": plan.partitions,
+            "replicas": plan.replication_factor,
+            "size": size(plan.size),
+        }
+    )

@@ -1,0 +1,133 @@
+"""The calls that list, verify and repair restore points. A broker reads only its cluster's own bucket."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Final, Literal
+
+import msgspec
+
+from kafkawire.access.acls import AclOperation
+from kafkawire.private.backups import RestorePoint
+from kafkawire.private.call import PrivateCall
+
+MAX_LISTED_POINTS: Final = 50_000
+
+_Index = Annotated[int, msgspec.Meta(ge=0)]
+
+
+class PointQuery(msgspec.Struct, frozen=True):
+    """Asks for the `last` restore points up to `before_ms`."""
+
+    last: Annotated[int, msgspec.Meta(ge=1, le=MAX_LISTED_POINTS)] = 10
+    before_ms: int | None = None
+
+
+class PointList(msgspec.Struct, frozen=True):
+    """The chosen `points`, the newest first. The other fields are about all restore points."""
+
+    url: str
+    total: int
+    oldest: RestorePoint | None
+    points: tuple[RestorePoint, ...]
+
+
+class PointChoice(msgspec.Struct, frozen=True):
+    """The catalog `number`, the last restore point up to `at_ms`, or else the newest restore point."""
+
+    number: int | None = None
+    at_ms: int | None = None
+
+
+class PointTopic(msgspec.Struct, frozen=True):
+    """A topic of a catalog. `records` counts offsets, and `behind` the partitions of an earlier moment."""
+
+    name: str
+    partitions: int
+    records: int
+    size: int
+    behind: int
+
+
+class PointContent(msgspec.Struct, frozen=True):
+    """A restore point, with the topics that the caller may describe. `catalog` is the object's name."""
+
+    url: str
+    restore_point: RestorePoint
+    catalog: str
+    cluster_id: str
+    secrets: Literal["none", "encrypted", "left out"]
+    origins: tuple[str, ...]
+    topics: tuple[PointTopic, ...]
+
+
+class Damage(msgspec.Struct, frozen=True):
+    """A fault that affects the offsets from `start_offset` and before `end_offset`.
+
+    The range is empty for the state of the partition's producers. `reason` names the object.
+    """
+
+    topic: str
+    topic_id: str
+    partition: _Index
+    start_offset: _Index
+    end_offset: _Index
+    object_name: str
+    reason: str
+
+
+class VerifyCursor(msgspec.Struct, frozen=True):
+    """The place at which a verification goes on. `topic` counts the topics of the catalog."""
+
+    topic: _Index = 0
+    partition: _Index = 0
+    offset: _Index = 0
+
+
+class VerifyStep(msgspec.Struct, frozen=True):
+    """Asks for some seconds of work on a catalog: on its `topics`, or else on all. Begin without a cursor."""
+
+    catalog: str
+    topics: tuple[str, ...] = ()
+    cursor: VerifyCursor | None = None
+
+
+class VerifiedStep(msgspec.Struct, frozen=True):
+    """The bytes that were checked, and their faults. `cursor` is None after the last step."""
+
+    cursor: VerifyCursor | None
+    size: int = 0
+    damages: tuple[Damage, ...] = ()
+    warnings: tuple[str, ...] = ()
+
+
+class Repair(msgspec.Struct, frozen=True):
+    """Tells a leader to upload damaged records again with the next restore point."""
+
+    damages: tuple[Damage, ...]
+    validate_only: bool = False
+
+
+class BeyondRepair(msgspec.Struct, frozen=True):
+    """The faults whose records have left the leader's disk. Each ends before the first local record."""
+
+    damages: tuple[Damage, ...]
+
+
+LIST_POINTS: Final = PrivateCall(
+    "backups.list_points", PointQuery, PointList, AclOperation.DESCRIBE, changes=False
+)
+DESCRIBE_POINT: Final = PrivateCall(
+    "backups.describe_point", PointChoice, PointContent, AclOperation.DESCRIBE, changes=False
+)
+VERIFY_POINT: Final = PrivateCall(
+    "backups.verify_point", VerifyStep, VerifiedStep, AclOperation.DESCRIBE, changes=False
+)
+"""Also needs ALTER, since the call downloads the whole backup, and may name any topic."""
+REPAIR_BACKUP: Final = PrivateCall("backups.repair", Repair, BeyondRepair, AclOperation.ALTER, changes=True)
+
+POINT_CALLS: Final[tuple[PrivateCall[Any, Any], ...]] = (
+    LIST_POINTS,
+    DESCRIBE_POINT,
+    VERIFY_POINT,
+    REPAIR_BACKUP,
+)

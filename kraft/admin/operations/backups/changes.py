@@ -1,0 +1,85 @@
+"""Creates restore points, and restores topics. Both may take hours, so only trouble ends the wait."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from kafkawire.private.backups import CREATE_BACKUP, CreateBackup, RestorePoint
+from kraft.admin.operations.backups.status import ask, backup_status, problem_lines
+from kraft.admin.operations.errors import FailureKind, OperationError
+from kraft.admin.operations.target import Target
+from kraft.admin.operations.topics.lookup import require_topic, wait_for_topic
+from kraft.admin.operations.topics.sizes import replica_sizes
+
+OnLook = Callable[[int, Sequence[str]], None]
+"""Takes the bytes that have arrived, and the present problems."""
+
+_PAUSE: Final = 0.2
+
+
+class _Patience:
+    """Ends a wait after `seconds` without good news."""
+
+    def __init__(self, seconds: float, next_step: str) -> None:
+        self._now = asyncio.get_running_loop().time
+        self._seconds = seconds
+        self._next_step = next_step
+        self._since = self._now()
+
+    async def pause(self, troubles: Sequence[str]) -> None:
+        if not troubles:
+            self._since = self._now()
+        elif self._now() - self._since >= self._seconds:
+            raise OperationError(FailureKind.UNAVAILABLE, troubles[0], self._next_step)
+        await asyncio.sleep(_PAUSE)
+
+
+async def create_restore_point(target: Target, patience: float, on_look: OnLook) -> RestorePoint:
+    """Wait for a restore point with all that is acknowledged now.
+
+    Gives up after `patience` seconds with a problem, or without progress.
+    """
+    waiting = _Patience(patience, "The brokers keep trying. See `kraft backups status`.")
+    ticket, size = "", 0
+    while True:
+        before = size
+        try:
+            created = await ask(target, CREATE_BACKUP, CreateBackup(ticket))
+            if created.restore_point is not None:
+                return created.restore_point
+            ticket, problems = created.ticket, problem_lines(created.problems)
+            size = sum(each.size for each in (await backup_status(target)).topics)
+        except OperationError as error:
+            problems = _passing(error)
+        on_look(size, problems)
+        await waiting.pause(problems or ["the upload has not ended yet"] * (size == before))
+
+
+async def wait_until_restored(target: Target, name: str, patience: float, on_look: OnLook) -> None:
+    """Wait until a restored topic can be read. Gives up after `patience` seconds with a problem."""
+    waiting = _Patience(patience, f"The brokers keep trying, until you run `kraft topics delete {name}`.")
+    await wait_for_topic(target, name, lambda topic: topic is not None)
+    size = 0
+    while True:
+        try:
+            status = await backup_status(target)
+            if any(each.name == name and not each.is_restoring for each in status.topics):
+                return
+            topic = await require_topic(target, name)
+            size = sum(max(each.values()) for each in (await replica_sizes(target, [topic])).sizes.values())
+            down = {
+                broker for each in topic.partitions for broker in each.replicas
+            } - target.cluster.brokers.keys()
+            problems = problem_lines(status.problems) + [f"broker {each} is down" for each in sorted(down)]
+        except OperationError as error:
+            problems = _passing(error)
+        on_look(size, problems)
+        await waiting.pause(problems)
+
+
+def _passing(error: OperationError) -> list[str]:
+    if error.kind is not FailureKind.UNAVAILABLE:
+        raise error
+    return [error.reason]

@@ -1,0 +1,51 @@
+"""Lets the leaders upload damaged records again. A leader forgets the request when it stops."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from operator import attrgetter
+from typing import Final
+
+import msgspec
+
+from kafkawire.private.backups import RestorePoint
+from kafkawire.private.restore_points import REPAIR_BACKUP, Damage, Repair
+from kraft.admin.operations.backups.status import ask
+from kraft.admin.operations.errors import FailureKind, OperationError
+from kraft.admin.operations.target import Target
+from kraft.admin.operations.topics.lookup import fetch_topics
+
+_DAMAGES_PER_CALL: Final = 200
+_PLACE: Final = attrgetter("topic", "partition", "start_offset")
+
+
+class RepairReport(msgspec.Struct, frozen=True):
+    """The faults of a restore point. The records of the `lost` faults have left their leader's disk."""
+
+    restore_point: RestorePoint
+    repairable: tuple[Damage, ...] = ()
+    lost: tuple[Damage, ...] = ()
+    repaired: int = 0
+
+
+async def ask_for_repair(
+    target: Target, point: RestorePoint, damages: Sequence[Damage], *, validate_only: bool
+) -> RepairReport:
+    """Name the faults to their leaders. The faults of a deleted topic end with the next restore point."""
+    topics = await fetch_topics(target, sorted({each.topic for each in damages})) if damages else ()
+    leaders = {(it.topic_id.hex(), each.index): each.leader for it in topics for each in it.partitions}
+    led: dict[int, list[Damage]] = {}
+    for each in damages:
+        if (leader := leaders.get((each.topic_id, each.partition))) is not None:
+            led.setdefault(leader, []).append(each)
+    if -1 in led:
+        reason = f"{led[-1][0].topic}-{led[-1][0].partition} has no leader"
+        raise OperationError(FailureKind.UNAVAILABLE, reason, "See `kraft cluster`.")
+    lost: list[Damage] = []
+    for leader, own in led.items():
+        for first in range(0, len(own), _DAMAGES_PER_CALL):
+            asked = Repair(tuple(own[first : first + _DAMAGES_PER_CALL]), validate_only)
+            lost.extend((await ask(target, REPAIR_BACKUP, asked, leader)).damages)
+    places = set(map(_PLACE, lost))
+    repairable = tuple(each for each in damages if _PLACE(each) not in places)
+    return RepairReport(point, repairable, tuple(sorted(lost, key=_PLACE)))

@@ -1,0 +1,63 @@
+"""Rules on the backup. A cluster without a bucket gets no finding, unless it reads from another's backup."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from kraft.admin.operations.backups.status import TURN_ON, problem_lines, summary_of
+from kraft.admin.operations.doctor.findings import Evidence, Finding
+from kraft.admin.operations.safe_text import counted
+from kraft.admin.operations.units import format_age
+
+_STATUS: Final = "kraft backups status"
+
+
+def backup(evidence: Evidence) -> Iterator[Finding]:
+    """Finds the problems of the store, and their consequences."""
+    status = evidence.backup
+    if lines := tuple(problem_lines(status.problems)):
+        summary = f"The brokers report {counted(len(lines), 'problem')} with the bucket."
+        advice = (
+            "Remove the cause: the brokers retry by themselves. For a bad object, run `kraft backups repair`."
+        )
+        yield Finding("bucket-problem", "warning", summary, lines, advice, _STATUS)
+    glance = summary_of(status)
+    if glance is None or not glance.is_overdue:
+        return
+    advice = (
+        "A restore point needs the bucket, and a leader for each partition. A first upload takes its time."
+    )
+    if glance.age_ms is None:
+        rule, summary = "backup-missing", "The cluster has no restore point."
+    else:
+        rule, summary = "backup-old", f"The newest restore point is {format_age(glance.age_ms)} old."
+    yield Finding(rule, "warning", summary, (glance.url,), advice, _STATUS)
+    behind = tuple(f"{it.name} ({counted(it.behind, 'partition')})" for it in status.topics if it.behind)
+    if behind or lines:
+        summary = "Retention and compaction wait for the backup, so the disks may fill."
+        advice = "No record leaves a disk before its upload. Mend the backup, and watch the free space."
+        yield Finding("backup-holds-retention", "warning", summary, behind, advice, "kraft log-dirs")
+
+
+def secrets(evidence: Evidence) -> Iterator[Finding]:
+    """Finds a backup without the cluster's secrets."""
+    if evidence.backup.url is not None and evidence.backup.lacks_secrets:
+        summary = "The backup leaves out the users' passwords and the other secrets."
+        advice = "Give each broker the same object.storage.secrets.key, and keep a copy of the key elsewhere."
+        yield Finding("backup-lacks-secrets", "warning", summary, (), advice, _STATUS)
+
+
+def origins(evidence: Evidence) -> Iterator[Finding]:
+    """Finds restored topics that still read the backup from which they came."""
+    status = evidence.backup
+    if restoring := tuple(each.name for each in status.topics if each.is_restoring):
+        summary = f"The brokers are restoring {counted(len(restoring), 'topic')}."
+        advice = "Wait: each partition serves clients after its download."
+        yield Finding("topic-restoring", "note", summary, restoring, advice, _STATUS)
+    for origin in sorted({each.needs_origin for each in status.topics if each.needs_origin}):
+        names = tuple(each.name for each in status.topics if each.needs_origin == origin)
+        summary = f"{counted(len(names), 'restored topic')} with records that are only in {origin}."
+        advice = "Keep that backup until the brokers have copied the records into this cluster's bucket."
+        advice += f" {TURN_ON}" * (status.url is None)
+        yield Finding("topic-needs-origin", "note", summary, names, advice, _STATUS)

@@ -1,0 +1,1 @@
+"""The broker's side of `kraft backups list`, `describe`, `verify` and `repair`."""

@@ -1,0 +1,125 @@
+"""Lists, describes and verifies restore points, for a broker and for a command without a cluster."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+from kafkawire.private.backups import RestorePoint
+from kafkawire.private.restore_points import (
+    PointChoice,
+    PointContent,
+    PointList,
+    PointQuery,
+    PointTopic,
+    VerifiedStep,
+    VerifyCursor,
+    VerifyStep,
+)
+from kraft.server.object_store.reading import list_catalogs, read_catalog, read_extent
+from kraft.server.object_store.secrets import metadata_of
+from kraft.server.object_store.store import ObjectStore
+from kraft.server.object_store.verification import verify_step
+from logstore.remote.extents import BucketError, DamagedObjectError, MissingObjectError
+from metadata.configs.bucket_keys import SECRETS_KEY
+from replication.backups.catalog import Catalog, CatalogTopic
+from replication.backups.choice import choose_catalog
+from replication.backups.names import CatalogName
+
+
+class Inspection:
+    """Answers the reading calls of `kafkawire.private.restore_points`. Methods raise BucketError.
+
+    The catalog of a verification stays in memory from its first step to its last.
+    """
+
+    def __init__(
+        self, url: str, open_url: Callable[[str], Awaitable[ObjectStore]], secrets_key: str | None
+    ) -> None:
+        self.url = url
+        self.secrets_key = secrets_key
+        self._open = open_url
+        self._verified: Catalog | None = None
+
+    async def list_points(self, query: PointQuery) -> PointList:
+        """A point for each number: the attempt that a restore would choose."""
+        store = await self._open(self.url)
+        whole_last = sorted(await list_catalogs(store), key=lambda each: each.is_whole)
+        names = sorted({each.number: each for each in whole_last}.values(), reverse=True)
+        chosen = [it for it in names if query.before_ms is None or it.time_ms <= query.before_ms]
+        oldest = _point(names[-1]) if names else None
+        return PointList(store.url, len(names), oldest, tuple(map(_point, chosen[: query.last])))
+
+    async def describe(self, choice: PointChoice, expected: CatalogName | None = None) -> PointContent:
+        """The topics of the catalog that a restore would choose, if the `expected` catalog were there."""
+        store = await self._open(self.url)
+        names = [*await list_catalogs(store), *filter(None, [expected])]
+        name = choose_catalog(store.url, names, at_ms=choice.at_ms, number=choice.number)
+        catalog = await _read(store, str(name))
+        topics = await asyncio.to_thread(
+            lambda: sorted(map(_topic, catalog.topics.values()), key=lambda it: it.name)
+        )
+        return PointContent(
+            store.url,
+            _point(name),
+            str(name),
+            catalog.cluster_id,
+            "none" if catalog.secrets is None else "encrypted" if catalog.secrets else "left out",
+            catalog.origins,
+            tuple(topics),
+        )
+
+    async def verify(self, step: VerifyStep) -> VerifiedStep:
+        """The first step checks the metadata, and the others check the logs."""
+        if CatalogName.parse(step.catalog) is None:
+            raise BucketError(f"{step.catalog[:100]!r} is not the name of a catalog")
+        store, catalog = await self._open(self.url), self._verified
+        if catalog is None or str(catalog.name) != step.catalog:
+            catalog = self._verified = await _read(store, step.catalog)
+        if step.cursor is None:
+            await asyncio.to_thread(_check_metadata, catalog, self.secrets_key)
+            return VerifiedStep(VerifyCursor(), warnings=self._warnings(catalog))
+        stores = [store, *[await self._open(each) for each in catalog.origins]]
+        done = await verify_step(catalog, partial(read_extent, stores), step.cursor, set(step.topics))
+        if done.damages:
+            await _read(store, step.catalog)  # an expired catalog goes before its objects
+        if done.cursor is None:
+            self._verified = None
+        return done
+
+    def _warnings(self, catalog: Catalog) -> tuple[str, ...]:
+        doubts = {
+            "some partitions are from an earlier moment": not catalog.name.is_whole,
+            "the restore point lacks the cluster's passwords and other secrets": catalog.secrets == b"",
+            f"the secrets were not decrypted: set {SECRETS_KEY}": catalog.secrets and not self.secrets_key,
+            f"the restore point may need objects of {', '.join(catalog.origins)}": catalog.origins,
+        }
+        return tuple(line for line, applies in doubts.items() if applies)
+
+
+async def _read(store: ObjectStore, name: str) -> Catalog:
+    advice = "Choose another point with --at, or run `kraft backups create --execute`."
+    try:
+        return await read_catalog(store, name)
+    except MissingObjectError:
+        raise BucketError(f"{name} is missing, or has just expired. {advice}") from None
+    except DamagedObjectError as error:
+        raise DamagedObjectError(f"{error}. {advice}") from None
+
+
+def _check_metadata(catalog: Catalog, key: str | None) -> None:
+    for topic in metadata_of(catalog, key).topics:
+        logs = catalog.topics.get(topic.topic_id.bytes)
+        if logs is None or len(logs.partitions) < len(topic.partitions):
+            raise DamagedObjectError(f"{catalog.name} is damaged: it lacks partitions of {topic.name}")
+
+
+def _point(name: CatalogName) -> RestorePoint:
+    return RestorePoint(name.number, name.time_ms, name.is_whole)
+
+
+def _topic(topic: CatalogTopic) -> PointTopic:
+    logs = topic.partitions
+    records = sum(each.end_offset - each.start_offset for each in logs)
+    return PointTopic(topic.name, len(logs), records, sum(each.size for each in logs), len(topic.behind))
