@@ -17,9 +17,10 @@ from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import load_producers, replay_range
 from logstore.recovery.integrity import Integrity
 from logstore.remote.upload.basis import OvertakenError
+from logstore.segments.loads import Load
 from logstore.segments.segment import Segment
 from logstore.segments.slices import LogSlice
-from logstore.steps import LogSteps, guarded, in_thread
+from logstore.steps import LogSteps, guarded
 
 _READ_AT_ONCE: Final = 128 << 10
 """Cached bytes that cost less than a thread."""
@@ -57,7 +58,11 @@ def read_range(segment: Segment, position: int, size: int) -> LogSteps[tuple[byt
     read = partial(_with_checksum, segment.file.reader(), position, size)
     if size <= _READ_AT_ONCE and segment.file.is_cached(position, size):
         return read()
-    return (yield from in_thread(read, size))
+    # The few threads for loads give way to the event loop, and reuse the memory of their heaps.
+    load = Load(segment.file.loads, segment.file.path, read, read)
+    yield load
+    result: tuple[bytes, int] = load.result
+    return result
 
 
 def _with_checksum(read_at: Callable[[int, int], bytes], position: int, size: int) -> tuple[bytes, int]:

@@ -51,7 +51,9 @@ class SlowStore(MemoryStore):
         fails = self.on_put(self.puts)
         self.in_flight += len(data)
         self.most_in_flight = max(self.most_in_flight, self.in_flight)
-        await asyncio.sleep(PUT_SECONDS)
+        has_arrived = asyncio.Event()
+        asyncio.get_running_loop().call_later(PUT_SECONDS, has_arrived.set)  # in virtual time
+        await has_arrived.wait()
         self.in_flight -= len(data)
         if fails:
             raise BucketError("the store is away")
