@@ -1,0 +1,84 @@
+"""Expiry and the copy from an origin, in simulated clusters."""
+
+import pytest
+
+from chaos.bucket.cluster import scripted_cluster
+from kafkawire.private.backups import RESTORE_TOPIC, RestoreTopic
+from kraft.client.admin import Admin
+from replication.backups.names import CatalogName, data_name
+from tests.bucket.restore.scripts import append, ask, await_logs, back_up, create, restored
+from tests.chaos.children import in_a_child
+from tests.mirrors.sides import Side
+
+pytestmark = pytest.mark.cluster
+
+SHORT = {"backup.interval.ms": "200", "backup.retention.ms": "5000"}
+TIERED = {"remote.storage.enable": "true"}
+
+
+def with_topics(*names):
+    cluster = scripted_cluster(SHORT, brokers=1)
+    for name in names:
+        create(cluster, name, configs=TIERED)
+        append(cluster, name, f"a record of {name}".encode())
+        back_up(cluster)
+    return cluster
+
+
+def holds(cluster, text):
+    return any(text in each for each in cluster.store.objects.values())
+
+
+def await_expiry(cluster):
+    def catalogs():
+        return [each for each in cluster.store.objects if CatalogName.parse(each)]
+
+    cluster.world.until("restore points stay", lambda: catalogs() == [cluster.image.bucket.catalog])
+
+
+def deleted_topics_and_orphans_go_after_the_retention_and_then_requests_end():
+    cluster = with_topics("kept", "deleted", "revived")
+    cluster.store.objects |= {data_name(1, "orphan"): b"an orphan", "data/notes.txt": b"a note"}
+    for name in ("deleted", "revived"):
+        cluster.do(lambda client, name=name: Admin(client).delete_topic(name))
+    back_up(cluster)
+    cluster.world.run_for(4.5)
+    assert holds(cluster, b"of deleted")
+    ask(cluster, Side.call, RESTORE_TOPIC, RestoreTopic("revived", "revived"))
+    await_logs(cluster)
+    back_up(cluster)
+    await_expiry(cluster)
+    cluster.world.until("garbage stays", lambda: not holds(cluster, b"of deleted"))
+    assert [holds(cluster, each) for each in (b"of kept", b"a note", b"an orphan")] == [True, True, False]
+    ask(cluster, Side.has, "revived", {0: b"a record of revived"})
+    assert cluster.image.bucket.revivals == ()
+    cluster.world.run_for(1.0)
+    cluster.store.requests.clear()
+    cluster.world.run_for(15.0)
+    assert cluster.store.requests == []
+
+
+def a_restored_cluster_outlives_the_backup_of_its_origin():
+    origin = with_topics("orders")
+    before = dict(origin.store.objects)
+    cluster = restored(origin, settings=SHORT)
+    cluster.world.until("the origin is still needed", lambda: not cluster.image.topics.get("orders").restored)
+    assert origin.store.objects == before
+    origin.store.objects.clear()
+    append(cluster, "orders", b"later")
+    back_up(cluster)
+    await_expiry(cluster)
+    ask(cluster, Side.has, "orders", expected := {0: b"a record of orders", 1: b"later"})
+    await_logs(third := restored(cluster))
+    ask(third, Side.has, "orders", expected)
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        deleted_topics_and_orphans_go_after_the_retention_and_then_requests_end,
+        a_restored_cluster_outlives_the_backup_of_its_origin,
+    ],
+)
+def test_script(script):
+    in_a_child(script)
