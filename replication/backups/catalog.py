@@ -36,6 +36,8 @@ class CatalogTopic(msgspec.Struct, frozen=True, omit_defaults=True):
     name: str
     partitions: tuple[RemoteLog, ...]
     behind: tuple[int, ...] = ()
+    is_pending: bool = False
+    """Whether the topic is being restored alone, and was never uploaded whole. The metadata then lack it."""
 
 
 class Catalog(msgspec.Struct, frozen=True):
@@ -69,7 +71,8 @@ def deleted_topics(previous: Catalog | None, names: Container[str], expired_belo
     """`Catalog.deleted` for the successor of `previous`, which has the topics `names`."""
     if previous is None:
         return {}
-    last = {**previous.deleted, **{each.name: previous.name.number for each in previous.topics.values()}}
+    saved = (each.name for each in previous.topics.values() if not each.is_pending)
+    last = {**previous.deleted, **dict.fromkeys(saved, previous.name.number)}
     kept = [(name, number) for name, number in last.items() if name not in names and number >= expired_below]
     return dict(kept[-MAX_DELETED_TOPICS:])
 

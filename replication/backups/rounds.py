@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Mapping, Sequence
 from typing import Final, NamedTuple
+from uuid import UUID
 
 from msgspec.structs import replace
 
 from kafkawire.aliases import TopicIdPartition
 from logstore.remote.remote_log import RemoteLog
 from metadata.image import EMPTY_IMAGE, MetadataImage
+from metadata.records import RemoveTopicRecord
+from metadata.replay import replay
 from replication.backups.catalog import Catalog, CatalogTopic
 from replication.backups.moments import Cut, Obstacle
 
@@ -77,11 +80,46 @@ def clock_error_ms(leads_ms: Sequence[int]) -> int:
     return -median if abs(median) > CLOCK_TOLERANCE_MS else 0
 
 
+def pending_topics(cut: Cut, before: Catalog | None) -> frozenset[bytes]:
+    """The topics that a restore point may leave out, so that one topic's restore does not stop the backup.
+
+    The restore point is that of a cluster in which these topics were just deleted.
+    """
+
+    def is_pending(topic_id: bytes) -> bool:
+        if before is not None and topic_id in before.topics:
+            return before.topics[topic_id].is_pending
+        topic = cut.image.topics.find(topic_id)
+        return bool(topic and topic.restored and topic.restored.source_topic_id != topic.topic_id)
+
+    return frozenset(filter(is_pending, {topic_id for topic_id, _ in cut.behind}))
+
+
+def is_whole(cut: Cut, before: Catalog | None) -> bool:
+    """Whether the cut gives a restore point."""
+    return pending_topics(cut, before).issuperset(topic_id for topic_id, _ in cut.behind)
+
+
+def completes(cut: Cut, before: Catalog) -> bool:
+    """Whether the cut gives a restore point that the catalog before is not, even with the same records."""
+    pending = {topic_id for topic_id, topic in before.topics.items() if topic.is_pending}
+    return is_whole(cut, before) and (not before.name.is_whole or pending != pending_topics(cut, before))
+
+
+def without_pending(image: MetadataImage, topics: Mapping[bytes, CatalogTopic]) -> MetadataImage:
+    """The metadata of a catalog with these topics."""
+    return replay(
+        image,
+        [RemoveTopicRecord(UUID(bytes=key)) for key, each in topics.items() if each.is_pending],
+        image.next_offset,
+    )
+
+
 def catalog_topics(
-    cut: Cut, remote_log: Callable[[TopicIdPartition], RemoteLog | None]
+    cut: Cut, before: Catalog | None, remote_log: Callable[[TopicIdPartition], RemoteLog | None]
 ) -> Generator[None, None, dict[bytes, CatalogTopic]]:
     """The topics of the cut's catalog."""
-    topics = {}
+    topics, pending = {}, pending_topics(cut, before)
     for topic in cut.image.topics:
         topic_id, logs, behind = topic.topic_id.bytes, [], []
         for index in range(len(topic.partitions)):
@@ -89,7 +127,7 @@ def catalog_topics(
             if (topic_id, index) in cut.behind:
                 behind.append(index)
             yield
-        topics[topic_id] = CatalogTopic(topic.name, tuple(logs), tuple(behind))
+        topics[topic_id] = CatalogTopic(topic.name, tuple(logs), tuple(behind), topic_id in pending)
     return topics
 
 
@@ -132,4 +170,5 @@ def lags(cut: Cut) -> Generator[None, None, tuple[Lag, ...]]:
 def may_pass(cut: Cut) -> bool:
     """Whether another attempt in a moment may give a whole cut."""
     passing = {Obstacle.NOT_HELD, Obstacle.NEW_LEADER, Obstacle.UNCOMMITTED}
-    return bool(cut.behind) and passing.issuperset(cut.behind.values())
+    found = set(cut.behind.values()) - {Obstacle.RESTORING}
+    return bool(found) and found <= passing

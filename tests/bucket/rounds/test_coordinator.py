@@ -7,9 +7,12 @@ from msgspec.structs import replace
 
 from chaos.bucket.cluster import scripted_cluster
 from chaos.bucket.stores import StoreFault, Trouble
+from chaos.mirrors.operators import call
 from kafkawire.errors import KafkaError
+from kafkawire.private.backups import RESTORE_TOPIC, RestoreTopic
 from kraft.server.broker.bucket.rounds.cutter import HOLD_LIMIT
 from kraft.server.broker.bucket.rounds.hold import WatermarkHold
+from kraft.server.object_store.secrets import metadata_of
 from metadata.configs.bucket_keys import BACKUP_INTERVAL, SECRETS_KEY, STORE_URL
 from metadata.controller.commands.acl_commands import AclCreation, CreateAcls
 from metadata.controller.commands.partition_commands import AlterPartitionReassignments, Reassignment
@@ -263,3 +266,23 @@ def test_a_lost_catalog_is_replaced(restarted):
     restart(cluster, *restarted)
     assert back_up(cluster).number > point.number
     assert ends(cluster.catalog) == [1]
+
+
+@forked
+def test_restore_points_go_on_without_a_topic_whose_restore_takes_long():
+    cluster = scripted_cluster(brokers=1)
+    create(cluster, (1,))
+    append(cluster, 0)
+    back_up(cluster)
+    objects = cluster.store.objects
+    hidden = {name: objects.pop(name) for name in tuple(objects) if name.startswith("data/")}
+    cluster.do(lambda client: call(RESTORE_TOPIC, RestoreTopic("t", "again"), client))
+    order(cluster, new_topic("later", (1,)))
+    cluster.world.run_for(3)
+    assert set(metadata_of(points(cluster)[-1], None).topics.by_name) == {"t", "later"}
+    assert "again-0 is behind: the topic is being restored" in problems(cluster)
+    assert ask(cluster).restore_point is None
+    objects |= hidden
+    back_up(cluster)
+    assert "again" in metadata_of(cluster.catalog, None).topics
+    assert ends(cluster.catalog, "again") == [1]

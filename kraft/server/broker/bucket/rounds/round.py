@@ -79,7 +79,7 @@ class Rounds:
         if (
             before is None
             or has_work
-            or not (before.name.is_whole or cut.behind)
+            or rounds.completes(cut, before)
             or not await self._has_metadata(before, image)
         ):
             cut, time_ms = await self._cutter.cut(notes)
@@ -88,7 +88,7 @@ class Rounds:
                     await asyncio.sleep(pause)
                     cut, time_ms = await self._cutter.cut(notes)
             has_backlog = await self._save(before, image.bucket.next_number, cut, time_ms)
-        is_current = not cut.behind
+        is_current = rounds.is_whole(cut, before)
         waiting = (key for each in polled.values() for key in each.uncommitted)
         cut.behind.update((key, Obstacle.UNCOMMITTED) for key in waiting if cut.image.topics.partition(*key))
         return Result(is_current, await finish(rounds.lags(cut)), has_backlog)
@@ -122,15 +122,17 @@ class Rounds:
         logs = await self._upload(number, cut)
         is_late = self._base.clock.monotonic() - began >= UPLOAD_BUDGET
         topics = await self._base.turns.finish(
-            rounds.catalog_topics(cut, lambda key: logs.get(key) or self._access.remote_log(key))
+            rounds.catalog_topics(cut, before, lambda key: logs.get(key) or self._access.remote_log(key))
         )
         if (
             before is None
             or rounds.has_progress(before, topics)
-            or not (before.name.is_whole or cut.behind)
+            or rounds.completes(cut, before)
             or not await self._has_metadata(before, cut.image)
         ):
-            name = CatalogName(number, self._time(before, time_ms), self._access.token(), not cut.behind)
+            name = CatalogName(
+                number, self._time(before, time_ms), self._access.token(), rounds.is_whole(cut, before)
+            )
             await self._write(before, name, cut.image, topics)
         return is_late and any(cut.behind.get(key) is Obstacle.NOT_UPLOADED for key in logs)
 
@@ -162,7 +164,9 @@ class Rounds:
         topics: dict[bytes, CatalogTopic],
     ) -> None:
         access, key = self._access, self._access.secrets_key
-        metadata, secrets = await asyncio.to_thread(split_metadata, image, key)
+        metadata, secrets = await asyncio.to_thread(
+            split_metadata, rounds.without_pending(image, topics), key
+        )
         cluster_id = self._base.identity.cluster_id
         deleted = deleted_topics(before, image.topics.by_name, image.bucket.expired_below)
         defaults = static_defaults(self._base.configuration.layers(image))
