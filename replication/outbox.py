@@ -40,7 +40,7 @@ class PendingWork(Generic[P]):
         self.unsynced: dict[P, None] = {}
         self.awake: dict[P, bool | None] = {}
         """True marks a partition without an event since its last idle check."""
-        self.held: dict[P, None] | None = None
+        self.held_commits: dict[P, None] | None = None
         """While a backup's cut holds all high watermarks, the partitions whose commits wait."""
         self.moved: dict[P, FollowerRole] = {}
         """The followers whose fetch offsets have moved to tiered storage."""

@@ -567,7 +567,7 @@ class LocalReplica:
         end = leader.committed_end(self.durable_end(), now, settings.replica_lag_time_max, settings.join_wait)
         if end <= self.high_watermark:
             return
-        if (held := self.outbox.held) is not None:
+        if (held := self.outbox.held_commits) is not None:
             held[self] = None
             return
         for broker, follower in leader.followers.items():
@@ -585,7 +585,7 @@ class LocalReplica:
             self.notify_watchers()
 
     def resume_commits(self, now: float) -> None:
-        """Raise the high watermark after a hold (see `PendingWork.held`)."""
+        """Raise the high watermark after a hold (see `PendingWork.held_commits`)."""
         if isinstance(self.role, LeaderRole):
             self._advance_high_watermark(self.role, now)
 

@@ -111,7 +111,7 @@ def _find(
         return Obstacle.SILENT
     if (found := notes.cuts.get(key)) is not None:
         return found if found.leader_epoch == partition.leader_epoch else Obstacle.NEW_LEADER
-    if topic.restored is not None and topic.restored.needs_logs:
+    if topic.awaits_log(key[1]):
         return Obstacle.RESTORING
     return notes.obstacles.get(key, Obstacle.NEW_LEADER if partition.partition_epoch else None)
 

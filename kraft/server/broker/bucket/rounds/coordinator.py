@@ -159,7 +159,8 @@ class Tenure:
         return result
 
     def _note(self, problems: dict[str, str]) -> None:
-        for subject in self._problems | problems:
+        """A problem counts from its second round on, since each start or stop of a broker may fail one."""
+        for subject in self._problems:
             self._access.note_problem(subject, problems.get(subject))
         self._problems = problems
 

@@ -35,7 +35,7 @@ class WatermarkHold:
         """Hold, and let no record wait longer than `limit` seconds. Raises KafkaError during another hold."""
         if self._held is not None:
             raise KafkaError(ErrorCode.OPERATION_NOT_ATTEMPTED, "another cut is under way")
-        self._replicas.outbox.held = {}
+        self._replicas.outbox.held_commits = {}
         self._held = _Held(token, Moment(self._replicas), limit, self._clock.monotonic())
         asyncio.get_running_loop().call_later(limit, self._check, self._held)
         return self._held.moment
@@ -51,13 +51,13 @@ class WatermarkHold:
     def end(self) -> None:
         """End any hold."""
         outbox = self._replicas.outbox
-        waiting, outbox.held, self._held = outbox.held, None, None
+        waiting, outbox.held_commits, self._held = outbox.held_commits, None, None
         self._resume(list(waiting or ()))
 
     def _check(self, held: _Held) -> None:
         if held is not self._held:
             return
-        if self._replicas.outbox.held or self._clock.monotonic() >= held.began + LONGEST_IDLE_HOLD:
+        if self._replicas.outbox.held_commits or self._clock.monotonic() >= held.began + LONGEST_IDLE_HOLD:
             self.end()
         else:
             asyncio.get_running_loop().call_later(held.limit, self._check, held)

@@ -109,6 +109,8 @@ class Rounds:
             self.problems[f"broker {each}"] = f"broker {each} does not take part in the backup: {cause}"
 
     async def _has_metadata(self, catalog: Catalog, image: MetadataImage) -> bool:
+        if catalog.defaults != static_defaults(self._base.configuration.layers(image)):
+            return False
         key = self._access.secrets_key
         wanted = catalog.name, key, rounds.restorable(image)
         is_unknown = self._saved is None or self._saved[0] != catalog.name
@@ -164,11 +166,10 @@ class Rounds:
         topics: dict[bytes, CatalogTopic],
     ) -> None:
         access, key = self._access, self._access.secrets_key
-        metadata, secrets = await asyncio.to_thread(
-            split_metadata, rounds.without_pending(image, topics), key
-        )
+        saved = rounds.without_pending(image, topics)
+        metadata, secrets = await asyncio.to_thread(split_metadata, saved, key)
         cluster_id = self._base.identity.cluster_id
-        deleted = deleted_topics(before, image.topics.by_name, image.bucket.expired_below)
+        deleted = deleted_topics(before, saved.topics.by_name, image.bucket.expired_below)
         defaults = static_defaults(self._base.configuration.layers(image))
         catalog = Catalog(
             name, cluster_id, topics, metadata, secrets, rounds.origins(image), deleted, defaults
