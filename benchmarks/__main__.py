@@ -57,6 +57,7 @@ MEASURED = (
     "clients",
     "arrow",
     "cold_reads",
+    "tiered_reads",
     "beside_kafka",
 )
 ADMIN = (
