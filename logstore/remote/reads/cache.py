@@ -140,9 +140,9 @@ class ExtentCache(Generic[V]):
     # -- the shell --------------------------------------------------------------------------------
 
     def next_request(self, concurrency: int) -> ExtentRequest | None:
-        """A request to run now, and to pass to `end`. Read-ahead leaves a fifth of `concurrency` free."""
+        """A request to run now, and to pass to `end`. Read-ahead leaves a tenth of `concurrency` free."""
         queue = self._starving or self._wanted or self._ahead
-        if not queue or len(self.running) >= concurrency - (concurrency // 5 if queue is self._ahead else 0):
+        if not queue or len(self.running) >= concurrency - (concurrency // 10 if queue is self._ahead else 0):
             return None
         extent = next(iter(queue))
         if not self._make_room(extent.size + ENTRY_BYTES, by_force=queue is self._starving):

@@ -71,11 +71,11 @@ def test_slow_readers_starve_nobody(waits: bool, seconds: float, size: int) -> N
 
 
 def test_read_ahead_gives_way_and_evicts_nothing_in_use() -> None:
-    cache = Cache(9)
+    cache = Cache(10)
     for number in range(20):
         cache.read_ahead(extent(number), b"")
     running = list(iter(lambda: cache.next_request(10), None))
-    assert len(running) == 8
+    assert len(running) == 9
     cache.has(extent(19))
     for request in running:
         cache.end(request, bytes(100))

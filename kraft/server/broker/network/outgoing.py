@@ -24,6 +24,7 @@ from kraft.server.system.sending import MORE_FOLLOWS, send_file
 from logstore.disk.storage import StorageError
 from logstore.log import LogSlice
 from logstore.segments.loads import Load
+from logstore.segments.slices import VirtualFile
 
 ResponsePart = bytes | LogSlice
 
@@ -31,6 +32,8 @@ SENDFILE_FROM: Final = 32 * 1024
 """Size in bytes below which a read and a write cost less than the extra system calls of `sendfile`."""
 PIECE: Final = 128 * 1024
 """Bytes that are read from files and sent together."""
+VIEW: Final = 1024 * 1024
+"""Bytes that a plain socket takes at once from the cache of remote reads, without a copy."""
 TURN_BYTES: Final = 4 * 1024 * 1024
 """Budget of one client per pass of the event loop, in bytes of `sendfile`."""
 OLD_COST: Final = 4
@@ -153,7 +156,7 @@ class Outgoing:
 
     def _send_piece(self, *, is_direct: bool) -> int | None:
         """Read and send the next piece. Returns its cost, or None if sending must stop."""
-        piece = self._piece(is_direct=is_direct)
+        piece = (is_direct and self._view()) or self._piece(is_direct=is_direct)
         if piece is None:
             return None
         count = sent = len(piece)
@@ -169,12 +172,20 @@ class Outgoing:
                 return None
             if sent < count and not self._watch():
                 # No descriptor is free for watching the socket, so the transport buffers this piece.
-                self._transport.write(piece[sent:])
+                self._transport.write(bytes(piece[sent:]))
                 sent = count
         else:
             self._transport.write(piece)
         cost = sent * PIECE_COST + PART_COST * self._advance(sent)
         return cost if sent == count else None
+
+    def _view(self) -> memoryview | None:
+        """The next bytes, if they are many and in the cache of remote reads."""
+        part, start = self._queue[0], self._sent
+        if isinstance(part, bytes) or not _is_for_view(part):
+            return None
+        kept = part.kept(start, min(part.size - start, VIEW))
+        return kept if isinstance(kept, memoryview) else None
 
     def _piece(self, *, is_direct: bool) -> bytes | None:
         """Read up to PIECE bytes, stopping before a slice for `sendfile`.
@@ -188,7 +199,7 @@ class Outgoing:
         for part in self._queue:
             if isinstance(part, bytes):
                 view: bytes | memoryview = memoryview(part)[start : start + room]
-            elif views and is_direct and _is_for_sendfile(part):
+            elif views and is_direct and (_is_for_sendfile(part) or _is_for_view(part)):
                 break
             else:
                 wanted = min(part.size - start, room)
@@ -366,6 +377,10 @@ def _size(part: ResponsePart) -> int:
 
 def _is_for_sendfile(part: ResponsePart) -> bool:
     return not isinstance(part, bytes) and part.size >= SENDFILE_FROM and part.file.fileno() >= 0
+
+
+def _is_for_view(part: LogSlice) -> bool:
+    return part.size >= PIECE and isinstance(part.file, VirtualFile)
 
 
 def _do_nothing() -> None:
