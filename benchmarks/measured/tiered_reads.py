@@ -127,4 +127,3 @@ async def _get_all(settings: Mapping[str, str]) -> float:
 
 if __name__ == "__main__":
     print(asyncio.run(_get_all(json.load(sys.stdin))))
-    time.sleep(0.2)  # TMP

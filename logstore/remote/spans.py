@@ -13,7 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kafkawire.records import headers
-from logstore.remote.extents import AddExtent, Extent, Reading
+from logstore.remote.extents import AddExtent, DamagedObjectError, Extent, Reading
 from logstore.segments.aborted import AbortedTransactions
 
 SPANS_PER_PAGE: Final = 32
@@ -45,8 +45,11 @@ _PAGE: Final = msgspec.msgpack.Decoder(tuple[Span, ...])
 
 
 def children(span: Span) -> Reading[tuple[Span, ...]]:
-    """The spans of an index page."""
-    return _PAGE.decode((yield span.content))
+    """The spans of an index page. Raises DamagedObjectError."""
+    try:
+        return _PAGE.decode((yield span.content))
+    except msgspec.DecodeError as error:
+        raise DamagedObjectError(f"{span.content.object_name} has a malformed index page: {error}") from None
 
 
 def find_segments(spans: Sequence[Span], matches: Callable[[Span], bool], most: int) -> Reading[list[Span]]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from metadata.configs.node_keys import broker_setting
-from metadata.configs.types import INT_MAX, LONG_MAX, Between, ConfigType, UpdateMode
+from metadata.configs.types import LONG_MAX, Between, ConfigType, UpdateMode
 
 CACHE_BYTES: Final = "remote.fetch.cache.bytes"
 FETCH_WAIT: Final = "remote.fetch.max.wait.ms"
@@ -27,7 +27,6 @@ REMOTE_READS: Final = (
         ConfigType.INT,
         500,
         "Longest wait of a fetch for the bucket. The read goes on, and serves the next fetch.",
-        Between(1, INT_MAX),
         update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(
@@ -35,7 +34,6 @@ REMOTE_READS: Final = (
         ConfigType.LONG,
         30_000,
         "Longest wait of a search by time for the bucket, unless the request has a timeout.",
-        Between(1, LONG_MAX),
         update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(
@@ -43,7 +41,6 @@ REMOTE_READS: Final = (
         ConfigType.LONG,
         LONG_MAX,
         "Limit of the bytes a second that a broker reads from the bucket for clients.",
-        Between(1, LONG_MAX),
         update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(
@@ -51,7 +48,12 @@ REMOTE_READS: Final = (
         ConfigType.INT,
         10,
         "Remote segments that a broker requests at a time. A request takes no thread.",
-        Between(1, INT_MAX),
         update=UpdateMode.CLUSTER_WIDE,
     ),
 )
+_DEFAULTS: Final = {key.name: key.default for key in REMOTE_READS if isinstance(key.default, int)}
+
+
+def effective(name: str, value: int) -> int:
+    """A value below 1 stands for the default: releases before 0.10.0 accepted any number for these keys."""
+    return value if value > 0 else _DEFAULTS[name]

@@ -97,9 +97,13 @@ class ExtentCache(Generic[V]):
             self._in_use[extent] = entry
             return entry.value
         if (failure := self._failed.get(extent)) is not None:
-            self._on_failure(extent, failure[1])
-            raise RemoteReadError(ErrorCode.KAFKA_STORAGE_ERROR, str(failure[1]))
+            raise self.report(extent, failure[1])
         raise WouldWait(_ExtentLoad(self, extent, topic_id))
+
+    def report(self, extent: Extent, error: BucketError) -> RemoteReadError:
+        """Note that a reader has met a failure, and return the reader's error."""
+        self._on_failure(extent, error)
+        return RemoteReadError(ErrorCode.KAFKA_STORAGE_ERROR, str(error))
 
     def finish(self, extent: Extent) -> None:
         """Note that a reader needs no more of the extent."""

@@ -15,7 +15,7 @@ from kafkawire.aliases import Buffer, TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, read_header
 from logstore.log import Log
-from logstore.remote.extents import Extent, read_with
+from logstore.remote.extents import DamagedObjectError, Extent, read_with
 from logstore.remote.reads.cached_segment import CachedSegment, RemoteFile
 from logstore.remote.reads.read_cache import ReadCache
 from logstore.remote.spans import Span, children
@@ -171,7 +171,10 @@ class RemoteReader:
 
     def children(self, span: Span) -> tuple[Span, ...]:
         """The spans of an index page."""
-        return read_with(self._index, children(span))
+        try:
+            return read_with(self._index, children(span))
+        except DamagedObjectError as error:
+            raise self._cache.indexes.report(span.content, error) from None
 
     def _leaves(self, spans: Sequence[Span], matches: Callable[[Span], bool]) -> Iterator[Span]:
         for span in filter(matches, spans):

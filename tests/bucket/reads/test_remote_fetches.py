@@ -11,15 +11,29 @@ import pytest
 from chaos.bucket import stores
 from chaos.bucket.cluster import scripted_cluster
 from chaos.bucket.stores import StoreFault, Trouble
+from chaos.mirrors.operators import call
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.fetch import FetchPartition, FetchRequest
+from kafkawire.private.mirrors import (
+    COMPARE_MIRROR,
+    PUT_MIRROR,
+    ComparedRange,
+    MirrorSettings,
+    MirrorSource,
+    PutMirror,
+)
+from kafkawire.private.queues import DESCRIBE_TASKS
 from kafkawire.produce import ProducePartition, ProduceRequest
+from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
+from kafkawire.protocol.groups.find_coordinator import FindCoordinatorRequest
 from kafkawire.protocol.records.list_offsets import ListOffsetsRequest
+from kafkawire.protocol.share_groups.alter_share_group_offsets import AlterShareGroupOffsetsRequest
 from kafkawire.records import build_batch
 from kraft.client.admin import Admin
 from kraft.server.broker.handlers.records.fetched import FetchResults
 from logstore.remote.reads.cache import KEPT_FOR
+from metadata.configs.remote_read_keys import CACHE_BYTES, REMOTE_READS
 from tests.chaos.children import in_a_child
 
 pytestmark = pytest.mark.cluster
@@ -67,7 +81,7 @@ class Scene:
 
     def fetch(self, *keys, min_bytes=1, max_bytes=10**6, **options):
         parts = [FetchPartition(*key, -1, 0, -1, -1, 10**6) for key in keys]
-        request = FetchRequest(-1, 100, min_bytes, max_bytes, 1, 0, -1, parts, [], "")
+        request = FetchRequest(-1, 100 * min_bytes, min_bytes, max_bytes, 1, 0, -1, parts, [], "")
         return [
             (each.error_code, each.records.size)
             for each in self.ask(ApiKey.FETCH, request, **options).results
@@ -151,6 +165,60 @@ def a_throttled_partition_gets_no_records_and_no_error():
         scene.world.run_for(3.5)
 
 
+def a_session_gets_the_records_that_its_first_fetch_has_missed():
+    scene = Scene()
+    scene.slow_down(0.9)
+    request = FetchRequest(-1, 100, 1, 10**6, 0, 0, 0, [FetchPartition(*OLD[0], -1, 0, -1, -1, 1)], [], "")
+    first = scene.ask(ApiKey.FETCH, request)
+    second = scene.ask(
+        ApiKey.FETCH, request._replace(session_id=first.session_id, session_epoch=1, partitions=[])
+    )
+    assert [each.results[0].records.size for each in (first, second)] == [0, len(BATCH)]
+
+
+def the_depth_of_a_queue_does_not_wait_for_its_age():
+    scene = Scene()
+    topic = AlterShareGroupOffsetsRequest.AlterShareGroupOffsetsRequestTopic
+    start = AlterShareGroupOffsetsRequest(
+        "g", [topic("old", [topic.AlterShareGroupOffsetsRequestPartition(0, 0)])]
+    )
+    scene.ask(ApiKey.FIND_COORDINATOR, FindCoordinatorRequest("g", 0, ["g"]))
+    scene.world.run_for(2)
+    assert not scene.ask(ApiKey.ALTER_SHARE_GROUP_OFFSETS, start).error_code
+    scene.slow_down(5)
+    for has_age in (False, True):
+        (tasks,) = scene.cluster.do(partial(call, DESCRIBE_TASKS, ["g"]))[0].partitions
+        assert (tasks.depth, tasks.oldest_ms is not None) == (1, has_age)
+        scene.world.run_for(5)
+
+
+def a_mirror_compares_its_remote_records_with_a_slow_source():
+    source = Scene()
+    world, copy = source.world, scripted_cluster(brokers=1, world=source.world)
+    address = source.cluster.image.brokers[1].endpoint("PLAINTEXT")
+    mirror = PutMirror(
+        "m", MirrorSettings(("old",), replication_factor=1), MirrorSource(f"{address.host}:{address.port}")
+    )
+    copy.do(partial(call, PUT_MIRROR, mirror))
+    world.run_for(5)
+    resource = IncrementalAlterConfigsRequest.AlterConfigsResource
+    keys = [resource.AlterableConfig(key, 0, value) for key, value in TIERED.items()]
+    tier = IncrementalAlterConfigsRequest([resource(2, "old", keys)])
+    copy.do(lambda client: client.call_any(ApiKey.INCREMENTAL_ALTER_CONFIGS, tier))
+    later = memoryview(build_batch([(10**10, None, b"in the next segment")]))
+    source.ask(ApiKey.PRODUCE, ProduceRequest(None, -1, 9000, [ProducePartition(*OLD[0], later)]))
+    world.run_for(KEPT_FOR)
+    assert next(copy.replicas(OLD[0])).log.has_remote_head
+    source.slow_down(0.8)
+    assert copy.do(partial(call, COMPARE_MIRROR, ComparedRange("m", *OLD[0], 0, 1))).equal == 1
+
+
+def values_that_older_releases_have_ignored_stand_for_the_defaults():
+    scene = Scene({key.name: "0" for key in REMOTE_READS if key.name != CACHE_BYTES})
+    assert scene.search(OLD[0]) == [(0, 0)]
+    assert scene.fetch(*OLD, min_bytes=0) == [SERVED] * 3
+
+
 def a_follower_serves_remote_records():
     scene = Scene(brokers=2)
     assert [scene.fetch(OLD[0], broker=broker) for broker in (1, 2)] == [[SERVED]] * 2
@@ -164,6 +232,10 @@ def a_follower_serves_remote_records():
         errors_are_retriable_and_make_no_client_spin,
         searches_run_together_and_time_out,
         a_throttled_partition_gets_no_records_and_no_error,
+        a_session_gets_the_records_that_its_first_fetch_has_missed,
+        the_depth_of_a_queue_does_not_wait_for_its_age,
+        a_mirror_compares_its_remote_records_with_a_slow_source,
+        values_that_older_releases_have_ignored_stand_for_the_defaults,
         a_follower_serves_remote_records,
     ],
 )

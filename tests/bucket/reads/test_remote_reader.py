@@ -147,6 +147,15 @@ def test_a_bad_object_is_retriable_and_never_cached(kind: str, harm: str) -> Non
     assert tiered.read(0, read_committed=True).aborted == [(7, 0)]
 
 
+def test_a_malformed_page_with_a_valid_checksum_is_reported() -> None:
+    tiered = TieredLog().fill(40).offload(1)
+    page = replace(tiered.log.remote.spans[0], content=tiered.add("page", b"junk"))
+    tiered.log.remote = replace(tiered.log.remote, spans=(page,))
+    with pytest.raises(RemoteReadError, match="malformed index page") as raised:
+        tiered.read(0)
+    assert tiered.failures == [raised.value.message]
+
+
 def test_a_read_whose_loads_are_in_vain_never_waits_and_an_unsent_slice_keeps_nothing() -> None:
     tiered = TieredLog().fill(20).offload()
     unsent = tiered.read(0).records

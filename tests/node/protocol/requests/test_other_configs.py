@@ -46,7 +46,7 @@ def test_a_metrics_subscription_is_stored(wire: Any) -> None:
     ("key", "shown"),
     [
         ("acme.plugin.level", (None, 2, True)),
-        ("remote.fetch.max.wait.ms", ("9999", 2, False)),
+        ("remote.log.manager.copier.thread.pool.size", ("9999", 2, False)),
         ("listener.name.plaintext.max.connections", ("9999", 2, False)),
     ],
 )

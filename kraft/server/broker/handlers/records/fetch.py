@@ -58,7 +58,7 @@ from kraft.server.stepping.budgets import FETCHED_PARTITIONS_PER_STEP
 from kraft.server.stepping.read_turns import ReadTurns
 from kraft.server.stepping.steps import Steps, clear_in_steps, in_chunks
 from logstore.segments.loads import Load
-from metadata.configs.remote_read_keys import FETCH_WAIT
+from metadata.configs.remote_read_keys import FETCH_WAIT, effective
 from replication.partition import LocalReplica
 
 MANY_PARTITIONS = 100
@@ -225,7 +225,8 @@ class FetchHandler:
 
     def remote_wait(self) -> float:
         """The seconds for which a fetch waits for the bucket."""
-        return self._context.configuration.current(self._context.metadata.image, FETCH_WAIT) / 1000
+        wait_ms = self._context.configuration.current(self._context.metadata.image, FETCH_WAIT)
+        return effective(FETCH_WAIT, wait_ms) / 1000
 
     def partition(self, part: FetchPartition) -> LocalReplica | None:
         """The local replica to watch; None if this broker has no replica."""

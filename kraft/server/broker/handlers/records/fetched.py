@@ -41,6 +41,7 @@ class FetchResults:
 
     __slots__ = (
         "_found",
+        "_is_single_look",
         "_loaded",
         "_max_bytes",
         "_min_bytes",
@@ -70,6 +71,8 @@ class FetchResults:
         self._read_committed = fetch.isolation_level == READ_COMMITTED
         self._max_bytes = min(fetch.max_bytes, max_bytes)
         self._min_bytes = min(fetch.min_bytes, self._max_bytes)
+        self._is_single_look = fetch.min_bytes <= 0 and fetch.max_wait_ms <= 0
+        """Whether the client waits for nothing, and so may not ask again."""
         self.results: list[FetchResult] = []
         self.is_urgent = False
         """Whether a partition has an error, a preferred replica or a diverging epoch, which end the wait."""
@@ -97,11 +100,8 @@ class FetchResults:
 
     @property
     def may_wait_for_bucket(self) -> bool:
-        """Whether no records would be delayed. Only without `min_bytes` do remote records wait for others.
-
-        Such a fetch is a single look, whose client may not ask again.
-        """
-        if not self.size or self._min_bytes > 0:
+        """Whether no records would be delayed. Only in a single look do remote records wait for others."""
+        if not self.size or not self._is_single_look:
             return not self.size
         return all(isinstance(each.file, VirtualFile) for each in map(_records, self.results))
 

@@ -38,7 +38,7 @@ from kraft.server.stepping.steps import Steps, collect
 from logstore.disk.storage import StorageError
 from logstore.log import TimestampOffset
 from logstore.steps import guarded
-from metadata.configs.remote_read_keys import SEARCH_TIMEOUT
+from metadata.configs.remote_read_keys import SEARCH_TIMEOUT, effective
 from replication.partition import LocalReplica
 from replication.whole_log import search_by_time
 
@@ -98,7 +98,8 @@ class ListOffsetsHandler:
     def _remote_timeout(self, message: ListOffsetsRequest) -> float:
         """The request's timeout in seconds (KIP-1075), or else the broker's."""
         default = self._context.configuration.current(self._context.metadata.image, SEARCH_TIMEOUT)
-        return min((message.timeout_ms if message.timeout_ms > 0 else default) / 1000, MAX_TIMEOUT)
+        timeout_ms = message.timeout_ms if message.timeout_ms > 0 else effective(SEARCH_TIMEOUT, default)
+        return min(timeout_ms / 1000, MAX_TIMEOUT)
 
     async def _search(
         self, request: Request, message: ListOffsetsRequest, topic: str, asked: _AskedPartition
