@@ -31,7 +31,14 @@ from metadata.controller.commands.all_commands import (
 from metadata.controller.commands.autopilot_commands import AutopilotCommand
 from metadata.controller.commands.mirror_commands import SourceTopic
 from metadata.image import EMPTY_IMAGE
-from metadata.records import RECORD_TYPES, MetadataRecord, NoOpRecord, PartitionChangeRecord, TopicRecord
+from metadata.records import (
+    RECORD_TYPES,
+    MetadataRecord,
+    MirroredTopicRecord,
+    NoOpRecord,
+    PartitionChangeRecord,
+    TopicRecord,
+)
 from metadata.serde import (
     MAX_RECORD_BYTES,
     MalformedError,
@@ -56,6 +63,7 @@ for nested in (
     AlterPartitionItem,
     AlterPartitionResult,
     CreateTopicResult,
+    MirroredTopicRecord,
     MirrorSource,
     NewTopic,
     SourceTopic,
