@@ -23,6 +23,8 @@ class BackupProblem(msgspec.Struct, frozen=True):
 
     broker_id: int
     message: str
+    is_backlog: bool = False
+    """Whether the line only names an upload or a restore that takes its time."""
 
 
 class TopicInBucket(msgspec.Struct, frozen=True):

@@ -41,6 +41,7 @@ class Lag(NamedTuple):
     partition: int
     partitions: int
     reason: str
+    is_backlog: bool = False
 
     def line(self, *, names_topic: bool = True) -> str:
         """The line for an operator."""
@@ -161,7 +162,8 @@ def lags(cut: Cut) -> Generator[None, None, tuple[Lag, ...]]:
         topic = cut.image.topics.find(topic_id)
         assert topic is not None
         reason = obstacle.value.format(topic.partitions[index].leader)
-        lag = found.get(reason, Lag(topic.name, index, 0, reason))
+        is_backlog = obstacle in (Obstacle.NOT_UPLOADED, Obstacle.RESTORING)
+        lag = found.get(reason, Lag(topic.name, index, 0, reason, is_backlog))
         found[reason] = lag._replace(partitions=lag.partitions + 1)
         yield
     return tuple(found.values())[:MAX_LAGS]

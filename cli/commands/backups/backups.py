@@ -51,7 +51,7 @@ async def status(session: Invocation) -> int:
     session.show(found, lambda: views.status(found, on_disks), (each.name for each in found.topics))
     if summary and found.lacks_secrets:
         session.warn(_NO_KEY)
-    return DEGRADED if found.problems or (summary and summary.is_overdue) else 0
+    return DEGRADED if problem_lines(found.problems) or (summary and summary.is_overdue) else 0
 
 
 @noun.command(

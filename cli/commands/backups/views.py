@@ -45,9 +45,9 @@ def status(found: BackupStatus, on_disks: Mapping[str, int]) -> Iterator[Block]:
         if summary or each.is_restoring or each.needs_origin
     ]:
         yield from ("", Table(("topic", "on all disks", "in bucket", "note"), rows))
-    if found.problems:
+    if problems := problem_lines(found.problems):
         yield Heading("Problems")
-        yield from (Styled(each, "red") for each in problem_lines(found.problems))
+        yield from (Styled(each, "red") for each in problems)
 
 
 def _state(topic: TopicInBucket) -> Cell:

@@ -67,6 +67,8 @@ def cluster_view(overview: ClusterOverview) -> Iterator[Block]:
     if backup := overview.backup:
         yield ["backup: ", age_cell(backup), f", {size(backup.size).text} in {backup.url}"]
         yield ""
+    if restoring := overview.restoring_topics:
+        yield Styled(f"restoring {counted(restoring, 'topic')}: see `kraft backups status`", "yellow")
     for symptom in overview.symptoms:
         yield [_label(symptom.health), ": ", symptom.text]
     if not overview.symptoms:

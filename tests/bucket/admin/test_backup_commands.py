@@ -7,6 +7,7 @@ import re
 import pytest
 
 from kafkawire.private.table import PRIVATE_CALLS
+from kraft.admin.operations.backups.status import backup_status, problem_lines
 from kraft.admin.operations.topics.lookup import fetch_topics
 from kraft.admin.operations.topics.offsets import list_offsets
 from replication.backups.names import CatalogName
@@ -65,7 +66,7 @@ async def test_the_bucket_alone_gives_the_same_answers(site, cli, folder, tmp_pa
     await cli.run("users set shop", input="s3cret\n")
     assert KEY in (await cli.run("backups create --execute")).stderr
     await cli.run(f"configs set --cluster {KEY}={'a' * 64}")
-    assert not (await cli.run("backups create --execute")).stderr
+    assert KEY not in (await cli.run("backups create --execute")).stderr
     answers = {verb: await cli.run_json(f"backups {verb}") for verb in ("list", "describe", "verify")}
     assert [(each["name"], each["records"]) for each in answers["describe"]["topics"]] == [("orders", 3)]
     await site.nodes.stop(site.nodes.plan.nodes[-1])
@@ -114,6 +115,16 @@ async def test_a_store_that_is_away_ends_the_wait_with_its_cause(site, cli, fold
     folder.unlink()
     away.rename(folder)
     await cli.run("backups create --execute")
+
+
+async def test_a_restore_names_its_missing_object_and_is_no_problem_itself(site, cli, folder):
+    (path := max(folder.glob("data/*"))).unlink()
+    ended = await cli.run("backups restore orders --as copy --execute --wait 0", status=1)
+    assert f"{path.name} is missing" in ended.stderr.splitlines()[-1]
+    assert "restoring 1 topic" in (await cli.run("cluster", status=None)).stdout
+    await cli.run("configs set --cluster backup.interval.ms=100")
+    status = await until(lambda: backup_status(site), lambda it: any(each.is_backlog for each in it.problems))
+    assert "being restored" not in str(problem_lines(status.problems))
 
 
 @pytest.fixture

@@ -36,6 +36,7 @@ AWAY = (BackupProblem(1, "the store is away"), BackupProblem(2, "the store is aw
         ({"age_ms": HOUR_MS, "problems": AWAY}, "bucket-problem backup-old backup-holds-retention"),
         ({"url": None, "problems": AWAY}, "bucket-problem"),
         ({"topics": (TopicInBucket("a", 1, is_restoring=True),)}, "topic-restoring"),
+        ({"problems": (BackupProblem(1, "a-0 is behind", is_backlog=True),)}, ""),
         ({"lacks_secrets": True}, "backup-lacks-secrets"),
         ({"url": None, "topics": (TopicInBucket("a", 1, needs_origin="file:///old"),)}, "topic-needs-origin"),
     ],

@@ -42,7 +42,7 @@ async def create_restore_point(target: Target, patience: float, on_look: OnLook)
     Gives up after `patience` seconds with a problem, or without progress.
     """
     waiting = _Patience(patience, "The brokers keep trying. See `kraft backups status`.")
-    ticket, size = "", 0
+    ticket, size, standstill = "", 0, ""
     while True:
         before = size
         try:
@@ -50,15 +50,16 @@ async def create_restore_point(target: Target, patience: float, on_look: OnLook)
             if created.restore_point is not None:
                 return created.restore_point
             ticket, problems = created.ticket, problem_lines(created.problems)
+            standstill = created.problems[0].message if created.problems else "the upload has not ended yet"
             size = sum(each.size for each in (await backup_status(target)).topics)
         except OperationError as error:
             problems = _passing(error)
         on_look(size, problems)
-        await waiting.pause(problems or ["the upload has not ended yet"] * (size == before))
+        await waiting.pause(problems or [standstill] * (size == before))
 
 
 async def wait_until_restored(target: Target, name: str, patience: float, on_look: OnLook) -> None:
-    """Wait until a restored topic can be read. Gives up after `patience` seconds with a problem."""
+    """Wait until a restored topic can be read. Gives up after `patience` seconds of its own trouble."""
     waiting = _Patience(patience, f"The brokers keep trying, until you run `kraft topics delete {name}`.")
     await wait_for_topic(target, name, lambda topic: topic is not None)
     size = 0
@@ -72,7 +73,8 @@ async def wait_until_restored(target: Target, name: str, patience: float, on_loo
             down = {
                 broker for each in topic.partitions for broker in each.replicas
             } - target.cluster.brokers.keys()
-            problems = problem_lines(status.problems) + [f"broker {each} is down" for each in sorted(down)]
+            problems = [each for each in problem_lines(status.problems) if f" of {name} " in each]
+            problems += (f"broker {each} is down" for each in sorted(down))
         except OperationError as error:
             problems = _passing(error)
         on_look(size, problems)

@@ -9,7 +9,7 @@ from typing import Literal
 import msgspec
 from msgspec.structs import replace
 
-from kraft.admin.operations.backups.status import BackupSummary
+from kraft.admin.operations.backups.status import BackupSummary, summary_of
 from kraft.admin.operations.cluster.diagnosis import (
     SILENT_MS,
     Health,
@@ -99,6 +99,7 @@ class ClusterOverview(msgspec.Struct, frozen=True):
     internal_topics: int = 0
     health_text: str = ""
     backup: BackupSummary | None = None
+    restoring_topics: int = 0
 
     @property
     def brokers(self) -> list[NodeOverview]:
@@ -127,7 +128,9 @@ def with_marks(overview: ClusterOverview, marks: NodeMarks) -> ClusterOverview:
     )
     earlier = _of_full_disks(overview.nodes)
     symptoms = (*(each for each in overview.symptoms if each not in earlier), *_of_full_disks(nodes))
-    return _with_symptoms(replace(overview, nodes=nodes, backup=marks.backup), symptoms)
+    restoring = sum(each.is_restoring for each in marks.backup.topics)
+    marked = replace(overview, nodes=nodes, backup=summary_of(marks.backup), restoring_topics=restoring)
+    return _with_symptoms(marked, symptoms)
 
 
 def _of_full_disks(nodes: Sequence[NodeOverview]) -> list[Symptom]:

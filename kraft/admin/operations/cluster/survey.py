@@ -20,10 +20,9 @@ from msgspec.structs import replace
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.autopilot import DESCRIBE_AUTOPILOT, PilotedNode
-from kafkawire.private.backups import GLANCE_AT_BACKUPS
+from kafkawire.private.backups import GLANCE_AT_BACKUPS, BackupStatus
 from kafkawire.private.disks import DESCRIBE_SPACE
 from kafkawire.protocol.cluster.private_call import PrivateCallRequest, PrivateCallResponse
-from kraft.admin.operations.backups.status import BackupSummary, summary_of
 from kraft.admin.operations.errors import FailureKind, explain_failure
 from kraft.admin.operations.target import DEFAULT_TIMEOUT, Target
 from kraft.admin.operations.unreachable import explain_unreachable
@@ -97,7 +96,7 @@ class NodeMarks(msgspec.Struct, frozen=True):
 
     piloted: tuple[PilotedNode, ...] = ()
     full_disks: Mapping[int, int] = {}
-    backup: BackupSummary | None = None
+    backup: BackupStatus = BackupStatus()
 
 
 def address_of(host: str, port: int) -> str:
@@ -178,12 +177,12 @@ class Surveyor:
                 for each, count in zip(running, counts, strict=True)
                 if isinstance(count, int)
             },
-            None if isinstance(backup, Unknown) else backup,
+            BackupStatus() if isinstance(backup, Unknown) else backup,
         )
 
-    async def _backup(self, admin: Admin) -> BackupSummary | None:
+    async def _backup(self, admin: Admin) -> BackupStatus:
         reply = await self._call_private(admin, GLANCE_AT_BACKUPS.name)
-        return None if reply is None else summary_of(GLANCE_AT_BACKUPS.decode_reply(reply))
+        return BackupStatus() if reply is None else GLANCE_AT_BACKUPS.decode_reply(reply)
 
     async def _piloted_nodes(self, admin: Admin) -> tuple[PilotedNode, ...]:
         reply = await self._call_private(admin, DESCRIBE_AUTOPILOT.name)

@@ -83,7 +83,8 @@ class BackupState:
         )
         if image.bucket.url and (coordinator := coordinator_of(image)) is not None:
             for lag in self._lags:
-                problems.append(BackupProblem(coordinator, lag.line(names_topic=is_visible(lag.topic))))
+                line = lag.line(names_topic=is_visible(lag.topic))
+                problems.append(BackupProblem(coordinator, line, lag.is_backlog))
         return tuple(problems)
 
     async def describe(self, is_visible: IsVisible, *, asks_others: bool = True) -> BackupStatus:

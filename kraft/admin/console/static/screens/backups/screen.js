@@ -133,8 +133,9 @@ function openCreation() {
         const created = await post(apiUrl("backups", "points"), { ticket });
         if (created.restore_point)
           return { message: `Restore point ${created.restore_point.number} is in the bucket.` };
-        if (created.problems.length)
-          return { message: `No restore point yet: ${created.problems[0].message}` };
+        const problem = created.problems.find((each) => !each.is_backlog);
+        if (problem)
+          return { message: `No restore point yet: ${problem.message}` };
         ticket = created.ticket;
       }
       return { message: "No restore point yet. The upload goes on." };
