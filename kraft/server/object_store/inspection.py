@@ -57,9 +57,8 @@ class Inspection:
         names = [*await list_catalogs(store), *filter(None, [expected])]
         name = choose_catalog(store.url, names, at_ms=choice.at_ms, number=choice.number)
         catalog = await _read(store, str(name))
-        topics = await asyncio.to_thread(
-            lambda: sorted(map(_topic, catalog.topics.values()), key=lambda it: it.name)
-        )
+        saved = (each for each in catalog.topics.values() if not each.is_pending)
+        topics = await asyncio.to_thread(lambda: sorted(map(_topic, saved), key=lambda it: it.name))
         return PointContent(
             store.url,
             _point(name),

@@ -210,6 +210,19 @@ def test_a_damaged_object_is_uploaded_again(broker):
 
 
 @small
+def test_a_repair_needs_no_other_segment(broker):
+    fill(replica := broker.host(), 40)
+    assert broker.round()
+    *_, before, last = broker.store.segments(replica.log.remote)
+    name, position = before.content.object_name, before.content.position
+    damaged = bytearray(broker.store.objects[name])
+    damaged[position] ^= 1
+    broker.store.objects[name] = bytes(damaged)
+    broker.access.damaged[replica.key] = last.base_offset
+    assert broker.round()
+
+
+@small
 def test_a_lost_index_page_does_not_stop_the_log_start(broker):
     fill(replica := broker.host(), 40)
     assert broker.round()

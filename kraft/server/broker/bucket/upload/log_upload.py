@@ -113,7 +113,12 @@ class LogUpload:
         agreed = agreed_end(content, previous, self.cut.start_offset)
         trusted_end = previous.end_offset if self.damaged_at is None else self.damaged_at
         compared = min(agreed, trusted_end)
-        checksum = await self._read(checksum_before(previous, compared))
+        try:
+            checksum = await self._read(checksum_before(previous, compared))
+        except (DamagedObjectError, MissingObjectError):
+            if self.damaged_at is None:
+                raise
+            checksum = None  # a repair must not need what is missing
         compare = partial(has_other_history, content, compared, checksum)
         is_foreign = await self._run(self.replica.log.loads.in_steps(compare))
         return kept_end(content, previous, agreed, 0 if is_foreign else trusted_end)

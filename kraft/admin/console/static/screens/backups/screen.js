@@ -134,8 +134,7 @@ function openCreation() {
         if (created.restore_point)
           return { message: `Restore point ${created.restore_point.number} is in the bucket.` };
         const problem = created.problems.find((each) => !each.is_backlog);
-        if (problem)
-          return { message: `No restore point yet: ${problem.message}` };
+        if (problem) return { message: `No restore point yet: ${problem.message}` };
         ticket = created.ticket;
       }
       return { message: "No restore point yet. The upload goes on." };
