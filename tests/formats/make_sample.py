@@ -4,8 +4,8 @@
 `expected.json` with the client-visible state. The controller was restored from an older copy, and a third
 broker was unregistered. The second broker has lost one log, and has an outdated copy of another.
 `secured_sample` adds two single nodes, `managed_sample` a node made by `--init`, and `queue_sample` a node
-with a queue. `mirror_sample` adds two clusters, and `registry_sample` a node with schemas. `expected.json`
-also names the version that wrote the sample.
+with a queue. `mirror_sample` adds two clusters, and `registry_sample` a node with schemas. `bucket_sample`
+adds a bucket with two clusters. `expected.json` also names the version that wrote the sample.
 
 CONTRIBUTING.md names the commit that wrote each sample.
 """
@@ -30,6 +30,7 @@ from kraft.launch.local_cluster import ClusterPlan, LocalCluster, plan_cluster
 from kraft.version import __version__
 from tests.forked_nodes import FORKS
 from tests.formats import (
+    bucket_sample,
     managed_sample,
     mirror_sample,
     queue_sample,
@@ -128,6 +129,7 @@ async def _make(archive: Path) -> None:
         await mirror_sample.make(directory)
         expected["mirrored at"] = time.time_ns() // 1_000_000
         await registry_sample.make(directory)
+        await bucket_sample.make(directory)
         expected["version"] = __version__
         (directory / "expected.json").write_text(json.dumps(expected, indent=1))
         with tarfile.open(archive, "w:xz") as packed:
@@ -137,6 +139,7 @@ async def _make(archive: Path) -> None:
                 queue_sample.FOLDER,
                 registry_sample.FOLDER,
                 *mirror_sample.FOLDERS,
+                *bucket_sample.FOLDERS,
                 "expected.json",
             ):
                 packed.add(directory / name, name, filter=_without_ballast)

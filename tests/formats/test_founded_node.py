@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
+import sys
 import tarfile
 from pathlib import Path
 
 import pytest
 
-from tests.formats import managed_sample, queue_sample, registry_sample
+from tests.formats import bucket_sample, managed_sample, queue_sample, registry_sample
 from tests.formats.test_versions import HERE, WRITERS
 
 
@@ -38,3 +39,10 @@ async def test_a_queue_on_two_processes_opens_whole(number: int, tmp_path: Path)
 async def test_a_registry_opens_whole(number: int, tmp_path: Path) -> None:
     unpack(number, tmp_path)
     await registry_sample.check(tmp_path)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="the bucket's path leads through /proc")
+@pytest.mark.parametrize("number", [each for each in sorted(WRITERS) if each >= 11])
+async def test_a_bucket_and_its_clusters_open_whole(number: int, tmp_path: Path) -> None:
+    unpack(number, tmp_path)
+    await bucket_sample.check(tmp_path)
