@@ -85,7 +85,7 @@ def sim(
     if special and (LAYERS[layer].history_class is None or histories != 1):
         raise typer.BadParameter(
             "--trace, --shrink, --without and --length are for one history "
-            "of the layers cluster, damage, mirrors and replication"
+            "of the layers bucket, cluster, damage, mirrors and replication"
         )
     if trace:
         raise typer.Exit(_trace(console, layer, plan))

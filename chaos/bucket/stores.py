@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from functools import partial
@@ -19,7 +19,7 @@ from chaos.simulation.object_store import MemoryStore
 from chaos.simulation.trace import Trace
 from kafkawire.aliases import Buffer
 from kraft.server.object_store.store import ObjectStore, StoredObject
-from logstore.remote.extents import BucketError
+from logstore.remote.extents import BucketError, Extent
 
 LATENCY = (0.002, 0.015)
 SLOW_LATENCY = (0.3, 1.5)
@@ -67,10 +67,14 @@ class Stores:
         """The requests that have met each kind of trouble."""
         self.writers: dict[str, set[int]] = {}
         """The nodes that have put or deleted, by URL."""
+        self.on_put: list[Callable[[str, str], None]] = []
         self.on_delete: list[Callable[[str, str], None]] = []
-        """Observers get the URL and the name of each object that goes."""
+        """Observers get the URL and the name of each object that comes or goes."""
         self._prefixes: dict[str, MemoryStore] = {}
-        self._ever_put: dict[tuple[str, str], bytes] = {}
+        self.ever_put: dict[str, bytes] = {}
+        """All objects by name. Another prefix may have a copy under the same name."""
+        self.reads: set[tuple[str, int]] = set()
+        """The name and the position of each range that was requested."""
 
     def __getitem__(self, url: str) -> MemoryStore:
         if url not in self._prefixes:
@@ -94,9 +98,15 @@ class Stores:
     def store(self, url: str, name: str, data: bytes) -> None:
         """The effect of a put. Raises ViolationError, also for the name of a deleted object."""
         self.trace.note("put", url, name, len(data))
-        if self._ever_put.setdefault((url, name), data) != data:
+        if self.ever_put.setdefault(name, data) != data:
             raise ViolationError(f"{name} is overwritten in {url}")
         self[url].objects[name] = data
+        for observer in self.on_put:
+            observer(url, name)
+
+    def count_reads(self, extents: Iterable[Extent]) -> int:
+        """The number of these extents in `reads`."""
+        return sum((each.object_name, each.position) in self.reads for each in extents)
 
     def remove(self, url: str, names: Sequence[str]) -> None:
         """The effect of a delete."""
@@ -129,6 +139,7 @@ class _NodeStore:
         await self._change(troubles, partial(self._stores.remove, self.url, tuple(names)))
 
     async def get(self, name: str, position: int = 0, size: int | None = None) -> Buffer:
+        self._stores.reads.add((name, position))
         troubles = await self._admit()
         await asyncio.sleep(self._latency(troubles))
         data = await self._prefix.get(name, position, size)

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable
 from itertools import count
 
+from chaos.bucket.ledger import Instant
 from chaos.bucket.stores import Stores
 from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.clients.clients import SimulatedClient
@@ -14,6 +16,7 @@ from chaos.cluster.plan import Plan
 from chaos.cluster.simulation import CONVERGENCE_TIMEOUT, MAX_CALLBACKS, POLL_INTERVAL
 from chaos.simulation.network import NetworkConditions
 from chaos.simulation.trace import Trace
+from chaos.simulation.virtual_time import SimulatedClock
 
 LATENCY = 0.005
 
@@ -32,6 +35,22 @@ class World:
         self.client_numbers = count()
         self.clients: list[SimulatedClient] = []
         """The clients that run."""
+        self.exercised = Counter[str]()
+
+    @property
+    def instant(self) -> Instant:
+        return Instant(self.simulator.now, self.simulator.callbacks_run)
+
+    @property
+    def now_ms(self) -> int:
+        return SimulatedClock(self.simulator).wall_ms()
+
+    def kill_clients(self) -> None:
+        """End the processes of all clients."""
+        while self.clients:
+            loop = self.clients.pop().loop
+            loop.kill()
+            self.streams.process_died(loop, silently=True)
 
     def start(self, *clients: SimulatedClient) -> None:
         """Start clients."""

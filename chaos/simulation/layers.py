@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Protocol
 
+from chaos.bucket import history as bucket
+from chaos.bucket.mutants import MUTANTS as BUCKET_MUTANTS
 from chaos.cluster import simulation
 from chaos.cluster.mutants import MUTANTS as CLUSTER_MUTANTS
 from chaos.cluster.plan import Plan
@@ -125,6 +127,13 @@ LAYERS: Mapping[str, Layer] = {
         REGISTRY_MUTANTS,
         heavy=True,
         history_class=registry.RegistryHistory,
+    ),
+    "bucket": Layer(
+        "a cluster with backups and tiered topics on a failing store, and its restores",
+        bucket.run_history,
+        BUCKET_MUTANTS,
+        heavy=True,
+        history_class=bucket.BucketHistory,
     ),
 }
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-
 import pytest
 
 from chaos.bucket.cluster import scripted_cluster
@@ -24,11 +22,11 @@ def stored_by_failed_puts() -> tuple[set[str], set[str]]:
             stores.faults[:] = [StoreFault(trouble, node_id=7)]
             with pytest.raises(BucketError):
                 await store.put(trouble.name, b"")
-        at_once = set(stores[store.url].objects)
-        await asyncio.sleep(max(LATE))
-        return at_once
+        return set(stores[store.url].objects)
 
-    return cluster.do(put), set(stores["s3://other"].objects)
+    at_once = cluster.do(put)
+    cluster.world.run_for(max(LATE))
+    return at_once, set(stores["s3://other"].objects)
 
 
 def test_a_failed_put_may_have_stored_or_may_store_later() -> None:

@@ -140,19 +140,24 @@ def read_committed(replica: LocalReplica, start: int, end: int, size: int) -> It
     """The data batches that a consumer keeps from fetches of `size` bytes. Raises KafkaError."""
     log, offset = replica.log, start
     while offset < end and (found := log.read(offset, size, up_to=end)).size:
-        announced = sorted(log.aborted_transactions(offset, found.next_offset), key=lambda each: -each[1])
-        aborting: set[int] = set()
-        data = found.bytes()
-        for position, header in headers(data):
-            batch = data[position : position + header.size]
-            while announced and announced[-1][1] <= header.last_offset:
-                aborting.add(announced.pop()[0])
-            if header.is_control:
-                if _is_abort(batch, header):
-                    aborting.discard(header.producer_id)
-            elif not (header.is_transactional and header.producer_id in aborting):
-                yield batch
+        aborted = log.aborted_transactions(offset, found.next_offset)
+        yield from kept_by_consumer(found.bytes(), aborted)
         offset = found.next_offset
+
+
+def kept_by_consumer(data: bytes, aborted: Iterable[tuple[int, int]]) -> Iterator[bytes]:
+    """The data batches of one fetch that are not in the `aborted` transactions: producer ids and offsets."""
+    announced = sorted(aborted, key=lambda each: -each[1])
+    aborting: set[int] = set()
+    for position, header in headers(data):
+        batch = data[position : position + header.size]
+        while announced and announced[-1][1] <= header.last_offset:
+            aborting.add(announced.pop()[0])
+        if header.is_control:
+            if _is_abort(batch, header):
+                aborting.discard(header.producer_id)
+        elif not (header.is_transactional and header.producer_id in aborting):
+            yield batch
 
 
 def problems(view: CheckedCluster, invariants: ReplicationInvariants) -> Iterator[str]:

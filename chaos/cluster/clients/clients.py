@@ -90,6 +90,8 @@ class ClientContext:
     """Whether the queue's workers demand that each task runs once."""
     meets_corruption: bool = False
     """Whether batches change under a running broker, which serves the freshest batches unverified."""
+    reads_queue_from_first: bool = False
+    """Whether the queue begins at the first task, whatever the seed."""
 
 
 class SimulatedClient:

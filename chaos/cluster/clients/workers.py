@@ -47,7 +47,7 @@ def queue_of(context: ClientContext) -> Queue:
         attempts=rng.choice((2, 3, 5)),
         backoff=rng.choice((0.0, 0.0, 0.2)),
         committed_only=rng.random() < 0.7,
-        from_first=rng.random() < 0.6,
+        from_first=rng.random() < 0.6 or context.reads_queue_from_first,
     )
 
 

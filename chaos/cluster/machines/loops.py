@@ -127,6 +127,13 @@ class Simulator:
         heappush(self._timers, (when, order, call))
         return call
 
+    def skip(self, seconds: float) -> None:
+        """Let all clocks jump ahead at no cost. Each timer keeps the time that it has left."""
+        self.now += seconds
+        for _, _, call in self._timers:
+            call._when += seconds
+        self._timers[:] = sorted((call._when, order, call) for _, order, call in self._timers)
+
     def run(self, until: float, done: Callable[[], bool] | None = None) -> bool:
         """Run until virtual time `until`, or until `done` is true after a callback.
 

@@ -1,0 +1,167 @@
+"""The topics, workloads, limits and faults of a history, drawn from the seed."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+
+from chaos.bucket.cluster import SHAPE
+from chaos.bucket.stores import Trouble
+from chaos.cluster import full_disks
+from chaos.cluster.clients import key_writers, workers
+from chaos.cluster.conditions import ClusterShape, FaultRates
+from chaos.cluster.plan import TOPIC, Plan
+from chaos.cluster.simulation import COPIES
+from chaos.simulation.planting import Replacement
+from chaos.simulation.scenario import override
+from kraft.server.broker.bucket.rounds import member
+from kraft.server.broker.bucket.rounds import round as rounds
+from kraft.server.broker.bucket.upkeep import expiry
+from kraft.server.broker.bucket.upload import uploader
+from logstore.remote import building, spans
+from logstore.remote.reads import cache
+from logstore.remote.upload import basis, growth, merging, packing
+from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION
+
+EVENTS, FLEETING, SCRATCH, ACCOUNTS, TASKS = "events", "fleeting", "scratch", key_writers.TOPIC, "tasks"
+WORKLOADS = {EVENTS: 0.85, FLEETING: 0.4, SCRATCH: 0.3, ACCOUNTS: 0.5, TOPIC: 0.45, TASKS: 0.3}
+"""Each workload by its topic, and the share of the histories that have the workload."""
+UNCLEAN = "unclean"
+FAULTS: Mapping[str, tuple[float, float, float]] = {
+    **{each.value: (2.0, 8.0, 0.6) for each in Trouble},
+    "kill": (2.0, 6.0, 0.5),
+    "power-cut": (2.0, 6.0, 0.6),
+    "power-cut-all": (6.0, 12.0, 0.5),
+    "kill-controller": (4.0, 10.0, 0.8),
+    "leave": (2.0, 6.0, 0.7),
+    "pause": (2.0, 6.0, 0.6),
+    "one-way-cut": (1.0, 4.0, 0.7),
+    "isolate": (3.0, 8.0, 0.7),
+    "reconnect": (0.2, 2.0, 0.7),
+    "delay": (2.0, 8.0, 0.8),
+    "late-metadata": (3.0, 8.0, 0.7),
+    "replace-disk": (2.0, 6.0, 0.5),
+    "slow-disk": (3.0, 8.0, 0.85),
+    "full-disk": (3.0, 8.0, 0.85),
+    full_disks.KIND: (4.0, 10.0, 0.8),
+    UNCLEAN: (1.0, 3.0, 0.85),
+    "elect": (1.0, 4.0, 0.5),
+    "reassign": (1.5, 5.0, 0.6),
+    "trim": (1.5, 5.0, 0.6),
+}
+"""Like `chaos.cluster.conditions.FAULTS`. The last three kinds are clients' requests."""
+CALM = 0.1
+
+TIERED = {"remote.storage.enable": "true", "local.retention.ms": "500"}
+FOR_EVER = {"retention.ms": str(1 << 62)}
+BY_SIZE = {"retention.bytes": "4000", **FOR_EVER}
+BY_AGE = {"retention.ms": "5000"}
+
+SEGMENT_BYTES = 600
+UPLOAD_BUDGET = 1.5
+SMALL_LIMITS: tuple[Replacement, ...] = (
+    (growth, "SEGMENT_BYTES", SEGMENT_BYTES),
+    (packing, "LARGE_BYTES", 450),
+    (merging, "LARGE_BYTES", 450),
+    (packing, "SHARED_BYTES", 2000),
+    (spans, "SPANS_PER_PAGE", 3),
+    (basis, "RENEWAL_SLACK", 200),
+    (uploader, "RENEWED_BYTES", 500),
+    (member, "UPLOAD_BUDGET", UPLOAD_BUDGET),
+    (rounds, "UPLOAD_BUDGET", UPLOAD_BUDGET),
+    (building, "SYNCED_BYTES", 1500),
+    (expiry, "MIN_ROUNDS_PER_RUN", 1),
+    (expiry, "NAMES_PER_DELETE", 8),
+    (cache, "KEPT_FOR", 2.0),
+)
+"""With these limits, a few kilobytes make many remote segments, and index pages of several heights."""
+
+
+@dataclass(frozen=True, slots=True)
+class Setup:
+    """The choices that all clusters of a history share; `Scenario.shape` fixes them. Times are seconds."""
+
+    workloads: tuple[str, ...]
+    tiered: tuple[str, ...]
+    """The topics that are tiered besides EVENTS. ACCOUNTS is compacted first, and tiered at half-time."""
+    retention: Mapping[str, str]
+    """The retention of EVENTS."""
+    backup_interval: float
+    backup_retention: float
+    is_store_late: bool
+    """Whether the store is turned on while the first cluster runs."""
+    has_long_outage: bool
+    flush: bool
+    brokers: int
+    """The size of the first cluster."""
+    length: float = 0.4
+    """The share of a plan's length for which the first cluster runs amid faults."""
+
+    def settings(self, rates: FaultRates) -> dict[str, str]:
+        """The nodes' configuration."""
+        return {
+            **(workers.SETTINGS if TASKS in self.workloads else {}),
+            **(key_writers.SETTINGS if ACCOUNTS in self.workloads else {}),
+            **(full_disks.SETTINGS if full_disks.KIND in rates.every else {}),
+            "share.coordinator.state.topic.num.partitions": "1",
+            BACKUP_INTERVAL: str(round(self.backup_interval * 1000)),
+            BACKUP_RETENTION: str(round(self.backup_retention * 1000)),
+        }
+
+    def topics(self, rates: FaultRates) -> dict[str, dict[str, str]]:
+        """The configs of the workloads' topics, without those of tiering."""
+        unclean = {"unclean.leader.election.enable": "true", "min.insync.replicas": "1"}
+        special = {
+            EVENTS: {**self.retention, **(unclean if UNCLEAN in rates.every else {})},
+            FLEETING: {"retention.ms": "500"},
+            ACCOUNTS: key_writers.CONFIGS,
+        }
+        names = self.workloads + (COPIES,) * (TOPIC in self.workloads)
+        return {each: special.get(each, FOR_EVER) for each in names}
+
+    def tiering(self, topic: str) -> dict[str, str]:
+        """The further configs that a topic gets once the cluster has a bucket."""
+        return TIERED if topic == EVENTS or (topic in self.tiered and topic != ACCOUNTS) else {}
+
+
+def draw_setup(plan: Plan) -> Setup:
+    """The setup of a plan."""
+    rng = plan.chance("setup")
+    workloads = tuple(name for name, share in WORKLOADS.items() if rng.random() < share and plan.has(name))
+    setup = Setup(
+        workloads=workloads or (EVENTS,),
+        tiered=tuple(each for each in (SCRATCH, ACCOUNTS, TOPIC, COPIES, TASKS) if rng.random() < 0.5),
+        retention=rng.choice((FOR_EVER, BY_SIZE, BY_AGE)),
+        backup_interval=rng.choice((0.4, 1.0, 1.0, 2.0)),
+        backup_retention=rng.choice((0.0, 2.0, 5.0)),
+        is_store_late=rng.random() < 0.2,
+        has_long_outage=rng.random() < 0.15,
+        flush=rng.random() < 0.25,
+        brokers=rng.choice((2, 3, 3, 4)),
+    )
+    return override(setup, plan.scenario.shape)
+
+
+def draw_rates(plan: Plan, rng: random.Random) -> FaultRates:
+    """The faults of one cluster."""
+    drawn = {
+        kind: rng.uniform(low, high)
+        for kind, (low, high, missing) in FAULTS.items()
+        if rng.random() >= missing
+    }
+    # The outages of an unclean election leave no room for another loss.
+    omitted = FAULTS if rng.random() < CALM else ("power-cut", "replace-disk") if UNCLEAN in drawn else ()
+    every = {kind: mean for kind, mean in drawn.items() if kind not in omitted and plan.has(kind)}
+    return override(FaultRates(every, rng.uniform(0.1, 1.2), rng.uniform(0.2, 2.0)), plan.scenario.rates)
+
+
+def draw_shape(setup: Setup, origin: ClusterShape | None, rng: random.Random) -> ClusterShape:
+    """The machines of one cluster. A restored cluster has another number of brokers than its origin."""
+    brokers = (
+        rng.choice([each for each in (1, 2, 3, 4) if each != origin.brokers]) if origin else setup.brokers
+    )
+    shape = origin or replace(SHAPE, partitions=1, flush=setup.flush)
+    return replace(
+        shape, brokers=brokers, replicas=min(shape.replicas, brokers), min_isr=min(shape.min_isr, brokers)
+    )

@@ -1,0 +1,291 @@
+"""One seed is one story. Each story begins with a cluster that works and backs up amid faults.
+
+- `steady`: the faults end.
+- `topic`: one topic is restored under a new name, amid faults.
+- `disaster`: all machines are lost. Another number of nodes restores amid faults, and the applications go on.
+- `second-disaster`: the restored cluster is lost and restored too, usually after its origin's bucket is gone.
+
+The last cluster is then healed and judged.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
+from itertools import chain
+
+from chaos.bucket import operators, trials, verdicts, workloads
+from chaos.bucket.conditions import (
+    ACCOUNTS,
+    EVENTS,
+    FOR_EVER,
+    SCRATCH,
+    SMALL_LIMITS,
+    TASKS,
+    TIERED,
+    draw_setup,
+)
+from chaos.bucket.judged_cluster import JudgedCluster, watching
+from chaos.bucket.readers import Auditor, LastAuditor
+from chaos.bucket.stores import StoreFault, Trouble
+from chaos.bucket.world import World
+from chaos.cluster.checks.invariants import ViolationError
+from chaos.cluster.clients.clients import SimulatedClient
+from chaos.cluster.clients.group_clients import LastOffsetFetcher
+from chaos.cluster.clients.operator_client import ALL_BROKERS, TOPIC_RESOURCE
+from chaos.cluster.clients.workers import LastWorker
+from chaos.cluster.machines.shortcuts import longer_pauses, shared_images
+from chaos.cluster.plan import TOPIC, Plan
+from chaos.cluster.simulation import POLL_INTERVAL, ClusterResult, outcome_of
+from chaos.judge.anomalies import Judgement, check
+from chaos.simulation.planting import replaced
+from chaos.simulation.scenario import RANDOM, Scenario
+from kraft.client.cluster import ClusterClient
+from metadata.configs.bucket_keys import STORE_URL
+
+STEADY, ONE_TOPIC, DISASTER, SECOND_DISASTER = STORIES = ("steady", "topic", "disaster", "second-disaster")
+STORMY_WAIT = 8.0
+"""Seconds after which the faults end, if a step of the story still waits."""
+PATIENCE = 45.0
+"""Seconds for each step without faults. They exceed the longest back-off."""
+OUTAGE = 3.0
+"""Seconds before and after the skipped hours of a long outage."""
+
+
+class BucketHistory:
+    """Runs one plan."""
+
+    def __init__(self, plan: Plan, *, printed: bool = False) -> None:
+        self._world = World(plan, printed=printed)
+        self._rng = plan.chance("story")
+        self._story = plan.scenario.operation or self._rng.choice(STORIES)
+        self._setup = draw_setup(plan)
+        self._phase = plan.length * self._setup.length / 2
+        self._world.trace.note(self._story, self._setup)
+        self._clusters = [JudgedCluster(self._world, self._setup)]
+        self._steps = [self._story]
+        self._is_stormy = False
+
+    @property
+    def _own(self) -> JudgedCluster:
+        return self._clusters[-1]
+
+    def run(self) -> Judgement:
+        """Run the history. Raises ViolationError or any unhandled exception."""
+        with watching(self._clusters), replaced(SMALL_LIMITS), longer_pauses(), shared_images():
+            self._begin()
+            if self._story == ONE_TOPIC:
+                self._restore_topic()
+            if self._story in (DISASTER, SECOND_DISASTER):
+                self._restore_cluster()
+            if self._story == SECOND_DISASTER:
+                self._restore_cluster(loses_origin=self._rng.random() < 0.7)
+            self._finish_applications()
+            self._judge_idle_cluster()
+        return check([])
+
+    def result(self, problem: str | None) -> ClusterResult:
+        """Build the history's result. Committed batches count as operations."""
+        world, faults = self._world, [each.faults for each in self._clusters]
+        ledgers = [ledger for each in self._clusters for ledger in each.ledgers.values()]
+        forks = Counter({"elections that lost records": sum(len(each.branches) - 1 for each in ledgers)})
+        return ClusterResult(
+            world.plan.seed,
+            problem,
+            world.trace.checksum,
+            sum(len(each.last.entries) for each in ledgers),
+            world.simulator.callbacks_run,
+            world.simulator.now - world.simulator.began,
+            (*(f"{each}#0" for each in self._steps), *chain(*(each.happened for each in faults))),
+            self._setup.workloads,
+            tuple(
+                sum((each.exercised for each in faults), world.exercised + world.stores.met + forks).items()
+            ),
+        )
+
+    # -- steps ------------------------------------------------------------------------------------
+
+    def _begin(self) -> None:
+        own, setup = self._own, self._setup
+        own.start()
+        self._until("the bucket is not claimed", lambda: setup.is_store_late or own.image.bucket.url)
+        own.do(partial(workloads.create_topics, own))
+        self._start_applications()
+        self._begin_faults()
+        if setup.is_store_late:
+            self._steps.append("store-turned-on")
+            self._world.run_for(self._rng.uniform(0.0, self._phase))
+            self._do("turn the store on", partial(operators.configure, ALL_BROKERS, {STORE_URL: own.url}))
+            for topic in setup.topics(own.rates):
+                if topic != SCRATCH and (configs := setup.tiering(topic)):
+                    self._do(f"tier {topic}", partial(operators.configure, (TOPIC_RESOURCE, topic), configs))
+        self._world.run_for(self._phase)
+        if ACCOUNTS in setup.workloads and ACCOUNTS in setup.tiered:
+            for configs in ({"cleanup.policy": "delete", **FOR_EVER}, TIERED):
+                self._do(
+                    "tier a compacted topic",
+                    partial(operators.configure, (TOPIC_RESOURCE, ACCOUNTS), configs),
+                )
+        self._world.run_for(self._phase * self._rng.uniform(0.5, 1.0))
+        if setup.has_long_outage:
+            self._lose_the_store_for_hours()
+
+    def _start_applications(self) -> None:
+        own = self._own
+        self._world.start(
+            *workloads.applications(own),
+            Auditor(own),
+            operators.BackupCreator(own),
+            operators.TopicOperator(own),
+        )
+
+    def _lose_the_store_for_hours(self) -> None:
+        """Writes and stops go on without the store."""
+        world, own = self._world, self._own
+        self._steps.append("store-away-for-hours")
+        world.stores.faults.append(
+            outage := StoreFault(Trouble.AWAY, self._rng.choice((None, None, own.brokers[0])))
+        )
+        world.run_for(OUTAGE)
+        world.trace.note("hours pass")
+        world.simulator.skip(self._rng.uniform(2, 10) * 3600)
+        world.run_for(OUTAGE)
+        self._heal()
+        world.stores.faults.append(outage)
+        count = len(own.promises) if EVENTS in self._setup.workloads else -1
+        self._until("writes wait for the store", lambda: own.serves() and len(own.promises) > count)
+        trials.stop_without_store(own)
+        world.run_for(OUTAGE)
+        world.stores.faults.clear()
+
+    def _restore_topic(self) -> None:
+        topic = self._rng.choice(self._setup.workloads)
+        self._do(f"restore {topic}", partial(operators.restore_topic, self._own, topic))
+        if self._rng.random() < 0.35:
+            self._await(partial(verdicts.unrestored, self._own))
+            self._stop([each for each in self._world.clients if isinstance(each, Auditor)])
+            self._do("delete the restored topic", partial(operators.delete_restored_topic, self._own))
+        self._world.run_for(self._phase)
+
+    def _restore_cluster(self, *, loses_origin: bool = False) -> None:
+        world, origin = self._world, self._own
+        if loses_origin:
+            self._await(partial(verdicts.unrestored, origin))
+        self._until("no restore point comes", partial(self._points, loses_origin=loses_origin))
+        if loses_origin:
+            self._steps.append("origin-gone")
+            origin.ancestors[0].store.objects.clear()
+        point = self._rng.choice(("", self._rng.choice(self._points(loses_origin=loses_origin))))
+        origin.faults.destroy()
+        world.kill_clients()
+        self._clusters.append(own := JudgedCluster(world, self._setup, origin, point))
+        for machine in own.machines.values():
+            machine.start()
+        self._begin_faults()
+        self._until("the metadata are not restored", lambda: own.image.restore.is_complete)
+        if TOPIC in self._setup.workloads and self._rng.random() < 0.5:
+            self._check_offsets()
+        self._start_applications()
+        world.run_for(self._phase * self._rng.uniform(0.3, 1.2))
+
+    def _points(self, *, loses_origin: bool) -> list[str]:
+        """The kept restore points that have the topics of all applications."""
+        needed = self._setup.topics(self._own.rates).keys() - {SCRATCH}
+        return [
+            str(each.name)
+            for each, *_ in self._own.catalogs.kept()
+            if each.name.is_whole
+            and needed <= {topic.name for topic in each.topics.values()}
+            and not (loses_origin and each.origins)
+        ]
+
+    def _check_offsets(self) -> None:
+        own = self._own
+        self._do("fetch offsets", LastOffsetFetcher(own.context, next(own.world.client_numbers)).work)
+        _require(verdicts.wrong_offsets(own))
+
+    def _finish_applications(self) -> None:
+        own, world = self._own, self._world
+        self._heal()
+        self._stop([each for each in world.clients if not isinstance(each, workloads.EagerCopier)])
+        self._await(lambda: chain(verdicts.unsettled(own), verdicts.wrong_copies(own)))
+        self._stop(list(world.clients))
+        if TASKS in self._setup.workloads:
+            world.start(worker := LastWorker(own.context, next(world.client_numbers)))
+            self._until("the queue is not drained", lambda: worker.done)
+        self._await(partial(verdicts.unsettled, own))
+        if TOPIC in self._setup.workloads:
+            self._check_offsets()
+        for verdict in (
+            verdicts.wrong_replicas,
+            verdicts.torn_transactions,
+            verdicts.wrong_copies,
+            verdicts.lost_tasks,
+        ):
+            _require(verdict(own))
+
+    def _judge_idle_cluster(self) -> None:
+        own = self._own
+        if Trouble.FAILS_DELETES.value in own.rates.every:  # no later expiry makes up for the last one
+            self._world.stores.faults.append(StoreFault(Trouble.FAILS_DELETES))
+            self._world.run_for(self._setup.backup_retention + OUTAGE)
+            self._world.stores.faults.clear()
+        self._world.start(auditor := LastAuditor(own))
+        self._await(lambda: () if auditor.done else (f"a consumer is stuck at {auditor.positions}",))
+        wanted = (
+            verdicts.unsettled,
+            verdicts.unrestored,
+            verdicts.unsaved,
+            verdicts.undeleted,
+            verdicts.unexpired,
+        )
+        self._await(lambda: chain.from_iterable(each(own) for each in wanted))
+        own.check_disks()
+        if EVENTS in self._setup.workloads:
+            self._world.start(reader := trials.ColdReader(own))
+            self._until("a read from a slow store does not end", lambda: reader.done)
+
+    # -- faults, clients and time -----------------------------------------------------------------
+
+    def _begin_faults(self) -> None:
+        self._is_stormy = True
+        self._own.faults.begin()
+
+    def _heal(self) -> None:
+        self._own.check_disks()
+        self._is_stormy = False
+        self._own.faults.heal()
+
+    def _stop(self, clients: list[SimulatedClient]) -> None:
+        for each in clients:
+            each.stop()
+        self._await(lambda: (f"{each.name} does not finish" for each in clients if not each.done))
+
+    def _do(self, what: str, job: Callable[[ClusterClient], Awaitable[object]]) -> None:
+        self._world.trace.note("operator:", what)
+        self._world.start(errand := operators.Errand(self._own, job))
+        self._await(
+            lambda: () if errand.stopping.is_set() else (f"the operator cannot {what}: {errand.refusal}",)
+        )
+
+    def _until(self, complaint: str, holds: Callable[[], object]) -> None:
+        self._await(lambda: () if holds() else (complaint,))
+
+    def _await(self, obstacles: Callable[[], Iterable[str]]) -> None:
+        world, since = self._world, self._world.simulator.now
+        while self._is_stormy and any(obstacles()):
+            world.run_for(POLL_INTERVAL)
+            if world.simulator.now - since > STORMY_WAIT:
+                self._heal()
+        world.overcome(obstacles, PATIENCE)
+
+
+def _require(problems: Iterable[str]) -> None:
+    for problem in problems:
+        raise ViolationError(problem)
+
+
+def run_history(seed: int, scenario: Scenario = RANDOM) -> ClusterResult:
+    """As `chaos.cluster.simulation.run_history`."""
+    return outcome_of(BucketHistory(Plan(seed, scenario=scenario)))

@@ -1,0 +1,195 @@
+"""Clients that send their own fetches and searches by time, and compare each response with the ledgers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from chaos.bucket.conditions import SCRATCH
+from chaos.bucket.judged_cluster import JudgedCluster
+from chaos.bucket.ledger import Branch, split
+from chaos.bucket.workloads import RepeatingClient
+from chaos.cluster.checks.convergence import kept_by_consumer, visible_batches
+from chaos.cluster.checks.invariants import ViolationError
+from kafkawire.aliases import PartitionName
+from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode
+from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
+from kafkawire.protocol.records.list_offsets import ListOffsetsRequest
+from kafkawire.records import read_header, records
+from kraft.client.cluster import ClusterClient
+from metadata.image import INTERNAL_TOPICS
+
+WAIT = 0.3
+"""Seconds of a fetch's wait."""
+TIMEOUT = 3.0
+SIZES = (1, 400, 1 << 20, 1 << 20)
+
+
+class Auditor(RepeatingClient):
+    """Reads from the log starts and from random offsets, amid faults. Methods raise ViolationError."""
+
+    def names(self) -> list[PartitionName]:
+        """The partitions of the clients' topics that keep their ids."""
+        return [each for each in self.own.partitions() if each[0] not in (*INTERNAL_TOPICS, SCRATCH)]
+
+    def leader(self, name: PartitionName) -> int:
+        """The leader in the committed metadata."""
+        return self.own.image.topics.by_name[name[0]].partitions[name[1]].leader
+
+    def _epoch(self, name: PartitionName) -> int:
+        """With the newest epoch, a deposed leader refuses."""
+        return self.own.image.topics.by_name[name[0]].partitions[name[1]].leader_epoch
+
+    async def session(self, cluster: ClusterClient) -> None:
+        broker_id, rng = self.rng.choice(self.own.brokers), self.rng
+        if not (names := [each for each in self.names() if self.leader(each) == broker_id]):
+            return
+        if broker_id not in cluster.brokers:
+            await cluster.metadata(())
+        positions, is_committed = {}, rng.random() < 0.6
+        for name in names:
+            start, end = self.own.ledger(name).catalog_start, self.own.ledger(name).last.end
+            positions[name] = rng.choice((start, rng.randint(min(start, end), end)))
+        for _ in range(3):
+            sizes = rng.choice(SIZES), rng.choice(SIZES)
+            await self.fetch(cluster, broker_id, positions, sizes, is_committed=is_committed)
+        await self.search(cluster, rng.choice(names), rng.random())
+
+    async def fetch(
+        self,
+        cluster: ClusterClient,
+        broker_id: int,
+        positions: dict[PartitionName, int],
+        sizes: tuple[int, int],
+        *,
+        is_committed: bool,
+    ) -> Mapping[PartitionName, list[bytes]]:
+        """Fetch once, and advance the positions. `sizes` limit the response, and each partition."""
+        parts = [
+            FetchPartition(*name, self._epoch(name), at, -1, -1, sizes[1]) for name, at in positions.items()
+        ]
+        request = FetchRequest(-1, round(WAIT * 1000), 1, sizes[0], int(is_committed), 0, -1, parts, [], "")
+        began, response = self.now, await cluster.call(broker_id, ApiKey.FETCH, request, TIMEOUT)
+        found = {(each.topic, each.partition): each for each in response.results}
+        batches = {name: split(each.records.view) for name, each in found.items()}
+        for problem in _broken_limits([each for each in batches.values() if each], *sizes):
+            raise ViolationError(problem)
+        if (
+            self.now - began < WAIT / 2
+            and found
+            and all(_must_wait(it, positions[name]) for name, it in found.items())
+        ):
+            raise ViolationError(f"a fetch of {positions} returns nothing at once, so clients would spin")
+        for name, each in found.items():
+            self._check_error(name, positions[name], ErrorCode.of(each.error_code))
+            if batches[name]:
+                aborted = (each.aborted or ()) if is_committed else None
+                positions[name] = self._check(name, positions[name], batches[name], aborted)
+        return batches
+
+    def _check_error(self, name: PartitionName, offset: int, error: ErrorCode) -> None:
+        ledger = self.own.ledger(name)
+        if error is ErrorCode.OFFSET_OUT_OF_RANGE:
+            if offset >= ledger.deletable(self.now_ms()) and not ledger.may_fork:
+                raise ViolationError(f"{offset} of {ledger.name} is kept, and out of range for a consumer")
+        elif error and not error.retriable:
+            raise ViolationError(f"a consumer gets {error.name} at {offset} of {ledger.name}")
+
+    def _check(
+        self,
+        name: PartitionName,
+        offset: int,
+        batches: list[bytes],
+        aborted: Sequence[tuple[int, int]] | None,
+    ) -> int:
+        ledger, end = self.own.ledger(name), read_header(batches[-1]).next_offset
+        branch = ledger.branch_of(batches, offset, end, f"in a fetch at {offset}")
+        if aborted is not None and not ledger.may_fork:
+            visible = _ends(visible_batches(branch.between(offset, branch.end))) & _ends(batches)
+            if wrong := visible ^ _ends(list(kept_by_consumer(b"".join(batches), aborted))):
+                raise ViolationError(
+                    f"read_committed shows or hides {min(wrong) - 1} of {ledger.name} wrongly"
+                )
+        is_remote = any(offset < each.log.local_start_offset for each in self.own.replicas(name))
+        self.own.world.exercised["reads from the bucket"] += is_remote
+        return end
+
+    async def search(self, cluster: ClusterClient, name: PartitionName, share: float) -> bool:
+        """Search the time of a record that lies at `share` of the log. Returns whether the search ended."""
+        ledger, make = self.own.ledger(name), ListOffsetsRequest.ListOffsetsTopic
+        if not ledger.last.entries or ledger.may_fork or ledger.was_compacted:
+            return True
+        time_ms = ledger.last.entries[int(share * len(ledger.last.entries))].header.base_timestamp
+        request = ListOffsetsRequest(
+            topics=[make(name[0], [make.ListOffsetsPartition(name[1], self._epoch(name), time_ms)])]
+        )
+        leader = self.leader(name)
+        found = (await cluster.call(leader, ApiKey.LIST_OFFSETS, request, TIMEOUT)).topics[0].partitions[0]
+        if not found.error_code:
+            matches, start = list(_not_older(ledger.last, time_ms)), ledger.deletable(self.now_ms())
+            right = [each for each in matches if each < start] + [each for each in matches if each >= start][
+                :1
+            ]
+            if found.offset not in right and not (found.offset == -1 and matches[0] < start):
+                raise ViolationError(
+                    f"a search by time in {ledger.name} gives {found.offset}, not {right[-1]}"
+                )
+            self.own.world.exercised["searches by time"] += 1
+        return not found.error_code
+
+
+class LastAuditor(Auditor):
+    """Reads all partitions of a healed cluster, from their starts to their ends."""
+
+    def __init__(self, own: JudgedCluster) -> None:
+        super().__init__(own)
+        self.positions = dict.fromkeys(self.names(), 0)
+        self._read: dict[PartitionName, list[bytes]] = {each: [] for each in self.positions}
+
+    async def session(self, cluster: ClusterClient) -> None:
+        await cluster.metadata(())
+        while self.positions:
+            name, offset = next(iter(self.positions.items()))
+            ledger, log = self.own.ledger(name), next(self.own.replicas(name)).log
+            position = {name: max(offset, log.start_offset)}
+            if position[name] < log.end_offset:
+                sizes, is_committed = (max(SIZES),) * 2, not ledger.may_fork
+                found = await self.fetch(
+                    cluster, self.leader(name), position, sizes, is_committed=is_committed
+                )
+                self.positions |= position
+                if not found.get(name):
+                    return
+                self._read[name] += found[name]
+            else:
+                del self.positions[name]
+                if not log.config.compacts:  # the cleaner may have removed a tombstone during the read
+                    for problem in ledger.lost_keys(ledger.last, self._read[name], log.end_offset):
+                        raise ViolationError(f"a consumer of {ledger.name} {problem}")
+        self.stopping.set()
+
+
+def _must_wait(result: FetchResult, offset: int) -> bool:
+    """Whether a client would ask the same broker again for the same records."""
+    if result.error_code:
+        return result.error_code == ErrorCode.REPLICA_NOT_AVAILABLE
+    return not result.records.size and offset < result.last_stable_offset
+
+
+def _ends(batches: Sequence[bytes]) -> set[int]:
+    return {header.next_offset for header in map(read_header, batches) if header.record_count}
+
+
+def _not_older(branch: Branch, time_ms: int) -> Iterator[int]:
+    for header, content, _ in branch.entries:
+        if header.max_timestamp >= time_ms:
+            yield from (each.offset for each in records(content, 0) if each.timestamp >= time_ms)
+
+
+def _broken_limits(partitions: Sequence[Sequence[bytes]], most: int, most_each: int) -> Iterator[str]:
+    """Only one batch of a response may exceed a limit."""
+    sizes = [[len(batch) for batch in each] for each in partitions]
+    if sum(map(sum, sizes)) > most and sum(map(len, sizes)) > 1:
+        yield f"a fetch of at most {most} bytes returns the batches {sizes}"
+    if sum(len(each) for each in sizes if sum(each) > most_each) > 1:
+        yield f"a fetch of at most {most_each} bytes a partition returns the batches {sizes}"

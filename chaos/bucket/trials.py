@@ -1,0 +1,50 @@
+"""Trials of a healed and idle cluster, in which the requests to the store can be counted."""
+
+from __future__ import annotations
+
+from chaos.bucket.conditions import EVENTS
+from chaos.bucket.judged_cluster import JudgedCluster
+from chaos.bucket.readers import Auditor
+from chaos.bucket.stores import StoreFault, Trouble
+from chaos.cluster.checks.invariants import ViolationError
+from chaos.cluster.machines.nodes import LEAVE_TIMEOUT
+from kraft.client.cluster import ClusterClient
+
+NAME = EVENTS, 0
+MAX_READS = 2
+"""Remote segments for one search, and indexes of aborts for one batch. One transaction is open at a time."""
+
+
+class ColdReader(Auditor):
+    """Reads one batch and searches one time, from an empty cache and a slow store."""
+
+    async def session(self, cluster: ClusterClient) -> None:
+        own, stores = self.own, self.own.world.stores
+        remote = next(own.replicas(NAME)).log.remote
+        if (
+            remote is not None
+            and (spans := own.catalogs.reader.segments(remote))
+            and not own.ledger(NAME).may_fork
+        ):
+            await cluster.metadata(())
+            stores.reads.clear()
+            while not await self.search(cluster, NAME, 0.9):
+                await self.pause(0.3)
+            if (count := stores.count_reads(each.content for each in spans)) > MAX_READS:
+                raise ViolationError(f"a search by time reads {count} remote segments")
+            stores.faults[:] = [StoreFault(Trouble.SLOW)]
+            positions = {NAME: remote.start_offset}
+            while positions[NAME] == remote.start_offset:
+                await self.fetch(cluster, self.leader(NAME), positions, (1, 1), is_committed=True)
+                if (count := stores.count_reads(each.aborted for each in spans if each.aborted)) > MAX_READS:
+                    raise ViolationError(f"the read of one batch takes {count} indexes of aborts")
+            stores.faults.clear()
+            own.world.exercised["cold reads counted"] += 1
+        self.stopping.set()
+
+
+def stop_without_store(own: JudgedCluster) -> None:
+    """Check that a broker stops in time while its requests hang. Raises ViolationError."""
+    world, stopped = own.world, list[bool]()
+    own.faults.restart(own.brokers[0], lambda: stopped.append(True))
+    world.until("a broker does not stop while the store is away", lambda: stopped, LEAVE_TIMEOUT + 1)
