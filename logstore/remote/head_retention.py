@@ -52,13 +52,18 @@ def _by_size(excess: int, head_end: int) -> Callable[[Span], bool]:
 
 
 def _first_kept(spans: Sequence[Span], limit: int, expires: Callable[[Span], bool]) -> Reading[int]:
-    """The base offset of the first remote segment that does not expire, and at most `limit`."""
+    """The end of the remote segments that expire, and at most `limit`.
+
+    A gap of compaction stays with the next segment: a consumer in that gap has lost nothing.
+    """
+    expired_end = 0
     for span in spans:
-        if span.base_offset < limit and not expires(span):
+        if expired_end < limit and not expires(span):
             if not span.height:
-                return span.base_offset
+                return expired_end
             if (kept := (yield from _first_kept((yield from children(span)), limit, expires))) < limit:
-                return kept
+                return max(expired_end, kept)
+        expired_end = span.next_offset
     return limit
 
 

@@ -17,7 +17,7 @@ HEAD_END = 15_005
 NOW_MS = 2000
 
 
-def expire(*, start=0, limit=20_000, finished_end=0, has_times=True, remote_bytes=None, **config):
+def expire(*, start=0, limit=20_000, finished_end=0, has_times=True, remote_bytes=None, gap=0, **config):
     pages, reads = [], []
 
     def add(page):
@@ -29,7 +29,9 @@ def expire(*, start=0, limit=20_000, finished_end=0, has_times=True, remote_byte
         return pages[extent.position]
 
     unread = Extent("segment", 1 << 30, 100, 0)
-    leaves = [Span(10 * at, 10 * at + 10, 100, at if has_times else -1, at, unread) for at in range(2000)]
+    leaves = [
+        Span(10 * at + gap, 10 * at + 10, 100, at if has_times else -1, at, unread) for at in range(2000)
+    ]
     epochs = tuple(EpochStart(epoch, 3 * epoch) for epoch in range(9))
     log = Replica(TIERED).log
     log.begin_at_remote_end(RemoteLog(start, HEAD_END, epochs=epochs), None)
@@ -57,6 +59,11 @@ def test_segments_expire_by_age(age, start, has_times):
 def test_each_byte_counts_once(size, start):
     """KAFKA-16511, 16890, 15479: segments that overlap the disk's, and segments with several epochs."""
     assert expire(remote_bytes=size) == start
+
+
+@pytest.mark.parametrize(("age", "start"), [(2000, 0), (1999, 10), (1968, 320), (0, HEAD_END)])
+def test_a_gap_of_compaction_expires_only_with_the_next_segment(age, start):
+    assert expire(retention_ms=age, gap=7) == start
 
 
 def test_deleted_records_do_not_count_before_the_next_catalog():
