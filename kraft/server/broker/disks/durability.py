@@ -245,6 +245,8 @@ class Durability(Part):
             while deleted < present and (count := await when_at_hand(delete)):
                 deleted += count
                 await asyncio.sleep(0)
+            if deleted and partition.settings.has_bucket:
+                partition.notify_watchers()  # a follower cannot expire what the next catalog lacks
             if deleted:
                 self._events.info(
                     "log.retained",
