@@ -66,7 +66,7 @@ class CatalogJudge:
                 if (key := ((topic_id, index), remote, len(ledger.branches), is_behind)) not in self._copies:
                     self._copies[key] = self._judge_log(name, ledger, remote, is_behind=is_behind)
                 copies[topic_id, index] = self._copies[key]
-        until = self._instant(name, copies) if catalog.name.is_whole else self._world.instant
+        until = self._instant(catalog, copies) if catalog.name.is_whole else self._world.instant
         objects = {name}.union(*(each.objects for each in copies.values()))
         self.judged[name] = JudgedCatalog(catalog, copies, objects, until)
         self._world.exercised["whole catalogs" if catalog.name.is_whole else "partial catalogs"] += 1
@@ -87,10 +87,12 @@ class CatalogJudge:
         self._world.exercised["compacted remote logs"] += batches != branch.between(start, end)
         return Copy(remote, ledger, branch, self.reader.reached(remote))
 
-    def _instant(self, name: str, copies: Mapping[TopicIdPartition, Copy]) -> Instant:
+    def _instant(self, catalog: Catalog, copies: Mapping[TopicIdPartition, Copy]) -> Instant:
         """Check that all logs had their ends at one instant, and return the last such instant."""
         periods = {
-            key: each.ledger.ended_at(each.branch, each.remote.end_offset) for key, each in copies.items()
+            key: each.ledger.ended_at(each.branch, each.remote.end_offset)
+            for key, each in copies.items()
+            if not catalog.topics[key[0]].is_pending
         }
         periods |= {
             key: ledger.branches[0].ended_at(0)
@@ -102,7 +104,7 @@ class CatalogJudge:
         until, behind = min(((each[1], key) for key, each in periods.items()), default=(now, None))
         if ahead and behind and since > until:
             raise ViolationError(
-                f"{name} is of no instant: it has a batch of {self._ledgers[ahead].name} "
+                f"{catalog.name} is of no instant: it has a batch of {self._ledgers[ahead].name} "
                 f"from {since}, and lacks a change of {self._ledgers[behind].name} from {until}"
             )
         return min(until, now)

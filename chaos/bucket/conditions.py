@@ -15,6 +15,7 @@ from chaos.cluster.plan import TOPIC, Plan
 from chaos.cluster.simulation import COPIES
 from chaos.simulation.planting import Replacement
 from chaos.simulation.scenario import override
+from kraft.server.broker.bucket.reads import problems
 from kraft.server.broker.bucket.rounds import member
 from kraft.server.broker.bucket.rounds import round as rounds
 from kraft.server.broker.bucket.upkeep import expiry
@@ -52,6 +53,8 @@ FAULTS: Mapping[str, tuple[float, float, float]] = {
 }
 """Like `chaos.cluster.conditions.FAULTS`. The last three kinds are clients' requests."""
 CALM = 0.1
+DENSE = 0.12
+"""The shares of the clusters without faults, and of the short histories in which most cuts meet a commit."""
 
 TIERED = {"remote.storage.enable": "true", "local.retention.ms": "500"}
 FOR_EVER = {"retention.ms": str(1 << 62)}
@@ -73,6 +76,8 @@ SMALL_LIMITS: tuple[Replacement, ...] = (
     (building, "SYNCED_BYTES", 1500),
     (expiry, "MIN_ROUNDS_PER_RUN", 1),
     (expiry, "NAMES_PER_DELETE", 8),
+    (problems, "ENDS_AFTER_SUCCESS", 2.0),
+    (problems, "ENDS_UNASKED", 4.0),
     (cache, "KEPT_FOR", 2.0),
 )
 """With these limits, a few kilobytes make many remote segments, and index pages of several heights."""
@@ -95,7 +100,9 @@ class Setup:
     flush: bool
     brokers: int
     """The size of the first cluster."""
-    length: float = 0.4
+    pause: float
+    """The mean time between two batches of a plain writer."""
+    length: float
     """The share of a plan's length for which the first cluster runs amid faults."""
 
     def settings(self, rates: FaultRates) -> dict[str, str]:
@@ -129,16 +136,19 @@ def draw_setup(plan: Plan) -> Setup:
     """The setup of a plan."""
     rng = plan.chance("setup")
     workloads = tuple(name for name, share in WORKLOADS.items() if rng.random() < share and plan.has(name))
+    is_dense = rng.random() < DENSE
     setup = Setup(
         workloads=workloads or (EVENTS,),
         tiered=tuple(each for each in (SCRATCH, ACCOUNTS, TOPIC, COPIES, TASKS) if rng.random() < 0.5),
         retention=rng.choice((FOR_EVER, BY_SIZE, BY_AGE)),
-        backup_interval=rng.choice((0.4, 1.0, 1.0, 2.0)),
+        backup_interval=0.1 if is_dense else rng.choice((0.4, 1.0, 1.0, 2.0)),
         backup_retention=rng.choice((0.0, 2.0, 5.0)),
         is_store_late=rng.random() < 0.2,
         has_long_outage=rng.random() < 0.15,
         flush=rng.random() < 0.25,
         brokers=rng.choice((2, 3, 3, 4)),
+        pause=0.01 if is_dense else 0.2,
+        length=0.1 if is_dense else 0.4,
     )
     return override(setup, plan.scenario.shape)
 

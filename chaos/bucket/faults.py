@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -56,6 +57,12 @@ class BucketFaults(FullDisks):
                 self._release(machine)
             elif not machine.is_controller:
                 self._keep_down(machine, cleanly=False)
+
+    def crowd(self, rng: random.Random) -> None:
+        """Add faults within the next moments, since a restore is too short to meet many by chance."""
+        kinds = [each for each in self._rates.every if each in self._actions]
+        for kind in rng.choices(kinds, k=3) if kinds else ():
+            self._after(rng.expovariate(3.0), self.happen_now, kind)
 
     def restart(self, broker_id: int, stopped: Callable[[], object]) -> None:
         """Restart a broker with SIGTERM."""

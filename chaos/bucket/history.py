@@ -1,7 +1,8 @@
 """One seed is one story. Each story begins with a cluster that works and backs up amid faults.
 
 - `steady`: the faults end.
-- `topic`: one topic is restored under a new name, amid faults.
+- `topic`: one topic is restored under a new name, amid faults. A disaster may begin like that too.
+- `topic-deleted-again`: the same, and the new topic is deleted, so that only older catalogs have it.
 - `disaster`: all machines are lost. Another number of nodes restores amid faults, and the applications go on.
 - `second-disaster`: the restored cluster is lost and restored too, usually after its origin's bucket is gone.
 
@@ -44,7 +45,9 @@ from chaos.simulation.scenario import RANDOM, Scenario
 from kraft.client.cluster import ClusterClient
 from metadata.configs.bucket_keys import STORE_URL
 
-STEADY, ONE_TOPIC, DISASTER, SECOND_DISASTER = STORIES = ("steady", "topic", "disaster", "second-disaster")
+STEADY, ONE_TOPIC, DELETED_TOPIC = "steady", "topic", "topic-deleted-again"
+DISASTER, SECOND_DISASTER = "disaster", "second-disaster"
+STORIES = (STEADY, ONE_TOPIC, DELETED_TOPIC, DISASTER, DISASTER, SECOND_DISASTER, SECOND_DISASTER)
 STORMY_WAIT = 8.0
 """Seconds after which the faults end, if a step of the story still waits."""
 PATIENCE = 45.0
@@ -75,7 +78,9 @@ class BucketHistory:
         """Run the history. Raises ViolationError or any unhandled exception."""
         with watching(self._clusters), replaced(SMALL_LIMITS), longer_pauses(), shared_images():
             self._begin()
-            if self._story == ONE_TOPIC:
+            if self._story in (ONE_TOPIC, DELETED_TOPIC) or (
+                self._story != STEADY and self._rng.random() < 0.2
+            ):
                 self._restore_topic()
             if self._story in (DISASTER, SECOND_DISASTER):
                 self._restore_cluster()
@@ -160,13 +165,14 @@ class BucketHistory:
         world.stores.faults.clear()
 
     def _restore_topic(self) -> None:
-        topic = self._rng.choice(self._setup.workloads)
-        self._do(f"restore {topic}", partial(operators.restore_topic, self._own, topic))
-        if self._rng.random() < 0.35:
+        topic, share = self._rng.choice(self._setup.workloads), self._rng.choice((0.0, 0.3, 0.5, 1.0))
+        self._own.faults.crowd(self._rng)
+        self._do(f"restore {topic}", partial(operators.restore_topic, self._own, topic, share))
+        if self._story == DELETED_TOPIC:
             self._await(partial(verdicts.unrestored, self._own))
             self._stop([each for each in self._world.clients if isinstance(each, Auditor)])
             self._do("delete the restored topic", partial(operators.delete_restored_topic, self._own))
-        self._world.run_for(self._phase)
+        self._world.run_for(self._phase * self._rng.random())
 
     def _restore_cluster(self, *, loses_origin: bool = False) -> None:
         world, origin = self._world, self._own
@@ -183,6 +189,9 @@ class BucketHistory:
         for machine in own.machines.values():
             machine.start()
         self._begin_faults()
+        if self._rng.random() < 0.6:
+            world.simulator.run(world.simulator.now + STORMY_WAIT, lambda: own.image.restore.is_pending)
+        own.faults.crowd(self._rng)
         self._until("the metadata are not restored", lambda: own.image.restore.is_complete)
         if TOPIC in self._setup.workloads and self._rng.random() < 0.5:
             self._check_offsets()
@@ -239,6 +248,7 @@ class BucketHistory:
             verdicts.unsaved,
             verdicts.undeleted,
             verdicts.unexpired,
+            verdicts.unrecovered,
         )
         self._await(lambda: chain.from_iterable(each(own) for each in wanted))
         own.check_disks()

@@ -62,9 +62,9 @@ class JudgedCluster(BucketCluster):
         )
         self.promises: dict[bytes, bool] = {}
         """Whether a value must show, since its write was acknowledged, or must not, since it was aborted."""
-        self._producers: set[tuple[int, int]] = set()
-        self._unaware = set() if STORE_URL in self.site.settings else set(self.brokers)
-        """The brokers that have yet to learn of the bucket."""
+        self._producers: set[int] = set()
+        self._unaware = set(self.brokers)
+        """The brokers that have yet to learn of the bucket, which counts from its claim on."""
 
     def ledger(self, name: PartitionName) -> PartitionLedger:
         """The ledger of a partition that exists."""
@@ -125,9 +125,9 @@ class JudgedCluster(BucketCluster):
         self.world.trace.detail("commit {}", leader)
         for header, _, _ in self.ledgers[leader.key].committed(leader, self.world.instant):
             if header.producer_id >= 0 and not header.is_control:
-                self._producers.add(producer := (header.producer_id, header.producer_epoch))
+                self._producers.add(producer := header.producer_id)
                 if any(producer in each._producers for each in self.ancestors):
-                    raise ViolationError(f"an origin has given the producer id and epoch {producer} too")
+                    raise ViolationError(f"an origin has given the producer id {producer} too")
 
     def check_disks(self) -> None:
         """Check that each running replica has deleted only what it may. Raises ViolationError."""

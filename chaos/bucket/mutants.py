@@ -11,7 +11,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from chaos.bucket.conditions import ACCOUNTS, BY_SIZE, EVENTS, FLEETING, FOR_EVER, UNCLEAN
-from chaos.bucket.history import DISASTER, ONE_TOPIC, STEADY
+from chaos.bucket.history import DELETED_TOPIC, DISASTER, ONE_TOPIC, STEADY
 from chaos.bucket.stores import Trouble
 from chaos.simulation.planting import Mutant, Replacement
 from chaos.simulation.scenario import Scenario
@@ -108,7 +108,7 @@ async def _delete_known(delete: _Original, store: ObjectStore, plan: ExpiryPlan,
 
 def _only_take_notes(begin: _Original, hold: WatermarkHold, *args: Any) -> Any:
     moment = begin(hold, *args)
-    hold._replicas.outbox.held = None
+    hold._replicas.outbox.held_commits = None
     return moment
 
 
@@ -122,6 +122,7 @@ _SMALL = {
     "has_long_outage": False,
     "flush": False,
     "brokers": 1,
+    "pause": 0.2,
     "length": 0.25,
 }
 
@@ -234,7 +235,7 @@ MUTANTS: Mapping[str, Mutant] = {
     "cut-without-hold": Mutant(
         "the brokers note their high watermarks, and do not hold them",
         _around(WatermarkHold, "begin", _only_take_notes),
-        small_story(STEADY, "delay", workloads=(EVENTS, FLEETING), brokers=3, backup_interval=0.1),
+        small_story(workloads=(EVENTS, FLEETING), brokers=3, backup_interval=0.1, pause=0.002, length=0.08),
     ),
     "compacted-before-upload": Mutant(
         "compaction passes the uploaded end",
@@ -253,7 +254,7 @@ MUTANTS: Mapping[str, Mutant] = {
         _around(
             expiry, "plan_expiry", lambda plan, names, it, *args: plan(names, replace(it, revivals=()), *args)
         ),
-        small_story(ONE_TOPIC, backup_retention=5.0),
+        small_story(DELETED_TOPIC, "trim", backup_retention=5.0),
     ),
     "restore-opens-empty-log": Mutant(
         "a replica of a restored topic does not wait for its log",

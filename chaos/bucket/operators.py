@@ -53,14 +53,14 @@ async def create_backup(own: JudgedCluster, cluster: ClusterClient) -> None:
     own.world.exercised["backups on request"] += 1
 
 
-async def restore_topic(own: JudgedCluster, topic: str, cluster: ClusterClient) -> None:
-    """Restore a topic from a kept restore point. An old point has objects that the newest catalog lacks."""
+async def restore_topic(own: JudgedCluster, topic: str, share: float, cluster: ClusterClient) -> None:
+    """Restore a topic from the point at `share` of the kept points. Beyond them, the cluster chooses."""
     if REVIVED not in own.image.topics:
         catalogs = (each.catalog for each in own.catalogs.kept() if each.catalog.name.is_whole)
         numbers = [
             each.name.number for each in catalogs if any(it.name == topic for it in each.topics.values())
         ]
-        number = own.world.stores.rng.choice([*numbers[: 1 + len(numbers) // 2], None])
+        number = next(iter(numbers[int(share * len(numbers)) :]), None)
         await call(RESTORE_TOPIC, RestoreTopic(topic, REVIVED, number=number), cluster)
 
 

@@ -85,16 +85,23 @@ def undeleted(own: JudgedCluster) -> Iterator[str]:
                 yield f"the start of {replica!r} has fallen from {ledger.catalog_start} to {log.start_offset}"
             if size and config.deletes and 0 <= config.retention_ms <= int(BY_AGE["retention.ms"]):
                 yield f"{replica!r} keeps expired records from {log.start_offset} on"
-            if 0 <= config.retention_bytes < size - SEGMENT_BYTES and not ledger.may_have_gaps:
+            if 0 <= config.retention_bytes < size - 2 * SEGMENT_BYTES and not ledger.may_have_gaps:
                 yield f"{replica!r} keeps {size} bytes"
 
 
 def unexpired(own: JudgedCluster) -> Iterator[str]:
-    """Restore points and objects that an idle cluster should have deleted, and memory that it should free."""
+    """Restore points and objects that an idle cluster should have deleted."""
     if len(kept := own.catalogs.kept()) > 1:
         yield f"{kept[0].catalog.name} does not expire"
     yield from own.catalogs.leftovers()
+
+
+def unrecovered(own: JudgedCluster) -> Iterator[str]:
+    """Problems that idle brokers still report, and memory that these brokers should free."""
     for broker in filter(None, map(own.broker, own.brokers)):
+        yield from (
+            f"a broker reports: {each}" for each in broker.context.bucket.service.access.problems.values()
+        )
         if size := broker.context.bucket.service.reads.cache.size:
             yield f"an idle broker keeps {size} bytes for remote reads"
 

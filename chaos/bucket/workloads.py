@@ -92,10 +92,10 @@ class PlainWriter(RepeatingClient):
 
     async def session(self, cluster: ClusterClient) -> None:
         async with IdempotentProducer(cluster, clock_ms=self.now_ms) as producer:
-            for _ in range(self.rng.choice((4, 20))):
+            for _ in range(round(self.rng.choice((0.8, 4.0)) / self.own.setup.pause)):
                 if not self.stopping.is_set():
                     await self._write(producer)
-                    await self.pause(0.2)
+                    await self.pause(self.own.setup.pause)
 
     async def _write(self, producer: IdempotentProducer) -> None:
         index = self.rng.randrange(EVENT_PARTITIONS) if self._topic == EVENTS else 0

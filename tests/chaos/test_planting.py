@@ -13,6 +13,7 @@ from kraft.server.quorum.raft import guard
 pytestmark = pytest.mark.cluster
 
 WITHIN = {
+    "bucket": 40,
     "cluster": 150,
     "damage": 100,
     "disks": 20,
@@ -25,6 +26,9 @@ WITHIN = {
 }
 """Histories to search. The search ends at the first failure, so a wide limit is free."""
 FIRST_SEEDS = {
+    "idle-tail-not-uploaded": 1,
+    "read-ends-at-gap": 1,
+    "revivals-ignored": 3,
     "sequence-gap-accepted": 11,
     "coordinator-answers-early": 4,
     "late-end-of-transaction": 3,

@@ -21,6 +21,7 @@ class Counts(NamedTuple):
 
 
 COUNTS = {
+    "bucket": Counts(1, 80, 6),
     "cluster": Counts(3, 500, 15),
     "damage": Counts(1, 100, 15),
     "disks": Counts(1, 60, 15),
