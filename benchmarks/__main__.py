@@ -52,6 +52,7 @@ MEASURED = (
     "queues",
     "celery_tasks",
     "mirrors",
+    "backups",
     "registry",
     "loop_holds",
     "clients",

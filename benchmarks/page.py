@@ -20,6 +20,7 @@ SUBJECTS = {
     "bulk_writer": "Beside a bulk producer",
     "light_tailing": "Tailing readers on a quiet node",
     "large_restarts": "Restarts with many partitions",
+    "backups": "The cost of the backup",
     "queues": "Queues",
     "celery_tasks": "Celery beside Redis",
     "compiled": "The compiled build",
