@@ -38,6 +38,12 @@ DEEDS = (
         "the sponsor needs ALTER_CONFIGS on the task's topic",
         f"{_DEEDS}test_a_dead_letter_holds_retention_only_by_the_right_to_change_it",
     ),
+    Deed(
+        "broker",
+        "copies all records and secrets into a bucket",
+        "a change of an `object.storage.*` key also needs ALTER on the cluster",
+        "security/access/test_checks.py::test_the_right_to_change_configs_cannot_send_the_records_elsewhere",
+    ),
     Deed("broker", "creates a topic that Metadata names", "the client needs CREATE", _MATRIX),
     Deed(
         "SDK, Celery",

@@ -138,6 +138,7 @@ def denial(code: ErrorCode, operation: str, message: str | None = None) -> Opera
     """The error that names a missing permission. The broker's own words for a denial name none."""
     resource, flag = _GUARDED[code]
     preface = _BROKERS_DENIAL.sub("", message or "").rstrip(".")
+    operation = preface.partition(" also needs ")[2] or operation
     reason = f"{preface}{': ' if preface else ''}you lack {operation} on the {resource} ({code.name})"
     grant = f"kraft acls create --principal USER --operation {operation.lower().replace('_', '-')} {flag}"
     return OperationError(

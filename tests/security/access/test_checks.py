@@ -13,6 +13,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.authorized_operations import bits
 from kafkawire.errors import ErrorCode
 from kafkawire.records import build_batch
+from kraft.admin.operations.errors import OperationError, denial
 from tests.node.protocol.conftest import Wire
 from tests.security.access.guarded import (
     BATCH,
@@ -260,6 +261,23 @@ def test_a_malformed_config_change_is_named_before_the_rights(node: GuardedNode)
     }
     assert codes_of(stranger.call(ApiKey.ALTER_CONFIGS, 2, resources=loggers)) == {ErrorCode.INVALID_REQUEST}
     assert codes_of(stranger.call(ApiKey.INCREMENTAL_ALTER_CONFIGS, 1, resources=loggers)) == {CLUSTER_DENIED}
+
+
+@pytest.mark.parametrize("api", [ApiKey.ALTER_CONFIGS, ApiKey.INCREMENTAL_ALTER_CONFIGS])
+def test_the_right_to_change_configs_cannot_send_the_records_elsewhere(
+    node: GuardedNode, api: ApiKey
+) -> None:
+    def refusal(name: str, *rights: str) -> OperationError | None:
+        _, wire = node.user(*((each, "CLUSTER", "kafka-cluster") for each in rights))
+        change = [{"resource_type": 4, "resource_name": "", "configs": [{"name": name, "value": "100"}]}]
+        (found,) = wire.call(api, 1, resources=change, validate_only=True).responses
+        is_denied = found.error_code == CLUSTER_DENIED
+        return denial(CLUSTER_DENIED, "ALTER_CONFIGS", found.error_message) if is_denied else None
+
+    assert refusal("backup.interval.ms", "ALTER_CONFIGS") is None
+    for name in ("object.storage.url", "object.storage.endpoint", "object.storage.secrets.key"):
+        assert "you lack ALTER on the cluster" in str(refusal(name, "ALTER_CONFIGS"))
+        assert refusal(name, "ALTER_CONFIGS", "ALTER") is None
 
 
 # -- groups ---------------------------------------------------------------------------------------

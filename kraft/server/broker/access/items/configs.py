@@ -21,6 +21,7 @@ from kafkawire.protocol.configs.incremental_alter_configs import (
 from kraft.server.broker.access.changes import name_of
 from kraft.server.broker.access.screening import Denial, Screening
 from kraft.server.stepping.steps import Steps, collect, in_chunks
+from metadata.configs.bucket_keys import STORE_KEYS
 from metadata.configs.keys import BROKER_KEYS, GROUP_KEYS, TOPIC_KEYS
 from metadata.controller.commands.config_commands import AlterConfigOp
 from metadata.records import ConfigResourceType
@@ -96,8 +97,20 @@ def _split(call: Screening, message: _Alter) -> Steps[tuple[list[Any], list[tupl
                 refused.append((resource, denial))
                 break
         else:
-            allowed.append(resource)
+            if denial := _check_store(call, resource):
+                refused.append((resource, denial))
+            else:
+                allowed.append(resource)
     return allowed, refused
+
+
+def _check_store(call: Screening, resource: Any) -> Denial | None:
+    """The store gets all records and secrets. So its keys need the right that can grant all other rights."""
+    is_broker = resource.resource_type == ConfigResourceType.BROKER
+    is_store = is_broker and not frozenset(STORE_KEYS).isdisjoint(map(attrgetter("name"), resource.configs))
+    if is_store and _check(call, AclOperation.ALTER, resource):
+        return Denial(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, "A key of the store also needs ALTER.")
+    return None
 
 
 def _invalid(message: _Alter, resource: Any, count: int) -> Denial | None:
