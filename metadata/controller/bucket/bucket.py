@@ -69,8 +69,7 @@ def check_commit(image: MetadataImage, command: CommitCatalog) -> None:
     if not command.catalog and (topic := dependent_topic(image)) is not None:
         raise KafkaError(
             ErrorCode.POLICY_VIOLATION,
-            f"{bucket.catalog} is damaged or missing, and the topic '{topic}' needs it. "
-            "Put the object back, or restore the cluster from an earlier point",
+            f"{bucket.catalog} is damaged or missing, and the topic '{topic}' needs it",
         )
 
 

@@ -40,5 +40,7 @@ def check_move(image: MetadataImage, url: str) -> None:
     if plain_url(url) != image.bucket.url and (topic := dependent_topic(image)) is not None:
         raise KafkaError(
             ErrorCode.INVALID_CONFIG,
-            f"{STORE_URL} stays {image.bucket.url} while the topic '{topic}' is tiered or being restored.",
+            f"{STORE_URL} stays {image.bucket.url} while the topic '{topic}' is tiered or being restored. "
+            "To give up its records in the bucket, delete the topic, or set remote.storage.enable=false and "
+            "remote.log.delete.on.disable=true.",
         )

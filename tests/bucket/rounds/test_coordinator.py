@@ -109,8 +109,9 @@ def test_a_round_of_a_thousand_partitions_costs_two_requests_a_broker():
     cluster.store.requests.clear()
     for start in (0, 1):
         append(cluster, *range(start, 1000, 2))
-    assert back_up(cluster).number == first.number + 1
-    cluster.world.run_for(1)
+    order(cluster, setting(BACKUP_INTERVAL, "1000"))
+    cluster.world.run_for(1.5)
+    assert status(cluster).restore_point.number == first.number + 1
     assert ends(cluster.catalog) == [1] * 1000
     assert sorted(verb for verb, _ in cluster.store.requests) == ["get", "put", "put", "put"]
 

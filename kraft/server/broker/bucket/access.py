@@ -94,6 +94,12 @@ class BucketAccess(Part):
             raise BucketError(_NO_BUCKET)
         return await self._stores.owned(self.image.bucket.url, self._owner)
 
+    async def check_marker(self, *, again: bool = True) -> None:
+        """Check that the prefix still has its marker. Without `again`, only after a failed check."""
+        self._stores.is_doubted |= again
+        if self._stores.is_doubted:
+            await self.store()
+
     async def open(self, url: str) -> ObjectStore:
         """Any store, for reads."""
         return await self._stores.open(url)

@@ -31,6 +31,7 @@ PEER_CALLS: Final[tuple[str, ...]] = (
     "backup.release",
     "backup.upload",
     "backup.report",
+    "backup.remains",
     "backup.create",
     "replica.head",
 )

@@ -76,6 +76,13 @@ class Outcome(msgspec.Struct, frozen=True):
     lags: tuple[Lag, ...] = ()
 
 
+class Remains(msgspec.Struct, frozen=True):
+    """A broker's copy of a lost catalog, or else the local starts of its logs that begin in the bucket."""
+
+    catalog: bytes = b""
+    local_starts: dict[TopicIdPartition, int] = {}
+
+
 class Call(msgspec.Struct, Generic[A, R], frozen=True):
     """A method, which `bucket.PEER_CALLS` must list too."""
 
@@ -89,6 +96,7 @@ HOLD: Final = Call("backup.hold", Hold, int)
 RELEASE: Final = Call("backup.release", str, Notes)
 UPLOAD: Final = Call("backup.upload", Upload, Uploads)
 REPORT: Final = Call("backup.report", Outcome, type(None))
+REMAINS: Final = Call("backup.remains", str, Remains)
 CREATE: Final = Call("backup.create", str, CreatedBackup)
 
 

@@ -16,10 +16,11 @@ from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import STORE_URL
 from metadata.controller.bucket.urls import check_move, wanted_url
 from metadata.controller.commands.bucket_commands import SetBucket
-from metadata.levels import Level, require
+from metadata.levels import FOUNDING, Level, require
 
 FIRST_PAUSE: Final = 0.25
 LONGEST_PAUSE: Final = 30.0
+FOUNDING_WAIT: Final = 60.0
 
 
 class Claiming(Part):
@@ -33,7 +34,8 @@ class Claiming(Part):
 
     async def run(self) -> None:
         """See `Part`."""
-        backoff = Backoff(FIRST_PAUSE, LONGEST_PAUSE)
+        backoff, now = Backoff(FIRST_PAUSE, LONGEST_PAUSE), self._access.base.clock.monotonic
+        began = now()
         while True:
             seen, pause = self._inputs(), None
             try:
@@ -44,7 +46,9 @@ class Claiming(Part):
                     error.message if isinstance(error, KafkaError) else str(error),
                     backoff.next(),
                 )
-            self._access.note_problem(STORE_URL, problem)
+            # A new cluster gets its level when the last controller has started.
+            is_early = FOUNDING in self._access.image.features and now() < began + FOUNDING_WAIT
+            self._access.note_problem(STORE_URL, None if is_early else problem)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(pause):
                     while self._inputs() == seen:

@@ -16,7 +16,6 @@ from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.calls import CREATE, REPORT, Calls, Outcome, serving_brokers
 from kraft.server.broker.bucket.rounds.round import Result, Rounds
 from kraft.server.broker.bucket.rounds.status import STATUS_TIMEOUT, restore_point
-from kraft.server.broker.bucket.rounds.takeover import adopt_newer_catalog
 from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.backoff import Backoff
 from logstore.remote.extents import BucketError
@@ -30,6 +29,8 @@ LONGEST_PAUSE: Final = 30.0
 CREATE_WAIT: Final = 3.0
 """Seconds for which a call waits for its restore point."""
 ABANDONED_AFTER: Final = 20.0
+ABSENT_AFTER: Final = 15.0
+"""Seconds until a silent broker is a problem. A broker that stops or starts is fenced or replies earlier."""
 
 
 class BackupCoordinator(Part):
@@ -87,8 +88,8 @@ class Tenure:
         self._asked = self._serving = self._served = 0
         self._asked_at = -inf
         self._round_ended = asyncio.Condition()
-        self._has_adopted = self._has_new_broker = False
-        self._problems: dict[str, str] = {}
+        self._has_new_broker = False
+        self._failing_since: dict[str, float] = {}
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
         """Follow a new interval. A broker that returns gets a round at once, and with it the backup's age."""
@@ -129,7 +130,7 @@ class Tenure:
                 else:
                     await self._rest(began, backoff.next())
         finally:
-            self._note({})
+            self._note({}, {})
 
     async def _serve(self, began: float) -> Result:
         is_asked, self._has_new_broker = self._is_asked, False
@@ -147,22 +148,23 @@ class Tenure:
 
     async def _round(self, ticket: str) -> Result:
         try:
-            if not self._has_adopted:
-                await adopt_newer_catalog(self._access, self._calls)
-                self._has_adopted = True
             result = await self._rounds.run(ticket)
         except (BucketError, KafkaError) as error:
             cause = error.message if isinstance(error, KafkaError) else str(error)
-            self._note(self._rounds.problems | {"backup": f"no new restore point: {cause}"})
+            self._note(
+                self._rounds.problems | {"backup": f"no new restore point: {cause}"}, self._rounds.absences
+            )
             return Result()
-        self._note(self._rounds.problems)
+        self._note(self._rounds.problems, self._rounds.absences)
         return result
 
-    def _note(self, problems: dict[str, str]) -> None:
+    def _note(self, problems: dict[str, str], absences: dict[str, str]) -> None:
         """A problem counts from its second round on, since each start or stop of a broker may fail one."""
-        for subject in self._problems:
-            self._access.note_problem(subject, problems.get(subject))
-        self._problems = problems
+        now, lines = self._now(), problems | absences
+        for subject, since in self._failing_since.items():
+            if subject not in absences or now - since >= ABSENT_AFTER:
+                self._access.note_problem(subject, lines.get(subject))
+        self._failing_since = {subject: self._failing_since.get(subject, now) for subject in lines}
 
     async def _rest(self, began: float, retry_after: float | None) -> None:
         ended = self._now()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -15,6 +16,7 @@ from kraft.server.broker.bucket.rounds.calls import (
     HOLD,
     POLL,
     RELEASE,
+    REMAINS,
     UPLOAD,
     Calls,
     Hold,
@@ -24,9 +26,11 @@ from kraft.server.broker.bucket.rounds.calls import (
     Uploads,
 )
 from kraft.server.broker.bucket.rounds.hold import WatermarkHold
-from kraft.server.broker.bucket.upload.uploader import Uploader
+from kraft.server.broker.bucket.rounds.lost_catalog import remains_of
+from kraft.server.broker.bucket.upload.uploader import PROBLEM, Uploader
 from kraft.server.broker.part import Part
 from kraft.server.stepping.steps import Steps
+from metadata.delta import MetadataDelta
 from replication.backups.cuts import Uploaded
 from replication.backups.moments import Moment, Notes
 from replication.leader import LeaderRole
@@ -55,6 +59,15 @@ class RoundMember(Part):
         calls.serve(HOLD, self._begin_hold)
         calls.serve(RELEASE, self._release)
         calls.serve(UPLOAD, self._upload)
+        calls.serve(REMAINS, partial(remains_of, access))
+
+    def metadata_changed(self, delta: MetadataDelta) -> None:
+        """See `Part`."""
+        self._forget_failure(delta.old.bucket.url)
+
+    def _forget_failure(self, url: str) -> None:
+        if url != self._access.image.bucket.url:
+            self._access.note_problem(PROBLEM, None)
 
     async def close(self) -> None:
         """See `Part`."""
@@ -67,6 +80,8 @@ class RoundMember(Part):
         uncommitted = await self._await_commits(poll.ticket) if poll.ticket else []
         notes = await base.turns.finish(Moment(base.replicas).notes())
         has_work = await base.turns.finish(self._has_work(notes))
+        if not has_work:  # the failed partitions may have moved, or were deleted
+            self._access.note_problem(PROBLEM, None)
         now_ms = base.directories.expiry.now_ms()
         return Polled(has_work, notes, uncommitted, now_ms, bool(self._access.secrets_key))
 
@@ -116,7 +131,9 @@ class RoundMember(Part):
             await self._access.current_catalog()
             if self._access.image.bucket.next_number != upload.number:
                 raise KafkaError(ErrorCode.INVALID_UPDATE_VERSION, "another round has ended meanwhile")
+            url = self._access.image.bucket.url
             uploaded = await self._uploader.upload(upload.number, upload.cuts, UPLOAD_BUDGET)
+            self._forget_failure(url)
         return await self._base.turns.finish(self._changes(upload, uploaded))
 
     def _changes(self, upload: Upload, uploaded: Mapping[TopicIdPartition, Uploaded]) -> Steps[Uploads]:

@@ -10,21 +10,34 @@ import msgspec
 from msgspec.structs import replace
 
 from kafkawire.aliases import TopicIdPartition
+from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
-from kraft.server.broker.bucket.rounds.calls import POLL, UPLOAD, Calls, Poll, Polled, Upload, serving_brokers
+from kraft.server.broker.bucket.rounds.calls import (
+    POLL,
+    REMAINS,
+    UPLOAD,
+    Calls,
+    Poll,
+    Polled,
+    Upload,
+    serving_brokers,
+)
 from kraft.server.broker.bucket.rounds.cutter import Cutter
+from kraft.server.broker.bucket.rounds.lost_catalog import check_covers, earlier_catalog, is_lost
 from kraft.server.broker.bucket.rounds.member import UPLOAD_BUDGET
-from kraft.server.broker.bucket.rounds.takeover import is_lost, load_or_begin_anew
+from kraft.server.broker.bucket.rounds.takeover import adopt_newer_catalog
 from kraft.server.object_store.secrets import metadata_of, split_metadata
 from kraft.server.stepping.pace import in_turns
-from logstore.remote.extents import BucketError
+from logstore.remote.extents import BucketError, DamagedObjectError, MissingObjectError
 from logstore.remote.remote_log import RemoteLog
 from metadata.configs.bucket_keys import SECRETS_KEY
 from metadata.controller.bucket.bucket import check_commit
+from metadata.controller.bucket.urls import dependent_topic
 from metadata.controller.commands.bucket_commands import CommitCatalog, ConfirmMetadata
 from metadata.image import MetadataImage
 from replication.backups import rounds
-from replication.backups.catalog import Catalog, CatalogTopic, deleted_topics, encode_catalog
+from replication.backups.catalog import Catalog, CatalogTopic, decode_catalog, deleted_topics, encode_catalog
+from replication.backups.lineage import successor_mark
 from replication.backups.moments import Cut, Obstacle, judge
 from replication.backups.names import CatalogName
 from replication.backups.topic_defaults import static_defaults
@@ -58,16 +71,22 @@ class Rounds:
         self._saved: tuple[CatalogName, str | None, object] | None = None
         """A catalog, with the secrets key and the restorable metadata that it is known to match."""
         self._clock_error_ms = 0
+        self._has_adopted = False
+        self._least_number = 0
+        """The first number beyond the catalogs of a clone."""
         self.problems: dict[str, str] = {}
         """The last round's lines, by subject."""
+        self.absences: dict[str, str] = {}
+        """The same for the brokers that have not replied."""
 
     async def run(self, ticket: str) -> Result:
         """One round. Raises BucketError and KafkaError."""
         access, finish = self._access, self._base.turns.finish
-        self.problems = {}
+        self.problems, self.absences = {}, {}
         if ticket:
             await self._calls.command(ConfirmMetadata())
-        before = await load_or_begin_anew(access, self._calls)
+        await access.check_marker(again=bool(ticket))
+        before = await self._predecessor()
         image = access.image
         polled = await self._poll(image, ticket)
         has_work = any(each.has_work for each in polled.values())
@@ -78,6 +97,7 @@ class Rounds:
         cut, has_backlog = await finish(judge(image, notes, notes)), False
         if (
             before is None
+            or image.bucket.next_number < self._least_number
             or has_work
             or rounds.completes(cut, before)
             or not await self._has_metadata(before, image)
@@ -93,6 +113,39 @@ class Rounds:
         cut.behind.update((key, Obstacle.UNCOMMITTED) for key in waiting if cut.image.topics.partition(*key))
         return Result(is_current, await finish(rounds.lags(cut)), has_backlog)
 
+    async def _predecessor(self) -> Catalog | None:
+        access = self._access
+        if not self._has_adopted:
+            self._least_number, self._has_adopted = await adopt_newer_catalog(access, self._calls), True
+        image = access.image
+        try:
+            return await access.current_catalog()
+        except (MissingObjectError, DamagedObjectError) as error:
+            if not await is_lost(access, image.bucket.catalog):
+                raise
+            await self._replace_lost(image)
+            Events("broker").warning("backup.restarted", reason=str(error))
+        return await access.current_catalog()
+
+    async def _replace_lost(self, image: MetadataImage) -> None:
+        """See `lost_catalog`."""
+        lost, number, finish = image.bucket.catalog, image.bucket.next_number, self._base.turns.finish
+        remains, _ = await self._calls.ask_each(REMAINS, dict.fromkeys(serving_brokers(image), lost))
+        if data := next((each.catalog for each in remains.values() if each.catalog), None):
+            self._access.offer(copy := await asyncio.to_thread(decode_catalog, lost, data))
+            self._saved = copy.name, None, None
+        elif dependent_topic(image) is None:
+            await self._calls.command(CommitCatalog(number, "", number + 1))
+        else:
+            check_covers(earlier := await earlier_catalog(self._access, image), image, remains)
+            cut = await finish(judge(image, {}, ()))
+            remote_log = earlier.remote_log if earlier else lambda _: None
+            topics = await finish(rounds.catalog_topics(cut, earlier, remote_log))
+            time_ms = earlier.name.time_ms if earlier else self._base.directories.expiry.now_ms()
+            await self._write(
+                earlier, CatalogName(number, time_ms, self._access.token(), False), image, topics
+            )
+
     async def _poll(self, image: MetadataImage, ticket: str) -> dict[int, Polled]:
         polls = dict.fromkeys(serving_brokers(image), Poll(image.offset, ticket))
         polled, failures = await self._calls.ask_each(POLL, polls)
@@ -106,7 +159,7 @@ class Rounds:
 
     def _note_failures(self, failures: Mapping[int, str]) -> None:
         for each, cause in sorted(failures.items()):
-            self.problems[f"broker {each}"] = f"broker {each} does not take part in the backup: {cause}"
+            self.absences[f"broker {each}"] = f"broker {each} does not take part in the backup: {cause}"
 
     async def _has_metadata(self, catalog: Catalog, image: MetadataImage) -> bool:
         if catalog.defaults != static_defaults(self._base.configuration.layers(image)):
@@ -128,6 +181,7 @@ class Rounds:
         )
         if (
             before is None
+            or number < self._least_number
             or rounds.has_progress(before, topics)
             or rounds.completes(cut, before)
             or not await self._has_metadata(before, cut.image)
@@ -166,6 +220,8 @@ class Rounds:
         topics: dict[bytes, CatalogTopic],
     ) -> None:
         access, key = self._access, self._access.secrets_key
+        expected, token = name.number, successor_mark(image.bucket) + name.token
+        name = name._replace(number=max(expected, self._least_number), token=token)
         saved = rounds.without_pending(image, topics)
         metadata, secrets = await asyncio.to_thread(split_metadata, saved, key)
         cluster_id = self._base.identity.cluster_id
@@ -176,8 +232,12 @@ class Rounds:
         )
         data, store = await asyncio.to_thread(encode_catalog, catalog), await access.store()
         point, revives = str(name) if name.is_whole else "", rounds.revives(image, before, catalog)
+        # Expiry must not take a skipped catalog for this catalog's ancestor.
+        revives |= name.number != expected or (
+            before is not None and str(before.name) != image.bucket.catalog
+        )
         commit = CommitCatalog(
-            name.number, str(name), name.number + 1, point, revives, image.bucket.expired_below
+            expected, str(name), name.number + 1, point, revives, image.bucket.expired_below
         )
         # Readers trust each stored catalog, and the uploads rest on the predecessor of this number.
         check_commit(await self._calls.command(ConfirmMetadata()), commit)

@@ -14,7 +14,7 @@ from kraft.server.object_store.store import ObjectStore, OpenStore
 from logstore.remote.extents import BucketError
 
 MAX_OPEN: Final = 16
-MARKER_TRUSTED_FOR = 3600.0
+MARKER_TRUSTED_FOR = 300.0
 """Seconds after which the next write looks for the marker again. Somebody may have emptied the prefix."""
 
 
@@ -33,6 +33,8 @@ class OpenStores:
         self._owned: ObjectStore | None = None
         self._now = now
         self._seen_at = 0.0
+        self.is_doubted = False
+        """Set to look for the marker until the marker is seen."""
 
     def configure(self, settings: Mapping[str, str]) -> None:
         """Use these `object.storage.*` keys from now on."""
@@ -58,11 +60,11 @@ class OpenStores:
 
     async def owned(self, url: str, owner: str) -> ObjectStore:
         """The store of a URL, if it has the marker `owner`."""
-        is_old = self._now() - self._seen_at > MARKER_TRUSTED_FOR
+        is_old = self.is_doubted or self._now() - self._seen_at > MARKER_TRUSTED_FOR
         if is_old or self._owned is None or self._owned is not self._open.get(url):
             store = await self._open_for_writes(url)
             await check_owner(store, owner)
-            self._owned, self._seen_at = store, self._now()
+            self._owned, self._seen_at, self.is_doubted = store, self._now(), False
         return self._owned
 
     async def _open_for_writes(self, url: str) -> ObjectStore:
