@@ -522,6 +522,9 @@ class LogContent:
             self.cleaned_to = min(remote.compacted_to, end)
             if remote.compacted_to:
                 self.purges.store(min(remote.purged_to, end))
+            if start < end and len(producers):
+                with contextlib.suppress(StorageFullError):
+                    self.durability.unsynced.append(self.snapshots.save_head(end, producers, durable=False))
             self.save_manifest(durable=True)
             self.sync_names()
             self.durability.recovery_point = end

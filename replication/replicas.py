@@ -13,6 +13,8 @@ from itertools import islice
 from typing import Final, Protocol
 from uuid import UUID
 
+from msgspec.structs import replace
+
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.codec.primitives import TopicRef
 from kafkawire.errors import ErrorCode, KafkaError
@@ -23,6 +25,7 @@ from logstore.steps import LogSteps, run, together
 from metadata.delta import MetadataDelta, PartitionDelta, changes_for
 from metadata.image import EMPTY_IMAGE, INTERNAL_TOPICS, MetadataImage, PartitionImage, TopicsImage
 from metadata.levels import Level, allows
+from metadata.records import NO_LEADER
 from replication.due_changes import DueChanges, Urgency
 from replication.fetches.fetcher import ReplicaFetcher
 from replication.fetches.throttles import ByteBudget
@@ -32,6 +35,7 @@ from replication.leaderless import LeaderlessReplicas
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
+from replication.tiers.best_copy import Candidacy, is_candidate
 
 OPENED_TOGETHER: Final = 16
 """Logs that are opened in one task of a thread."""
@@ -109,6 +113,10 @@ class Replicas:
         """New replicas for whose logs no disk had room. They count as absent until `resume_postponed`."""
         self.unbuilt: dict[TopicIdPartition, PartitionDelta] = {}
         """Replicas whose logs must come from a backup. They count as absent until `resume_unbuilt`."""
+        self.candidates: dict[LocalReplica, Candidacy] = {}
+        """Elected replicas of tiered topics, which have no role until `let_lead`."""
+        self.on_late_leader: list[Callable[[], None]] = []
+        """Observers of `let_lead`, which changes a role without new metadata."""
         self._to_reconsider: deque[LocalReplica] = deque()
         self._fetchers_changed: dict[int, None] = {}
         self._by_ref: dict[tuple[TopicRef, int], LocalReplica] = {}
@@ -469,9 +477,28 @@ class Replicas:
         for leader_id in changed:
             self._on_fetcher(self.fetchers[leader_id])
 
+    def let_lead(self, candidate: LocalReplica) -> None:
+        """End the wait of one of the `candidates`, which has no pending change. Raises StorageError."""
+        candidate.update(self.candidates.pop(candidate).image, self.broker_epoch_if_eligible, self._now)
+        for observer in self.on_late_leader:
+            observer()
+
+    def _note_candidacy(self, partition: LocalReplica, image: PartitionImage, now: float) -> bool:
+        earlier = self.candidates.pop(partition, None)
+        if not partition.log.config.remote_storage_enable or not is_candidate(partition, image):
+            return False
+        topic = self._image.topics.get(partition.topic)
+        if not self._image.bucket.url and (topic is None or topic.restored is None):
+            return False
+        self.candidates[partition] = Candidacy(image, now if earlier is None else earlier.since)
+        return True
+
     def _give_role(self, partition: LocalReplica, image: PartitionImage, now: float) -> None:
         before = partition.role
-        partition.update(image, self.broker_epoch_if_eligible, now)
+        waits = self._note_candidacy(partition, image, now)
+        partition.update(
+            replace(image, leader=NO_LEADER) if waits else image, self.broker_epoch_if_eligible, now
+        )
         self.leaderless.note(partition.key, partition, image, now)
         after = partition.role
         if before == after:
@@ -503,6 +530,7 @@ class Replicas:
             self.fetchers[partition.role.leader_id].unfollow(partition.key)
             self._fetchers_changed[partition.role.leader_id] = None
         partition.close()
+        self.candidates.pop(partition, None)
         self.leaderless.forget(partition.key)
         del self._by_key[partition.key]
         del self._by_ref[partition.key]

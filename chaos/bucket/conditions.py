@@ -88,6 +88,8 @@ class Setup:
     """The choices that all clusters of a history share; `Scenario.shape` fixes them. Times are seconds."""
 
     workloads: tuple[str, ...]
+    tiers_events: bool
+    """Only without tiering does an unclean election cut records out of the bucket."""
     tiered: tuple[str, ...]
     """The topics that are tiered besides EVENTS. ACCOUNTS is compacted first, and tiered at half-time."""
     retention: Mapping[str, str]
@@ -129,7 +131,8 @@ class Setup:
 
     def tiering(self, topic: str) -> dict[str, str]:
         """The further configs that a topic gets once the cluster has a bucket."""
-        return TIERED if topic == EVENTS or (topic in self.tiered and topic != ACCOUNTS) else {}
+        is_tiered = self.tiers_events if topic == EVENTS else topic in self.tiered and topic != ACCOUNTS
+        return TIERED if is_tiered else {}
 
 
 def draw_setup(plan: Plan) -> Setup:
@@ -139,6 +142,7 @@ def draw_setup(plan: Plan) -> Setup:
     is_dense = rng.random() < DENSE
     setup = Setup(
         workloads=workloads or (EVENTS,),
+        tiers_events=True,
         tiered=tuple(each for each in (SCRATCH, ACCOUNTS, TOPIC, COPIES, TASKS) if rng.random() < 0.5),
         retention=rng.choice((FOR_EVER, BY_SIZE, BY_AGE)),
         backup_interval=0.1 if is_dense else rng.choice((0.4, 1.0, 1.0, 2.0)),

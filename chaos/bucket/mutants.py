@@ -143,7 +143,7 @@ MUTANTS: Mapping[str, Mutant] = {
     "diverged-upload-kept": Mutant(
         "the uploaded end is not cut after an unclean election (KAFKA-15241)",
         ((log_upload, "kept_end", lambda _content, remote, *_args: remote.end_offset),),
-        small_story(STEADY, UNCLEAN, brokers=2, length=0.35),
+        small_story(STEADY, UNCLEAN, brokers=2, length=0.35, tiers_events=False),
     ),
     "segments-counted-twice": Mutant(
         "records on the disk and in the bucket count twice towards retention.bytes (as in KAFKA-15479)",

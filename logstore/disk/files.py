@@ -21,6 +21,8 @@ ABORTED_CHECKSUM = ".txncrc"
 SEGMENT_INDEXES = (OFFSET_INDEX, TIME_INDEX, ABORTED_CHECKSUM, ABORTED_INDEX)
 """The suffixes of the files that go when their segment goes."""
 PRODUCER_SNAPSHOT = ".snapshot"
+HEAD_SNAPSHOT = ".head"
+"""A second copy of the producer snapshot at the end of a remote head. No replay could rebuild that state."""
 INCOMPLETE_SNAPSHOTS = ".incomplete"
 """A mark: the producer snapshots from its offset on lack the effect of a corrupt batch.
 

@@ -18,6 +18,7 @@ from typing import Final
 from crc32c import crc32c
 
 from logstore.disk.files import (
+    HEAD_SNAPSHOT,
     INCOMPLETE_SNAPSHOTS,
     PRODUCER_SNAPSHOT,
     offset_in_name,
@@ -116,6 +117,23 @@ class SnapshotFiles:
         write_whole(self._storage, path, encode_snapshot(states))
         return path
 
+    def _copies(self) -> list[tuple[int, str]]:
+        """The offsets and suffixes of all files with a state, ascending. A second copy comes first."""
+        suffixes = (HEAD_SNAPSHOT, PRODUCER_SNAPSHOT)
+        names = [name for name in self._storage.list(self._directory) if name.endswith(suffixes)]
+        found = ((offset_in_name(name, suffix), suffix) for name in names for suffix in suffixes)
+        return sorted((offset, suffix) for offset, suffix in found if offset is not None)
+
+    def save_head(self, offset: int, states: ProducerStates, *, durable: bool) -> str:
+        """Write the second copy of the state at `offset`, and return its path. Raises StorageError."""
+        path = path_of(self._directory, offset, HEAD_SNAPSHOT)
+        write_whole(self._storage, path, encode_snapshot(states), durable=durable)
+        return path
+
+    def remove_heads_before(self, offset: int) -> None:
+        """Remove the second copies of earlier local starts."""
+        self._remove((found for found in self.offsets(HEAD_SNAPSHOT) if found < offset), HEAD_SNAPSHOT)
+
     def rewrite(self, offset: int, states: ProducerStates) -> LogSteps[None]:
         """Save and sync a snapshot before a swap; raises StorageError, FileNotFoundError.
 
@@ -130,10 +148,10 @@ class SnapshotFiles:
 
         Corrupt snapshots are removed.
         """
-        for offset in reversed(self.offsets()):
+        for offset, suffix in reversed(self._copies()):
             if offset > at_most:
                 continue
-            path = path_of(self._directory, offset, PRODUCER_SNAPSHOT)
+            path = path_of(self._directory, offset, suffix)
             try:
                 states = ProducerStates(decode_snapshot(read_whole(self._storage, path) or b""))
             except CorruptSnapshotError:
@@ -164,8 +182,10 @@ class SnapshotFiles:
 
     def remove_after(self, offset: int) -> None:
         """Remove the snapshots after `offset`."""
-        for suffix in (PRODUCER_SNAPSHOT, INCOMPLETE_SNAPSHOTS):
-            self._remove((found for found in self.offsets(suffix) if found > offset), suffix)
+        marks = [(found, INCOMPLETE_SNAPSHOTS) for found in self.offsets(INCOMPLETE_SNAPSHOTS)]
+        for found, suffix in self._copies() + marks:
+            if found > offset:
+                self._remove((found,), suffix)
 
     def keep_rebuilt(self, start: int, complete: Mapping[int, bool], gap: ReplayGap | None) -> None:
         """Remove the snapshots after `start`, except the rebuilt snapshots.

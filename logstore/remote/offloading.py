@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from logstore.config import AS_WHOLE_LOG, LogConfig
 from logstore.disk.storage import StorageFullError
 from logstore.log import Log
+from logstore.producers.replay import restore_producers
 from logstore.retention import expired_segments
 
 
@@ -60,10 +61,26 @@ def offload(log: Log, due: DueSegments, limit: int, at_most: int) -> int:
     content = log.integrity.content
     end = min(due.end_offset, limit, log.recovery_point)
     count = min(content.segments.holding(end), at_most) if due.truncations == content.truncations else 0
-    if count:
-        content.remove_segments(count, limit, offloads=True)
-        log.integrity.forget_deleted()
+    if not count or not _keep_producers(log, content.segments.all[count].base_offset):
+        return 0
+    content.remove_segments(count, limit, offloads=True)
+    content.snapshots.remove_heads_before(log.first_segment_offset)
+    log.integrity.forget_deleted()
     return count
+
+
+def _keep_producers(log: Log, offset: int) -> bool:
+    """Store the producers' state at the next local start a second time; False if no copy has room."""
+    content = log.integrity.content
+    found, states = content.snapshots.load(at_most=offset)
+    if is_lost := found != offset:
+        states = restore_producers(content.snapshots, content.segments.all, offset, content.now_ms)
+    try:
+        if len(states):
+            content.durability.unsynced.append(content.snapshots.save_head(offset, states, durable=is_lost))
+    except StorageFullError:
+        return not is_lost or states.first_undecided() is None
+    return True
 
 
 def _with_local_retention(config: LogConfig) -> LogConfig:

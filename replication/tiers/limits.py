@@ -19,6 +19,9 @@ def covered_end(log: Log, high_watermark: int, *, is_mirrored: bool) -> int:
     if remote is None or not log.config.offloads or remote.start_offset > log.start_offset:
         return 0
     end = min(log.agreed_end(remote), high_watermark)
+    gap, undecided = log.producers.gap, remote.undecided_from
+    if gap is not None and undecided is not None and undecided < gap.end:
+        end = min(end, gap.start)  # with the damaged segment, the log would forget that transaction
     if is_mirrored and end == log.end_offset:
         segments = log.integrity.content.segments
         end = segments.all[segments.holding(end - 1)].base_offset

@@ -18,12 +18,19 @@ from metadata.controller.commands.bucket_commands import (
     ConfirmMetadata,
     ExpireCatalogs,
     FinishObjectCopy,
+    RaiseLeaderEpoch,
     SetBucket,
 )
 from metadata.controller.decision import Decision, View
 from metadata.image import MetadataImage
 from metadata.levels import Level, require
-from metadata.records import BucketRecord, MetadataRecord, NoOpRecord
+from metadata.records import (
+    BucketRecord,
+    LeaderEpochFloorRecord,
+    MetadataRecord,
+    NoOpRecord,
+    PartitionChangeRecord,
+)
 
 
 def decide_bucket(view: View, command: BucketCommand) -> Decision[BucketReply]:
@@ -40,6 +47,8 @@ def decide_bucket(view: View, command: BucketCommand) -> Decision[BucketReply]:
             records = expire_catalogs(image, command)
         case FinishObjectCopy():
             records = finish_object_copy(image, command)
+        case RaiseLeaderEpoch():
+            records = _raise_epoch(image, command)
         case ConfirmMetadata():
             records = [NoOpRecord()]
         case _:
@@ -57,6 +66,14 @@ def _set_bucket(image: MetadataImage, url: str) -> list[BucketRecord]:
     # The skipped number voids a round that is under way for the earlier URL.
     next_number = bucket.next_number + bool(bucket.url)
     return [replace(bucket, url=url, catalog="", restore_point="", next_number=next_number)]
+
+
+def _raise_epoch(image: MetadataImage, command: RaiseLeaderEpoch) -> list[MetadataRecord]:
+    partition = image.topics.partition(command.topic_id.bytes, command.partition)
+    if partition is None or partition.leader_epoch > command.above:
+        return []
+    floor = LeaderEpochFloorRecord(max(image.leader_epoch_floor, command.above + 1))
+    return [floor, PartitionChangeRecord(command.partition, command.topic_id, leader=partition.leader)]
 
 
 def check_commit(image: MetadataImage, command: CommitCatalog) -> None:

@@ -53,10 +53,20 @@ class FinishObjectCopy(msgspec.Struct, frozen=True):
     topic_id: UUID
 
 
+class RaiseLeaderEpoch(msgspec.Struct, frozen=True):
+    """Give a partition a leader epoch `above` that of its remote log, which is newer than the metadata."""
+
+    topic_id: UUID
+    partition: int
+    above: int
+
+
 class BucketReply(msgspec.Struct, frozen=True):
     """An image from `offset` on has the command's effect."""
 
     offset: int
 
 
-BucketCommand: TypeAlias = SetBucket | CommitCatalog | ConfirmMetadata | ExpireCatalogs | FinishObjectCopy
+BucketCommand: TypeAlias = (
+    SetBucket | CommitCatalog | ConfirmMetadata | ExpireCatalogs | FinishObjectCopy | RaiseLeaderEpoch
+)

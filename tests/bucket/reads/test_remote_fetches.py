@@ -143,6 +143,7 @@ def errors_are_retriable_and_make_no_client_spin():
             scene.cluster.machines[1].start()
             scene.world.until("the broker does not start", scene.cluster.serves)
             scene.world.run_for(1)
+            scene.world.until("no replica leads", lambda: not scene.cluster.broker(1).replicas.candidates)
     scene.world.stores.faults.clear()
     scene.world.until("the records do not return", lambda: scene.fetch(OLD[0], version=4) == [SERVED])
 

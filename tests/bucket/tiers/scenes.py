@@ -14,6 +14,7 @@ from kafkawire.protocol.records.offset_for_leader_epoch import OffsetForLeaderEp
 from kafkawire.records import build_batch, headers
 from kraft.client.admin import Admin
 from metadata.records import ConfigResourceType
+from replication.follower import OfflineRole
 
 TOPIC = "tiered"
 VALUE = bytes(1000)
@@ -58,6 +59,7 @@ class Scene:
         def holds():
             is_settled = all(each.partition_epoch == self.state.partition_epoch for each in self.replicas)
             serve = all(self.machines[each.local_id].process.serving for each in self.replicas)
+            serve = serve and not any(isinstance(each.role, OfflineRole) for each in self.replicas)
             members = {each.local_id for each in self.replicas}
             return is_settled and serve and set(self.state.isr) == members and len(members) == wanted
 

@@ -96,8 +96,8 @@ def lost_files_and_an_absent_store_do_not_move_the_start():
 
 
 def diverged():
-    """The first broker has offloaded ten records and is down. The second leads with four of them."""
-    scene = Scene(2, **UNCLEAN)
+    """The first broker has offloaded ten records and is down. The second leads with four, uncompared."""
+    scene = Scene(2, {"unclean.recovery.timeout.ms": "0"}, **UNCLEAN)
     first, second = scene.state.replicas
     scene.produce(range(4))
     scene.until_all(0, 4, 4)
@@ -106,8 +106,10 @@ def diverged():
     scene.produce(range(4, 10))
     scene.until_all(0, 10, 10)
     scene.stop(first)
+    scene.set_store(Trouble.AWAY)
     scene.machines[second].start()
     scene.until_in_sync(1)
+    scene.set_store(None)
     return scene, first, second
 
 
@@ -130,8 +132,10 @@ def a_second_unclean_leader_goes_on_behind_its_lost_records():
     scene.produce(range(4, 6))
     scene.until_all(0, 6, 6)
     scene.stop(second)
+    scene.set_store(Trouble.AWAY)
     scene.machines[first].start()
     scene.until_in_sync(1)
+    scene.set_store(None)
     scene.machines[second].start()
     scene.produce(range(10, 12))
     scene.until_in_sync()

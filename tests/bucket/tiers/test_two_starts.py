@@ -10,9 +10,10 @@ import pytest
 from msgspec.structs import replace
 
 from chaos.simulation.disk import CuttableStorage, PowerCutError
+from kafkawire.records import build_batch
 from logstore.checkpoints import LEADER_EPOCHS
 from logstore.disk.storage import StorageFullError
-from logstore.log import Log
+from logstore.log import Log, Origin
 from logstore.manifest import MANIFEST
 from logstore.producers.snapshots import encode_snapshot
 from logstore.remote.offloading import close_due_segments, offload
@@ -205,3 +206,36 @@ def test_the_bucket_stands_in_only_for_what_it_has_from_the_log_start():
         assert covered_end(log, 26, is_mirrored=False) == end
     log.config = replace(TIERED, remote_log_copy_disable=True)
     assert not covered_end(log, 26, is_mirrored=False)
+
+
+def with_idle_transaction():
+    """An uploaded log whose transaction begins at 26, and has no batch in the last segment."""
+    replica = uploaded()
+    log = replica.log
+    batch = build_batch([(NOW_MS, None, b"open")], producer_id=99, producer_epoch=0, transactional=True)
+    log.append_as_leader(batch, 2, NOW_MS, origin=Origin.COORDINATOR)
+    log.integrity.content.roll()
+    log.remote = replace(log.remote, end_offset=27, undecided_from=26)
+    return replica
+
+
+@pytest.mark.parametrize("way", ["offloaded", "lost before", "skipped"])
+def test_a_transaction_that_began_in_the_bucket_survives_the_loss_of_all_snapshots(way):
+    replica = with_idle_transaction()
+    log = replica.log
+    offload_to(log, 18)
+    if way == "lost before":
+        log.integrity.content.snapshots.remove(27)
+    if way == "skipped":
+        log.begin_at_remote_end(log.remote, encode_snapshot(log.producers))
+    offload_to(log, 27)
+    log = restarted(replica, "cut", (".snapshot",))
+    assert (log.local_start_offset, log.last_stable_offset(27)) == (27, 26)
+    assert log.integrity.content.snapshots.offsets(".head") == [27]
+
+
+def test_damage_that_hides_an_open_transaction_stays_for_its_repair():
+    log = with_idle_transaction().log
+    log.producers.note_gap(26, 27)
+    offload_to(log, covered_end(log, 27, is_mirrored=False), urgently=True)
+    assert log.last_stable_offset(27) == 26

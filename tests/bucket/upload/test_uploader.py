@@ -9,8 +9,10 @@ from kafkawire.records import ControlType
 from kraft.server.broker.bucket.upload.puts import MAX_IN_FLIGHT
 from kraft.server.broker.bucket.upload.uploader import Uploader
 from logstore.config import LogConfig
+from logstore.remote.remote_log import RemoteLog
 from logstore.steps import run
 from metadata.configs.bucket_keys import COPY_RATE
+from replication.backups.catalog import CatalogTopic
 from tests.bucket.upload.leaders import (
     COMPACTED,
     NOW_MS,
@@ -230,6 +232,34 @@ def test_a_lost_index_page_does_not_stop_the_log_start(broker):
     replica.log.advance_start(5)
     assert broker.round()
     assert replica.log.remote.start_offset == 5
+
+
+@small
+def test_an_unfinished_repair_keeps_the_records_that_other_replicas_may_have_offloaded(broker):
+    fill(replica := broker.host(LogConfig(remote_storage_enable=True)), 40)
+    assert broker.round()
+    broker.access.damaged[replica.key], broker.store.puts = 4, 0
+    broker.store.on_put = lambda number: number == 3
+    assert not broker.round()
+    assert replica.uploaded_end() == 40
+
+
+@small
+def test_no_renewal_replaces_records_that_are_offloaded_meanwhile(broker):
+    replica = broker.host(COMPACTED)
+    fill(replica, 100)
+    assert broker.round()
+    clean(replica)
+    log = replica.log
+    log.config = LogConfig(remote_storage_enable=True)
+    fill(replica, 100)
+    log.remote = remote = replace(log.remote, renewal=RemoteLog())
+    broker.access.catalog.topics[replica.key[0]] = CatalogTopic("t", (remote,))
+    broker.store.on_put = lambda _: (
+        not log.has_remote_head and log.integrity.content.remove_segments(1, 100, offloads=True)
+    )
+    assert broker.round()
+    assert (log.remote.start_offset, log.has_remote_head) == (0, True)
 
 
 def test_tiered_records_stay_and_lost_tiered_records_leave_a_gap(broker):

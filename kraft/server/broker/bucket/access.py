@@ -128,6 +128,11 @@ class BucketAccess(Part):
         """The newest committed catalog that is loaded."""
         return self._catalogs.catalog
 
+    @property
+    def has_current_catalog(self) -> bool:
+        """Whether `catalog` is the catalog that `image` names."""
+        return self.image.bucket.catalog == (str(self.catalog.name) if self.catalog else "")
+
     async def current_catalog(self) -> Catalog | None:
         """The catalog that `image` names, if any. `remote_log` then agrees; `Log.remote` follows in steps."""
         await self._catalogs.load()

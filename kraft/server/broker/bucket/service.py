@@ -16,6 +16,7 @@ from kraft.server.broker.bucket.rounds.claiming import Claiming
 from kraft.server.broker.bucket.rounds.coordinator import BackupCoordinator
 from kraft.server.broker.bucket.rounds.member import RoundMember
 from kraft.server.broker.bucket.rounds.status import BackupState
+from kraft.server.broker.bucket.tiers.candidates import Candidates
 from kraft.server.broker.bucket.tiers.followers import FollowerStarts
 from kraft.server.broker.bucket.tiers.local_retention import offload_segments
 from kraft.server.broker.bucket.tiers.log_starts import LogStarts
@@ -47,6 +48,7 @@ class BucketService:
             Upkeep(access, calls),
             self._log_starts,
             FollowerStarts(base),
+            Candidates(access, calls),
             LogBuilds(access),
             BuildReports(base),
         )
@@ -60,7 +62,7 @@ class BucketService:
     async def retain(self, spared: SparedRecords, sync: SyncLogs) -> None:
         """See `Bucket`."""
         self._log_starts.expire(spared)
-        await offload_segments(self.access.base, sync)
+        await offload_segments(self.access, sync)
 
     async def _run(self, part: Part) -> None:
         base = self.access.base

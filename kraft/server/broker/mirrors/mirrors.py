@@ -26,14 +26,18 @@ class Mirrors(Part):
         self.context = context
         self._tasks: asyncio.TaskGroup | None = None
         self._running: dict[str, tuple[Mirror, asyncio.Task[None]]] = {}
+        self._has_late_leader = asyncio.Event()
+        context.base.replicas.on_late_leader.append(self._has_late_leader.set)
 
     async def run(self) -> None:
         """See `Part`."""
         async with asyncio.TaskGroup() as tasks:
             self._tasks = tasks
             try:
-                self._reconcile()
-                await asyncio.Event().wait()
+                while True:
+                    self._has_late_leader.clear()
+                    self._reconcile()
+                    await self._has_late_leader.wait()
             finally:
                 self._tasks = None
                 self._running.clear()

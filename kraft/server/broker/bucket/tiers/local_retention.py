@@ -6,7 +6,7 @@ import asyncio
 from functools import partial
 
 from kraft.process.events import Events
-from kraft.server.broker.base import BrokerBase
+from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.disks.durability import SEGMENTS_AT_ONCE, SyncLogs
 from kraft.server.stepping.loading import when_at_hand
 from kraft.server.stepping.pace import in_turns
@@ -15,17 +15,18 @@ from logstore.segments.loads import Load
 from replication.partition import LocalReplica
 
 
-async def offload_segments(base: BrokerBase, sync: SyncLogs) -> None:
+async def offload_segments(access: BucketAccess, sync: SyncLogs) -> None:
     """Remove the due segments of all replicas. The round makes no request. Raises StorageError."""
+    base = access.base
     due: dict[LocalReplica, DueSegments] = {}
     async for replica in in_turns((each for each in base.replicas if each.log.config.offloads), base.clock):
-        found: DueSegments | None = await when_at_hand(partial(_choose, base, replica))
+        found: DueSegments | None = await when_at_hand(partial(_choose, access, replica))
         if found is not None:
             due[replica] = found
     await sync(due)
     for replica, segments in due.items():
         log, removed = replica.log, 0
-        while count := offload(log, segments, _limit(base, replica), SEGMENTS_AT_ONCE):
+        while count := offload(log, segments, _limit(access, replica), SEGMENTS_AT_ONCE):
             removed += count
             await asyncio.sleep(0)
         if removed:
@@ -38,15 +39,16 @@ async def offload_segments(base: BrokerBase, sync: SyncLogs) -> None:
             )
 
 
-def _limit(base: BrokerBase, replica: LocalReplica) -> int:
-    if base.replicas.by_key(replica.key) is not replica or replica.log.failed is not None:
+def _limit(access: BucketAccess, replica: LocalReplica) -> int:
+    """Dead letters read from the bucket. Only the repair of an object needs uploaded records on disk."""
+    if access.base.replicas.by_key(replica.key) is not replica or replica.log.failed is not None:
         return 0
-    return min((replica.covered_end(), *replica.retention_holds.values()))
+    return min(replica.covered_end(), access.damaged.get(replica.key, replica.log.end_offset))
 
 
-def _choose(base: BrokerBase, replica: LocalReplica) -> DueSegments | Load | None:
-    log, directories = replica.log, base.directories
-    if not (limit := _limit(base, replica)):
+def _choose(access: BucketAccess, replica: LocalReplica) -> DueSegments | Load | None:
+    log, directories = replica.log, access.base.directories
+    if not (limit := _limit(access, replica)):
         return None
     is_tight = directories.reserve.volume_of(log.directory).is_tight
     if not is_tight:  # as in Kafka, an open transaction stays on the disk

@@ -67,8 +67,7 @@ class LogStarts(Part):
 
     def _follow_catalog(self, replica: LocalReplica) -> None:
         access = self._access
-        is_current = access.image.bucket.catalog == (str(access.catalog.name) if access.catalog else "")
-        if is_current and (remote := access.remote_log(replica.key)) is not None:
+        if access.has_current_catalog and (remote := access.remote_log(replica.key)) is not None:
             replica.log.integrity.content.recall_epochs(remote)
             adopt_start(replica, remote)
 

@@ -24,7 +24,7 @@ from kraft.server.stepping.pace import Pace, in_turns
 from logstore.disk.storage import StorageError
 from logstore.remote.extents import BucketError, Extent
 from logstore.remote.remote_log import RemoteLog
-from logstore.remote.upload.basis import is_current, needs_renewal
+from logstore.remote.upload.basis import has_tiered_records, is_current, needs_renewal
 from logstore.remote.upload.drafts import Drafts
 from logstore.remote.upload.packing import Packer
 from replication.backups.cuts import PartitionCut, Uploaded
@@ -154,6 +154,8 @@ class Uploader:
 
     def _result(self, work: _Work) -> Uploaded:
         remote, is_complete = self._outcome(work.upload) or work.before
+        if work.renewal is not None and has_tiered_records(work.renewal.replica.log.integrity.content):
+            return Uploaded(replace(remote, renewal=None), is_complete)  # the copy may lack these records
         renewed = self._outcome(work.renewal)
         if renewed is not None and renewed.is_complete:
             return renewed
@@ -167,4 +169,7 @@ class Uploader:
             self._snapshots[draft.remote.producers] = draft.snapshot
         if self._access.damaged.get(upload.replica.key) == upload.damaged_at:
             self._access.damaged.pop(upload.replica.key, None)
+        needed_end = min(upload.replica.covered_end(), upload.cut.end_offset)
+        if upload.damaged_at is not None and draft.remote.end_offset < needed_end:
+            return None  # any replica may have offloaded the records behind the damage
         return Uploaded(draft.remote, draft.remote.end_offset == upload.cut.end_offset)

@@ -1,0 +1,72 @@
+"""Lets the bucket's copy of a tiered partition compete with the log of an elected replica.
+
+An upload makes the bucket follow the leader. So a replica that may lack committed records is a *candidate*
+first, without a role. If the bucket is ahead, the candidate begins at the remote end, and leads from there.
+"""
+
+from __future__ import annotations
+
+from math import inf
+from typing import Final, NamedTuple
+
+from logstore.remote.remote_log import RemoteLog
+from metadata.image import PartitionImage
+from replication.follower import OfflineRole
+from replication.leader import LeaderRole
+from replication.partition import LocalReplica
+
+BRIEF_WAIT: Final = 10.0
+"""Seconds for which a candidate waits for a store that is not expected to be ahead."""
+
+
+class Candidacy(NamedTuple):
+    """The metadata that make a replica the leader. `since` is monotonic seconds."""
+
+    image: PartitionImage
+    since: float
+
+
+def is_candidate(replica: LocalReplica, image: PartitionImage) -> bool:
+    """Whether a replica is elected, and no running replica vouches for its log.
+
+    A clean stop proves nothing: all machines may have gone back to old images.
+    """
+    if image.leader != replica.local_id or isinstance(replica.role, LeaderRole) or not image.partition_epoch:
+        return False
+    return image.recovering or (isinstance(replica.role, OfflineRole) and len(image.isr) == 1)
+
+
+def last_epoch(remote: RemoteLog) -> int:
+    """The leader epoch of the last remote record; -1 without records."""
+    return remote.epochs[-1].epoch if remote.epochs else -1
+
+
+def is_ahead(remote: RemoteLog, replica: LocalReplica) -> bool:
+    """Whether the bucket has the better log: by the epoch of the last record, then by the end."""
+    log, mirrored = replica.log, replica.settings.mirrored
+    ours, theirs = log.epoch_at(log.end_offset - 1), last_epoch(remote)
+    cuts = mirrored.cuts if mirrored is not None and theirs < mirrored.cut_epoch else {}
+    if cuts.get(replica.index, inf) < remote.end_offset:  # the bucket has yet to obey the mirror's cut
+        return False
+    return theirs > ours if -1 != ours != theirs != -1 else remote.end_offset > log.end_offset
+
+
+def patience(replica: LocalReplica, image: PartitionImage, remote: RemoteLog | None, timeout: float) -> float:
+    """Seconds after which a candidate leads without the store. `remote` is None while it is unknown.
+
+    `timeout` is the wait of an election for a replica that may have the best log.
+    """
+    if remote is not None:
+        return inf if is_ahead(remote, replica) else BRIEF_WAIT
+    if image.recovering and replica.log.start_offset == replica.log.end_offset:
+        return inf
+    return max(timeout, BRIEF_WAIT) if image.recovering and len(image.replicas) > 1 else BRIEF_WAIT
+
+
+def take_remote_log(replica: LocalReplica, remote: RemoteLog, producers: bytes) -> None:
+    """Replace a candidate's log, and set diverged records aside. Raises as `Log.begin_at_remote_end`."""
+    log = replica.log
+    diverged_at = max(log.agreed_end(remote), log.local_start_offset, remote.start_offset)
+    if diverged_at < log.end_offset:
+        replica.outbox.keep_cut(replica, diverged_at)
+    replica.restart_behind(remote, producers)
