@@ -158,6 +158,25 @@ def test_a_clone_is_named_long_before_any_expiry():
 
 
 @forked
+def test_a_quiet_cluster_names_restore_points_from_the_future():
+    cluster = scripted_cluster(brokers=1)
+    create(cluster, (1,))
+    for skew_ms in (365 * 86_400_000, 0):
+        for machine in cluster.machines.values():
+            machine.clock.skew_ms = skew_ms
+        restart(cluster, *cluster.machines)
+        cluster.world.run_for(5)
+        append(cluster, 0)
+        back_up(cluster)
+    cluster.world.run_for(3)
+    assert "begin a new backup at another URL" in problems(cluster)
+    order(cluster, setting(STORE_URL, "s3://logs/new"))
+    cluster.world.run_for(3)
+    assert back_up(cluster).time_ms <= cluster.machines[1].clock.wall_ms()
+    assert problems(cluster) == ""
+
+
+@forked
 def test_a_long_upload_under_load_ends_with_a_restore_point():
     member.UPLOAD_BUDGET = rounds.UPLOAD_BUDGET = 1.0
     scene = Scene(1, {COPY_RATE: "3000"})

@@ -89,6 +89,7 @@ class Rounds:
         before = await self._predecessor()
         image = access.image
         polled = await self._poll(image, ticket)
+        self._check_time(before)
         has_work = any(each.has_work for each in polled.values())
         is_doubted = bool(ticket) or len(polled) < len(serving_brokers(image))
         if before and is_doubted and not has_work and await is_lost(access, str(before.name)):
@@ -204,13 +205,16 @@ class Rounds:
         return {key: _REMOTE_LOG.decode(data) async for key, data in in_turns(encoded, self._base.clock)}
 
     def _time(self, before: Catalog | None, own_ms: int) -> int:
-        time_ms, earliest = own_ms - self._clock_error_ms, before.name.time_ms + 1 if before else 0
-        if earliest - time_ms > rounds.CLOCK_TOLERANCE_MS:
+        return max(own_ms - self._clock_error_ms, before.name.time_ms + 1 if before else 0)
+
+    def _check_time(self, before: Catalog | None) -> None:
+        now_ms = self._base.directories.expiry.now_ms() - self._clock_error_ms
+        if before and before.name.time_ms - now_ms > rounds.CLOCK_TOLERANCE_MS:
             self.problems["clock"] = (
-                "the newest catalog is ahead of the brokers' clocks, so new restore points keep its time. "
-                "Check the clocks, and choose restore points by number"
+                "the newest catalog is ahead of the brokers' clocks, so new restore points keep its time, "
+                "and expire late. Check the clocks. If they are right, choose restore points by number, or "
+                "begin a new backup at another URL"
             )
-        return max(time_ms, earliest)
 
     async def _write(
         self,
