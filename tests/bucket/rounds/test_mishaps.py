@@ -17,6 +17,7 @@ from kraft.server.broker.bucket.rounds import round as rounds
 from kraft.server.broker.bucket.upkeep import expiry
 from kraft.server.object_store.owners import owner_name
 from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION, COPY_RATE, STORE_URL
+from replication.leader import LeaderRole
 from tests.bucket.rounds.scripts import (
     append,
     ask,
@@ -50,6 +51,7 @@ def with_lost_catalog(brokers, *, offloads_all):
     name = scene.cluster.image.bucket.catalog
     lost = {name: scene.cluster.store.objects.pop(name)}
     restart(scene.cluster, 1)
+    scene.world.until("no replica leads", lambda: isinstance(scene.replicas[0].role, LeaderRole))
     return scene, lost
 
 
