@@ -11,6 +11,7 @@ import multiprocessing
 import os
 import re
 import signal
+from collections.abc import Iterator
 from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Final
@@ -33,6 +34,7 @@ from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import SECRETS_KEY, STORE_URL
 from metadata.configs.restore_keys import (
     RESTORE_BROKERS,
+    RESTORE_GRACE,
     RESTORE_POINT,
     RESTORE_URL,
     WITHOUT_SECRETS,
@@ -43,6 +45,7 @@ from replication.backups.choice import choose_catalog, number_in, time_of
 from replication.backups.names import CatalogName
 
 CHOICE_FILE: Final = "restore.json"
+OLD_POINT_MS: Final = 3_600_000
 _AUTHORIZER: Final = "authorizer.class.name"
 
 
@@ -52,7 +55,7 @@ class _Choice(msgspec.Struct, frozen=True):
     url: str
     at: str
     catalog: str
-    warning: str = ""
+    warnings: tuple[str, ...] = ()
 
 
 class RestoreStart:
@@ -65,7 +68,7 @@ class RestoreStart:
         if used is None and not start.has_membership:
             return
         try:
-            self._choice = replace(msgspec.json.decode(self._path.read_bytes(), type=_Choice), warning="")
+            self._choice = replace(msgspec.json.decode(self._path.read_bytes(), type=_Choice), warnings=())
         except (OSError, msgspec.DecodeError):
             raise FormatError(
                 f"{used or start.directory}: has data, and a restore needs empty directories. "
@@ -101,7 +104,7 @@ class RestoreStart:
         choice = self.check(config)
         brokers = max(int(str(config.settings[RESTORE_BROKERS])), config.process.processes)
         static = {**config.static, RESTORE_POINT: choice.catalog, RESTORE_BROKERS: str(brokers)}
-        return replace(config, static=static, warnings=(*config.warnings, *filter(None, [choice.warning])))
+        return replace(config, static=static, warnings=(*config.warnings, *choice.warnings))
 
 
 def _has_data(directory: str) -> bool:
@@ -156,15 +159,22 @@ async def _choose(config: NodeConfig, url: str, at: str) -> _Choice:
         raise BucketError(f"the restore point {name.number} has expired. Use --at {kept} or later")
     if not config.settings[WITHOUT_SECURITY]:
         _check_security(config, point.image)
-    warning = ""
+    return _Choice(url, at, str(name), tuple(_warnings(name, name if at else names[-1])))
+
+
+def _warnings(name: CatalogName, wanted: CatalogName) -> Iterator[str]:
     if not name.is_whole:
-        warning = f"the restore point {name.number} is partial, and may split transactions"
-    elif not at and names[-1].number > name.number:
-        warning = (
+        yield f"the restore point {name.number} is partial, and may split transactions"
+    elif wanted.number > name.number:
+        yield (
             f"the newest whole restore point is of {time_of(name)}. "
-            f"--at {names[-1].number} takes the partial point of {time_of(names[-1])}"
+            f"--at {wanted.number} takes the partial point of {time_of(wanted)}"
         )
-    return _Choice(url, at, str(name), warning)
+    if SystemClock().wall_ms() - name.time_ms > OLD_POINT_MS:
+        yield (
+            f"the restore point is of {time_of(name)}. Records that are older than their retention.ms stay "
+            f"for that time again, and at most for {RESTORE_GRACE}. Raise retention.ms to keep them"
+        )
 
 
 def _time_ms(text: str) -> int:

@@ -30,7 +30,8 @@ class LogConfig(msgspec.Struct, frozen=True, dict=True):
     """Settings of one partition's log; sizes in bytes, times in milliseconds.
 
     Each field is the topic key of the same name with dots for underscores, except
-    `producer_id_expiration_ms` and `validate_all_records`, which only brokers have, and `keeps_manifest`.
+    `keeps_manifest` and the brokers' `producer_id_expiration_ms`, `validate_all_records` and
+    `restore_grace_ms`.
     """
 
     segment_bytes: int = 1_073_741_824
@@ -70,6 +71,7 @@ class LogConfig(msgspec.Struct, frozen=True, dict=True):
     flush_ms: int = _INT64_MAX
     producer_id_expiration_ms: int = _DAY_MS
     validate_all_records: bool = False
+    restore_grace_ms: int = _DAY_MS
     keeps_manifest: bool = False
     """Whether the cluster's level allows a manifest (see `logstore.manifest`)."""
 

@@ -558,10 +558,17 @@ class Log:
         at_most: int = 2**31,
         urgently: bool = False,
         finished_end: int = 0,
+        by_age: bool = True,
     ) -> int:
         """See `delete_expired_segments`."""
         deleted = delete_expired_segments(
-            self._content, now_ms, high_watermark, at_most, urgently=urgently, finished_end=finished_end
+            self._content,
+            now_ms,
+            high_watermark,
+            at_most,
+            urgently=urgently,
+            finished_end=finished_end,
+            by_age=by_age,
         )
         if deleted:
             self.integrity.forget_deleted()

@@ -9,8 +9,10 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Sequence
 
+from msgspec.structs import replace
+
 from kafkawire.errors import KafkaError
-from logstore.config import LogConfig
+from logstore.config import UNLIMITED, LogConfig
 from logstore.content import LogContent
 from logstore.disk.storage import StorageFullError
 from logstore.segments.indexes import NO_TIMESTAMP
@@ -28,6 +30,7 @@ def delete_expired_segments(
     *,
     urgently: bool = False,
     finished_end: int = 0,
+    by_age: bool = True,
 ) -> int:
     """Delete up to `at_most` expired segments, and return their number. Raises StorageError.
 
@@ -40,7 +43,7 @@ def delete_expired_segments(
         high_watermark = min(high_watermark, content.start_offset)
     count = expired_segments(
         content.segments.all,
-        content.config,
+        content.config if by_age else replace(content.config, retention_ms=UNLIMITED),
         now_ms=now_ms,
         high_watermark=high_watermark,
         log_start=content.start_offset,

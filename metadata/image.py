@@ -191,6 +191,13 @@ class TopicImage(msgspec.Struct, frozen=True):
     restored: RestoredTopicRecord | None = None
     wanted_replicas: int = 0
     """See `WantedReplicasRecord`."""
+    restored_ms: int | None = None
+    """See `RestoreEndRecord`."""
+
+    def is_newly_restored(self, now_ms: int, period_ms: int) -> bool:
+        """Whether the restore goes on, or has ended within the period. The end's date may be far ahead."""
+        ended_ms = now_ms if self.restored is not None and self.restored.needs_logs else self.restored_ms
+        return ended_ms is not None and abs(now_ms - ended_ms) < period_ms
 
     def awaits_log(self, index: int) -> bool:
         """Whether a replica without this partition's log must build the log from a backup."""

@@ -591,6 +591,13 @@ class RestoreRecord(msgspec.Struct, frozen=True):
         return bool(self.catalog) and not self.is_complete
 
 
+class RestoreEndRecord(msgspec.Struct, frozen=True):
+    """The time at which all partitions of a restored topic had their logs."""
+
+    topic_id: UUID
+    time_ms: int
+
+
 class WantedReplicasRecord(msgspec.Struct, frozen=True):
     """The replication factor of a topic that was restored onto too few machines."""
 
@@ -645,6 +652,7 @@ MetadataRecord: TypeAlias = (
     | BucketRecord
     | RestoredTopicRecord
     | RestoreRecord
+    | RestoreEndRecord
     | WantedReplicasRecord
     | FreshIdsRecord
     | NoOpRecord
@@ -692,6 +700,7 @@ RECORD_TYPES: Mapping[int, type[MetadataRecord]] = MappingProxyType(
         1049: FreshIdsRecord,
         1050: RestoreRecord,
         1051: WantedReplicasRecord,
+        1052: RestoreEndRecord,
     }
 )
 """Record class by its number in the log; Kafka uses no numbers from 1000 on. A number is never reused."""

@@ -57,6 +57,7 @@ from metadata.records import (
     RemoveTopicRecord,
     RemoveUserScramCredentialRecord,
     RestoredTopicRecord,
+    RestoreEndRecord,
     RestoreRecord,
     TopicPlacementRecord,
     TopicRecord,
@@ -253,7 +254,13 @@ class _Draft:
                 self._mark_controller(record)
             case MirrorRecord() | RemoveMirrorRecord() | MirroredTopicRecord():
                 self._replay_mirror(record)
-            case BucketRecord() | RestoredTopicRecord() | FreshIdsRecord() | RestoreRecord():
+            case (
+                BucketRecord()
+                | RestoredTopicRecord()
+                | FreshIdsRecord()
+                | RestoreRecord()
+                | RestoreEndRecord()
+            ):
                 self._replay_bucket(record)
             case NoOpRecord():
                 pass
@@ -270,7 +277,7 @@ class _Draft:
                 self._put_topic(replace(self._topic(record.topic_id), mirrored=record))
 
     def _replay_bucket(
-        self, record: BucketRecord | RestoredTopicRecord | FreshIdsRecord | RestoreRecord
+        self, record: BucketRecord | RestoredTopicRecord | FreshIdsRecord | RestoreRecord | RestoreEndRecord
     ) -> None:
         match record:
             case BucketRecord():
@@ -282,6 +289,8 @@ class _Draft:
             case RestoredTopicRecord():
                 restored = record if record.needs_logs or record.needs_objects else None
                 self._put_topic(replace(self._topic(record.topic_id), restored=restored))
+            case RestoreEndRecord():
+                self._put_topic(replace(self._topic(record.topic_id), restored_ms=record.time_ms))
 
     def _replay_security(self, record: _SecurityRecord) -> None:
         match record:

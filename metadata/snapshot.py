@@ -33,6 +33,7 @@ from metadata.records import (
     MetadataRecord,
     ProducerIdsRecord,
     RegisterBrokerRecord,
+    RestoreEndRecord,
     TopicPlacementRecord,
     TopicRecord,
     UnregisteredBrokersRecord,
@@ -152,6 +153,8 @@ def _topic_records(image: MetadataImage) -> Iterator[MetadataRecord]:
             yield topic.mirrored
         if topic.restored is not None:
             yield topic.restored
+        if topic.restored_ms is not None:
+            yield RestoreEndRecord(topic.topic_id, topic.restored_ms)
         if topic.wanted_replicas:
             yield WantedReplicasRecord(topic.topic_id, topic.wanted_replicas)
         if topic.placed:

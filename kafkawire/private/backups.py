@@ -88,6 +88,10 @@ class RestoredTopic(msgspec.Struct, frozen=True):
     partitions: int
     replication_factor: int
     size: int
+    grace_ms: int = -1
+    """The time after the restore from which records expire by their old times; negative for never."""
+    was_mirrored: bool = False
+    has_tasks: bool = False
 
 
 DESCRIBE_BACKUPS: Final = PrivateCall(

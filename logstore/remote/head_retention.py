@@ -13,7 +13,9 @@ from logstore.remote.extents import Reading
 from logstore.remote.spans import Span, children, without_head
 
 
-def retained_start(log: Log, limit: int, now_ms: int, finished_end: int) -> Reading[int]:
+def retained_start(
+    log: Log, limit: int, now_ms: int, finished_end: int, *, by_age: bool = True
+) -> Reading[int]:
     """The log start offset after the expiry of records below `limit`; see `delete_expired_segments`."""
     config, remote, start, local_size = log.config, log.remote, log.start_offset, log.size
     if remote is None or not config.deletes:
@@ -21,7 +23,7 @@ def retained_start(log: Log, limit: int, now_ms: int, finished_end: int) -> Read
     head_end = min(log.local_start_offset, log.agreed_end(remote))
     limit = min(limit, head_end)
     spans = yield from without_head(remote.spans, start)
-    if config.retention_ms >= 0:
+    if by_age and config.retention_ms >= 0:
         oldest_ms = now_ms - config.retention_ms
         aged = min(limit, finished_end) if config.retention_keep_unfinished_tasks else limit
         start = max(start, (yield from _first_kept(spans, aged, lambda span: _youngest(span) < oldest_ms)))

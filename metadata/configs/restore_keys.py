@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from metadata.configs.node_keys import broker_setting
-from metadata.configs.types import INT_MAX, Between, ConfigType, UpdateMode
+from metadata.configs.types import INT_MAX, LONG_MAX, Between, ConfigType, UpdateMode
 
 RESTORE_URL: Final = "restore.url"
 RESTORE_POINT: Final = "restore.point"
@@ -13,6 +13,7 @@ RESTORE_BROKERS: Final = "restore.min.brokers"
 WITHOUT_SECRETS: Final = "restore.without.secrets"
 WITHOUT_SECURITY: Final = "restore.without.security"
 SKIP_DAMAGED: Final = "restore.skip.damaged.topics"
+RESTORE_GRACE: Final = "restore.grace.ms"
 
 RESTORE: Final = (
     broker_setting(
@@ -51,6 +52,14 @@ RESTORE: Final = (
         ConfigType.LIST,
         (),
         "Ours. Topics that are restored without the records of damaged or missing objects.",
+        update=UpdateMode.CLUSTER_WIDE,
+    ),
+    broker_setting(
+        RESTORE_GRACE,
+        ConfigType.LONG,
+        86_400_000,
+        "Ours. Time after a topic's restore in which no record expires by age; at most its `retention.ms`.",
+        Between(0, LONG_MAX),
         update=UpdateMode.CLUSTER_WIDE,
     ),
 )

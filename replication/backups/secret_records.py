@@ -34,6 +34,7 @@ PUBLIC_RECORDS: Final[frozenset[type]] = frozenset(
         records.ProducerIdsRecord,
         records.RegisterBrokerRecord,
         records.RestoredTopicRecord,
+        records.RestoreEndRecord,
         records.RestoreRecord,
         records.TopicPlacementRecord,
         records.TopicRecord,

@@ -157,6 +157,7 @@ def test_the_bytes_of_a_record_are_stable():
         1049: "FreshIdsRecord",
         1050: "RestoreRecord",
         1051: "WantedReplicasRecord",
+        1052: "RestoreEndRecord",
         1025: "BrokerLogDirsRecord",
     }
 

@@ -102,8 +102,8 @@ class Side:
         await self.client.refresh([topic])
         return await self.client.call((await self.client.leader(topic, index)).node_id, key, request)
 
-    async def append(self, topic, *values, index=0, **producer):
-        batch = memoryview(build_batch([(-1, b"key", each) for each in values], **producer))
+    async def append(self, topic, *values, index=0, timestamp=-1, **producer):
+        batch = memoryview(build_batch([(timestamp, b"key", each) for each in values], **producer))
         request = ProduceRequest(None, -1, 60_000, [ProducePartition(topic, index, batch)])
         response = await until(
             lambda: self.at_leader(topic, index, ApiKey.PRODUCE, request),

@@ -252,6 +252,7 @@ async def restore(
             FailureKind.CONFLICT, f"topic {asked.name!r} exists", "Choose a new name with --as."
         )
     plan = session.previewed(await ask(target, RESTORE_TOPIC, replace(asked, validate_only=True)))
+    session.warn(*views.restore_warnings(asked.name, plan))
     if is_done := session.proceeds(f"restore topic {asked.name}", Impact.ADDS):
         plan = await ask(target, RESTORE_TOPIC, replace(asked, at_ms=None, number=plan.restore_point.number))
         session.done(f"created {asked.name}, whose restore goes on")

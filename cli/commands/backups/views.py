@@ -159,3 +159,16 @@ def restored(topic: str, name: str, plan: RestoredTopic, *, is_done: bool) -> It
             "size": size(plan.size),
         }
     )
+
+
+def restore_warnings(name: str, plan: RestoredTopic) -> Iterator[str]:
+    """The ways in which the new topic may surprise."""
+    if plan.grace_ms >= 0:
+        yield (
+            f"records that are older than retention.ms expire {format_duration(plan.grace_ms)} after the "
+            f"restore. To keep them, run `kraft configs set --topic {name} retention.ms=-1` before then."
+        )
+    if plan.was_mirrored:
+        yield "the topic was a mirror's copy, so its last transactions may be split between partitions."
+    if plan.has_tasks:
+        yield "the queues' progress does not come back, so workers will run finished tasks again."

@@ -86,7 +86,7 @@ from kraft.server.transport.client.client import MakePeer
 from kraft.server.transport.server.handlers import Handlers
 from metadata.calls import other_metadata
 from metadata.delta import MetadataDelta
-from metadata.image import BrokerState, MetadataImage
+from metadata.image import CONSUMER_OFFSETS, BrokerState, MetadataImage
 from replication.fetches.fetcher import ReplicaFetcher
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
@@ -286,6 +286,13 @@ def _coordination(
     base: BrokerBase, lease: CoordinatorLease, on_pending_states: Callable[[str], object]
 ) -> _Coordination:
     node_id, expiry = base.identity.node_id, base.directories.expiry
+    offsets_retention_ms = base.configuration.number("offsets.retention.minutes") * 60_000
+
+    def has_restored_offsets() -> bool:
+        """No group could commit between the restore point and the restore, so the retention begins anew."""
+        topic = base.replicas.topics.get(CONSUMER_OFFSETS)
+        return topic is not None and topic.is_newly_restored(base.clock.wall_ms(), offsets_retention_ms)
+
     groups = group_coordinator(
         base.configuration,
         base.clock,
@@ -294,7 +301,7 @@ def _coordination(
         base.on_failure,
         base.identity.incarnation,
         is_isolated=lease.has_lapsed,
-        is_date_held=lambda: expiry.is_held,
+        is_date_held=lambda: expiry.is_held or has_restored_offsets(),
         on_pending_states=on_pending_states,
     )
     producer_ids = ProducerIds(node_id, base.controller)

@@ -31,6 +31,7 @@ from replication.settings import ReplicationSettings
 _BROKER_ONLY = {
     "producer_id_expiration_ms": "producer.id.expiration.ms",
     "validate_all_records": "log.validate.all.records",
+    "restore_grace_ms": "restore.grace.ms",
 }
 """Fields of LogConfig that no topic key sets."""
 
@@ -169,6 +170,11 @@ class BrokerConfiguration:
         """See `replication.replicas.TopicSettings`."""
         resolved = self._resolve(image, topic)
         return resolved.log_with_manifest if allows(image, Level.BEST_COPY) else resolved.log
+
+    def log_config_for(self, image: MetadataImage, overrides: Mapping[str, str]) -> LogConfig:
+        """The settings that a new topic would have."""
+        layers = self.layers(image)._replace(topic=overrides)
+        return self._log_config(topic_config(*layers), layers)
 
     def replication_settings(self, image: MetadataImage, topic: str) -> ReplicationSettings:
         """See `replication.replicas.TopicSettings`."""

@@ -13,8 +13,10 @@ import re
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
+from kafkawire.errors import KafkaError
 from logstore.remote.extents import BucketError, DamagedObjectError
 from metadata.configs.bucket_keys import SECRETS_KEY
+from metadata.controller.topics.topic_names import check_name
 from metadata.image import MetadataImage
 from metadata.serde import MalformedError, UnknownRecordError
 from metadata.snapshot import decode_snapshot, encode_snapshot_of
@@ -42,13 +44,17 @@ def metadata_of(catalog: Catalog, key: str | None) -> MetadataImage:
     """The image in a catalog; without a key, the image lacks the secrets. Raises BucketError."""
     try:
         image = decode_snapshot(catalog.metadata)
-        if not key or not catalog.secrets:
-            return image
-        return decode_snapshot(_decrypt(str(catalog.name), catalog.secrets, key), image)
+        if key and catalog.secrets:
+            image = decode_snapshot(_decrypt(str(catalog.name), catalog.secrets, key), image)
+        for topic in image.topics:  # the names become paths
+            check_name(topic.name)
+    except KafkaError:
+        raise DamagedObjectError(f"{catalog.name} is damaged: a topic has an illegal name") from None
     except UnknownRecordError as error:
         raise BucketError(f"{catalog.name} is from a newer release: {error}") from None
     except MalformedError as error:
         raise DamagedObjectError(f"{catalog.name} is damaged: {error}") from None
+    return image
 
 
 def _decrypt(name: str, secrets: bytes, key: str) -> bytes:

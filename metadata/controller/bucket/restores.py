@@ -27,13 +27,15 @@ from metadata.controller.commands.restore_commands import (
     BeginRestore,
     BuiltPartition,
     CompleteRestore,
+    HandOverUnbuilt,
     ImportMetadata,
     ReportBuiltLogs,
     RestoreCommand,
     RestoreOneTopic,
 )
 from metadata.controller.decision import Decision, DecisionSteps, View
-from metadata.controller.partitions.former_isr import LOST
+from metadata.controller.partitions.election import Change, change_partition
+from metadata.controller.partitions.former_isr import LOST, brokers_of
 from metadata.controller.settings.tiering import is_tiered
 from metadata.controller.topics.placement import ReplicaIds
 from metadata.controller.topics.topic_names import TakenNames, check_not_internal
@@ -46,9 +48,11 @@ from metadata.records import (
     ConfigRecord,
     ConfigResourceType,
     FormerMember,
+    LeaderRecoveryState,
     MetadataRecord,
     PartitionChangeRecord,
     RestoredTopicRecord,
+    RestoreEndRecord,
     RestoreRecord,
     TopicRecord,
     UserScramCredentialRecord,
@@ -76,7 +80,9 @@ def decide_restore(view: View, command: RestoreCommand, topics: Topics) -> Decis
         case RestoreOneTopic():
             view, records = yield from _restore_one(view, command, topics)
         case ReportBuiltLogs():
-            records = _note_built(image, command.partitions)
+            records = _note_built(image, command.partitions, command.now_ms)
+        case HandOverUnbuilt():
+            records = _hand_over(view, command)
         case _:
             assert_never(command)
     return Decision(records, BucketReply(view.image.offset + len(records)))
@@ -166,7 +172,28 @@ def _add(
     added.add(topic_id, 0, replicas, *records)
 
 
-def _note_built(image: MetadataImage, reports: Sequence[BuiltPartition]) -> _Records:
+def successors(image: MetadataImage, partition: PartitionImage) -> list[int]:
+    """The other running replicas, from the leader on. So each replica gets its turn."""
+    at = partition.replicas.index(partition.leader)
+    others = (*partition.replicas[at + 1 :], *partition.replicas[:at])
+    return [each for each in others if image.is_active(each) and each not in partition.offline]
+
+
+def _hand_over(view: View, command: HandOverUnbuilt) -> _Records:
+    """A leader without a log has no records beyond the catalog, so every replica is in sync."""
+    topic, number = view.image.topics.by_id.get(command.topic_id), command.partition
+    partition = None if topic is None else topic.partition(number)
+    if topic is None or partition is None or partition.partition_epoch != command.partition_epoch:
+        return ()
+    record = None
+    if topic.awaits_log(number) and (isr := tuple(filter(view.is_active, successors(view.image, partition)))):
+        change = Change(isr, recovery=LeaderRecoveryState.RECOVERED, leader=isr[0])
+        rules = view.rules(topic.name)
+        record = change_partition(topic.topic_id, number, partition, change, rules, brokers_of(view))
+    return [record or PartitionChangeRecord(number, topic.topic_id)]  # the leader waits for a new epoch
+
+
+def _note_built(image: MetadataImage, reports: Sequence[BuiltPartition], now_ms: int) -> _Records:
     records: list[MetadataRecord] = []
     ended: dict[UUID, set[int]] = {}
     for report in reports:
@@ -183,6 +210,8 @@ def _note_built(image: MetadataImage, reports: Sequence[BuiltPartition]) -> _Rec
         built = tuple(sorted(numbers.union(topic.restored.built)))
         needs_logs = len(built) < len(topic.partitions)
         records.append(replace(topic.restored, needs_logs=needs_logs, built=built if needs_logs else ()))
+        if not needs_logs:
+            records.append(RestoreEndRecord(topic_id, now_ms))
     return records
 
 

@@ -74,8 +74,17 @@ class ReportBuiltLogs(msgspec.Struct, frozen=True):
     """End the restore of these partitions. A report with an old partition epoch is ignored."""
 
     partitions: tuple[BuiltPartition, ...]
+    now_ms: int
+
+
+class HandOverUnbuilt(msgspec.Struct, frozen=True):
+    """A leader has no room to build its log. The leader builds nothing until the partition epoch rises."""
+
+    topic_id: UUID
+    partition: int
+    partition_epoch: int
 
 
 RestoreCommand: TypeAlias = (
-    BeginRestore | ImportMetadata | CompleteRestore | RestoreOneTopic | ReportBuiltLogs
+    BeginRestore | ImportMetadata | CompleteRestore | RestoreOneTopic | ReportBuiltLogs | HandOverUnbuilt
 )

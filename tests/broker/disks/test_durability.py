@@ -32,6 +32,7 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError
 from logstore.steps import run
+from metadata.image import EMPTY_IMAGE
 from replication.fetches.fetcher import ReplicaFetcher
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
@@ -53,6 +54,7 @@ class Hosted:
     def __init__(self, directories: LogDirectories) -> None:
         self.partitions: dict[tuple[bytes, int], LocalReplica] = {}
         self.leaving: list[LocalReplica] = []
+        self.image = EMPTY_IMAGE
         self._directories = directories
 
     def __iter__(self) -> Iterator[LocalReplica]:

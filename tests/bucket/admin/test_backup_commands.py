@@ -49,7 +49,9 @@ async def test_a_deleted_topic_and_an_earlier_moment_come_back(site, cli):
     assert "kraft backups restore" in (await cli.run("topics delete orders --dry-run")).stderr
     await cli.run("topics delete orders")
     await cli.run("backups create --execute")
-    assert "would restore orders" in (await cli.run("backups restore orders")).stdout
+    preview = await cli.run("backups restore orders")
+    assert "would restore orders" in preview.stdout
+    assert "expire 1d after the restore" in preview.stderr
     assert (await cli.run("topics list")).rows == []
     for name, flags, values in (
         ("orders", "", "abcd"),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shutil
+from uuid import UUID
 
 import pytest
 
@@ -12,7 +13,13 @@ from kraft.server.joining.membership import read_membership
 from kraft.server.object_store.secrets import split_metadata
 from metadata.image import EMPTY_IMAGE
 from metadata.levels import CLUSTER_VERSION, NEWEST_LEVEL
-from metadata.records import FeatureLevelRecord, ScramMechanism, UserScramCredentialRecord
+from metadata.records import (
+    FeatureLevelRecord,
+    PartitionRecord,
+    ScramMechanism,
+    TopicRecord,
+    UserScramCredentialRecord,
+)
 from metadata.replay import replay
 from replication.backups.catalog import Catalog, encode_catalog
 from replication.backups.names import CatalogName
@@ -147,10 +154,13 @@ async def test_bad_input_gets_one_line_and_leaves_no_directory(tmp_path):
     put_catalog(bucket, 5, USER, key=None)
     put_catalog(bucket, 6, USER)
     put_catalog(bucket, 7, is_whole=False)
+    topic = TopicRecord("../outside", UUID(int=9)), PartitionRecord(0, UUID(int=9), (1,), (1,), 1, 0, 0)
+    put_catalog(tmp_path / "forged", 1, *topic)
     flags = "--init", "--restore", bucket.as_uri()
     async with machines(tmp_path, "z") as (z,):
         for flag, words in {
             f"--restore={tmp_path.as_uri()}": "has no backup",
+            f"--restore={tmp_path.as_uri()}/forged": "a topic has an illegal name",
             "--restore=": "is empty",
             "--restore=shop": "s3://",
             "--at=2": "Use --at 1.",
@@ -168,4 +178,5 @@ async def test_bad_input_gets_one_line_and_leaves_no_directory(tmp_path):
             assert not z.data.exists()
         await z.start(*flags, "--set=restore.without.secrets=true", "--processes=2")
         assert "--at 7 takes the partial point" in z.log()
+        assert "Raise retention.ms to keep them" in z.log()
         assert "shop" not in await kraft("users", "list", TIMEOUT, *plain(z))

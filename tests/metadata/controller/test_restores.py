@@ -15,6 +15,7 @@ from metadata.controller.commands.restore_commands import (
     BeginRestore,
     BuiltPartition,
     CompleteRestore,
+    HandOverUnbuilt,
     ReportBuiltLogs,
     RestoreOneTopic,
 )
@@ -78,13 +79,30 @@ def test_a_topic_is_restored_once_and_not_from_an_expired_catalog(cluster):
     assert cluster.refused(later).code is ErrorCode.TOPIC_ALREADY_EXISTS
 
 
+def test_each_replica_gets_its_turn_and_each_hand_over_ends_its_epoch(cluster):
+    cluster.inherit(BucketRecord(SOURCE.urls[0]))
+    cluster.ask(ONE)
+
+    def leader_after_hand_over():
+        epoch = cluster.partition().partition_epoch
+        for _ in range(2):
+            cluster.ask(HandOverUnbuilt(cluster.image.topics.get("t").topic_id, 0, epoch))
+        assert cluster.partition().partition_epoch == epoch + 1
+        return cluster.partition().leader
+
+    assert {leader_after_hand_over() for _ in range(3)} == {1, 2, 3}
+    cluster.fence(2)
+    cluster.fence(3)
+    assert leader_after_hand_over() == 1
+
+
 def test_a_replica_that_will_begin_empty_is_not_eligible(cluster):
     cluster.inherit(BucketRecord(SOURCE.urls[0]))
     cluster.ask(ONE)
     topic_id = cluster.image.topics.get("t").topic_id
 
     def awaited_after(number, epoch):
-        cluster.ask(ReportBuiltLogs((BuiltPartition(topic_id, number, epoch, (1, 2)),)))
+        cluster.ask(ReportBuiltLogs((BuiltPartition(topic_id, number, epoch, (1, 2)),), 5000))
         return [each for each in (0, 1) if cluster.image.topics.get("t").awaits_log(each)]
 
     assert awaited_after(0, 0) == [0, 1]  # broker 3 is in sync
@@ -95,3 +113,5 @@ def test_a_replica_that_will_begin_empty_is_not_eligible(cluster):
     assert (cluster.partition().elr, cluster.partition().former_isr) == ((), ((3, LOST),))
     assert awaited_after(1, 1) == []
     assert cluster.image.topics.get("t").restored is None
+    topic = decode_snapshot(encode_snapshot(cluster.image)).topics.get("t")
+    assert [now for now in (1, 4999, 5099, 5100) if topic.is_newly_restored(now, 100)] == [4999, 5099]

@@ -31,6 +31,7 @@ from logstore.segments.loads import Load
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
+from replication.restore_grace import has_grace
 
 REMOVE_EVERY = 5.0
 """Seconds between checks for deleted segments whose `file.delete.delay.ms` has expired."""
@@ -222,6 +223,7 @@ class Durability(Part):
             at_most=SEGMENTS_AT_ONCE,
             urgently=self._is_urgent(partition),
             finished_end=0 if tasks is None else tasks.finished_end(partition),
+            by_age=self._is_urgent(partition) or not has_grace(self._replicas.image, partition, now_ms),
         )
         if count and tasks is not None:
             tasks.note_deletion(partition, range(start, log.start_offset))

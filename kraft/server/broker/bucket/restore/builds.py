@@ -15,6 +15,7 @@ from uuid import UUID
 from kafkawire.aliases import TopicIdPartition
 from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.restore.hand_over import hand_over
 from kraft.server.broker.bucket.restore.log_build import LogBuild
 from kraft.server.broker.bucket.restore.source import RestoreSource
 from kraft.server.broker.part import Part, Stage
@@ -161,7 +162,11 @@ class LogBuilds(Part):
                 f"`kraft configs set --cluster {SKIP_DAMAGED}={job.build.topic}`"
             )
         except StorageFullError as error:
-            job.problem = f"{error}. Free some space, or restore onto more brokers"
+            job.problem = (
+                f"{error}. Free some space, or add a node and run `kraft reassign plan "
+                f"--topic {job.build.topic} --drain {self._base.identity.node_id} --execute`"
+            )
+            await hand_over(self._base, key)
         except BucketError as error:
             job.problem = str(error)
         except StorageError as error:

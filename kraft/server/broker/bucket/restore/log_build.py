@@ -91,8 +91,9 @@ class LogBuild:
                     )
         committed: frozenset[int] | None = None
         if state.topic_id != state.source_topic_id:  # no coordinator knows this topic's producers
-            has_open = builder.has_open_transactions
-            committed = await self._source.committed_producers(skips=skips) if has_open else frozenset()
+            committed = frozenset()
+            if builder.has_open_transactions and not await self._source.was_mirrored(state.source_topic_id):
+                committed = await self._source.committed_producers(skips=skips)
         checkpoints = await _in_thread(partial(builder.finish, committed))
         self._directories.built.add(state.topic_id, self._index, self._directory, checkpoints)
         self._builder, self._directory = None, ""

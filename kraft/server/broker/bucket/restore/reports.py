@@ -69,9 +69,11 @@ class BuildReports(Part):
                 ]
                 with contextlib.suppress(KafkaError):  # the next report repeats this one
                     for at in range(0, len(found), ITEMS_PER_STEP):
-                        await base.controller.call(
-                            ReportBuiltLogs(tuple(found[at : at + ITEMS_PER_STEP])), TIMEOUT
+                        some, now_ms = (
+                            tuple(found[at : at + ITEMS_PER_STEP]),
+                            base.directories.expiry.now_ms(),
                         )
+                        await base.controller.call(ReportBuiltLogs(some, now_ms), TIMEOUT)
                 await asyncio.sleep(INTERVAL * (1 + len(base.replicas) // MANY_LOGS))
             self._due.clear()
             self._led_since.clear()

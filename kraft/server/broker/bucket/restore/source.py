@@ -7,6 +7,7 @@ import contextlib
 from collections import deque
 from collections.abc import AsyncGenerator, Sequence
 from typing import Final
+from uuid import UUID
 
 from coordinator.transaction.formats import decode_key, decode_value
 from coordinator.transaction.states import PrepareCommit
@@ -14,7 +15,8 @@ from kafkawire.aliases import Buffer
 from kafkawire.records import headers, records
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.object_store.reading import read_catalog, read_extent
-from logstore.remote.extents import DamagedObjectError, Extent, MissingObjectError, read_with
+from kraft.server.object_store.secrets import metadata_of
+from logstore.remote.extents import BucketError, DamagedObjectError, Extent, MissingObjectError, read_with
 from logstore.remote.spans import Span, children
 from metadata.image import TRANSACTION_STATE
 from replication.backups.catalog import Catalog
@@ -39,6 +41,7 @@ class RestoreSource:
         self._name = name
         self._catalog: Catalog | None = None
         self._committed: frozenset[int] | None = None
+        self._mirrored: frozenset[UUID] | None = None
         self._loading, self._scanning = asyncio.Lock(), asyncio.Lock()
         self._large = asyncio.Semaphore(LARGE_TOGETHER)
 
@@ -46,8 +49,21 @@ class RestoreSource:
         """The catalog, which is read once."""
         async with self._loading:
             if self._catalog is None:
-                self._catalog = await read_catalog(await self._access.open(self._urls[0]), self._name)
+                try:
+                    self._catalog = await read_catalog(await self._access.open(self._urls[0]), self._name)
+                except (DamagedObjectError, MissingObjectError) as error:  # a catalog cannot be skipped
+                    raise BucketError(
+                        f"{error}. Put an intact copy there, or restore another point"
+                    ) from None
             return self._catalog
+
+    async def was_mirrored(self, topic_id: UUID) -> bool:
+        """Whether the topic's producer ids are those of another cluster."""
+        async with self._scanning:
+            if self._mirrored is None:
+                image = await asyncio.to_thread(metadata_of, await self.catalog(), None)
+                self._mirrored = frozenset(each.topic_id for each in image.topics if each.is_read_only)
+            return topic_id in self._mirrored
 
     async def read(self, extent: Extent, *, skips: bool) -> Buffer | None:
         """The verified bytes of an extent."""

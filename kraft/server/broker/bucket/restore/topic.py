@@ -22,6 +22,7 @@ from metadata.image import INTERNAL_TOPICS
 from replication.backups.catalog import Catalog
 from replication.backups.choice import choose_catalog, time_of
 from replication.backups.restored_metadata import backed_up_topic, source_of
+from replication.restore_grace import grace_ms
 
 TIMEOUT: Final = 15.0
 """Seconds for the command, and again for its records to arrive."""
@@ -61,11 +62,15 @@ class TopicRestores:
         reply = await base.controller.call(command, TIMEOUT)
         assert isinstance(reply, BucketReply)
         await base.metadata.wait_until(lambda own: own.offset >= reply.offset, TIMEOUT)
+        config = base.configuration.log_config_for(base.metadata.image, topic.configs)
         return RestoredTopic(
             RestorePoint(name.number, name.time_ms, name.is_whole),
             topic.partitions,
             first_factor(base.metadata.image, topic),
             sum(each.size for each in catalog.topics[source.topic_id.bytes].partitions),
+            grace_ms(config),
+            was_mirrored=source.is_read_only,
+            has_tasks=config.retention_keep_unfinished_tasks,
         )
 
     async def _catalog(self, url: str, asked: RestoreTopic) -> Catalog:

@@ -19,6 +19,7 @@ from logstore.remote.extents import BucketError
 from logstore.remote.head_retention import retained_start
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
+from replication.restore_grace import has_grace
 from replication.tiers.heads import adopt_start
 
 PAUSE: Final = 0.2
@@ -77,7 +78,9 @@ class LogStarts(Part):
             return
         limit = min(replica.deletable_end(), spared.offsets.get(replica.key, log.end_offset))
         finished_end = 0 if tasks is None else tasks.finished_end(replica)
-        reading = retained_start(log, limit, self._base.directories.expiry.now_ms(), finished_end)
+        now_ms = self._base.directories.expiry.now_ms()
+        by_age = not has_grace(self._access.image, replica, now_ms)
+        reading = retained_start(log, limit, now_ms, finished_end, by_age=by_age)
         start = await self._access.finish(reading, replica.key[0])
         deleted = range(log.start_offset, min(start, replica.deletable_end()))
         if deleted and replica.role is role and log.config == config:

@@ -22,7 +22,7 @@ from logstore.remote.remote_log import RemoteLog
 from metadata.controller.commands.bucket_commands import FinishObjectCopy
 from metadata.records import RestoredTopicRecord
 from replication.backups.catalog import CatalogTopic
-from replication.backups.names import DATA
+from replication.backups.names import DATA, data_number
 
 COPIES_AT_ONCE: Final = 4
 
@@ -79,6 +79,8 @@ class _Copy:
 
     async def _objects(self, queue: Iterable[Extent]) -> None:
         for extent in queue:
+            if data_number(extent.object_name) is None:  # a catalog also names the origins, even `file://`
+                raise BucketError(f"{extent.object_name[:100]!r} is not the name of a data object")
             data = await self._get(extent.object_name)
             extent.verify(data[extent.position : extent.position + extent.size])
             await self._own.put(extent.object_name, data)

@@ -1,0 +1,33 @@
+"""Gives away the leadership of a restored partition whose log does not fit on this broker.
+
+The followers would otherwise wait with their whole logs, and no reassignment could end.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import Final
+from uuid import UUID
+
+from kafkawire.aliases import TopicIdPartition
+from kafkawire.errors import KafkaError
+from kraft.server.broker.base import BrokerBase
+from metadata.controller.bucket.restores import successors
+from metadata.controller.commands.restore_commands import HandOverUnbuilt
+
+TIMEOUT: Final = 5.0
+PAUSE: Final = 0.5
+
+
+async def hand_over(base: BrokerBase, key: TopicIdPartition) -> None:
+    """Return when no command can take effect any more. A late command would lose new records."""
+    replicas = base.replicas
+    led = replicas.topics.partition(*key)
+    if led is None or led.leader != replicas.local_id or not successors(replicas.image, led):
+        return
+    command = HandOverUnbuilt(UUID(bytes=key[0]), key[1], led.partition_epoch)
+    while (now := replicas.topics.partition(*key)) and now.partition_epoch == led.partition_epoch:
+        with contextlib.suppress(KafkaError):
+            await base.controller.call(command, TIMEOUT)
+        await asyncio.sleep(PAUSE)
