@@ -179,6 +179,7 @@ _SecurityRecord = (
     | JoinTokenRecord
     | AutopilotRecord
     | TopicPlacementRecord
+    | RestoreEndRecord
     | WantedReplicasRecord
     | AccessControlEntryRecord
     | RemoveAccessControlEntryRecord
@@ -254,13 +255,7 @@ class _Draft:
                 self._mark_controller(record)
             case MirrorRecord() | RemoveMirrorRecord() | MirroredTopicRecord():
                 self._replay_mirror(record)
-            case (
-                BucketRecord()
-                | RestoredTopicRecord()
-                | FreshIdsRecord()
-                | RestoreRecord()
-                | RestoreEndRecord()
-            ):
+            case BucketRecord() | RestoredTopicRecord() | FreshIdsRecord() | RestoreRecord():
                 self._replay_bucket(record)
             case NoOpRecord():
                 pass
@@ -277,7 +272,7 @@ class _Draft:
                 self._put_topic(replace(self._topic(record.topic_id), mirrored=record))
 
     def _replay_bucket(
-        self, record: BucketRecord | RestoredTopicRecord | FreshIdsRecord | RestoreRecord | RestoreEndRecord
+        self, record: BucketRecord | RestoredTopicRecord | FreshIdsRecord | RestoreRecord
     ) -> None:
         match record:
             case BucketRecord():
@@ -289,8 +284,6 @@ class _Draft:
             case RestoredTopicRecord():
                 restored = record if record.needs_logs or record.needs_objects else None
                 self._put_topic(replace(self._topic(record.topic_id), restored=restored))
-            case RestoreEndRecord():
-                self._put_topic(replace(self._topic(record.topic_id), restored_ms=record.time_ms))
 
     def _replay_security(self, record: _SecurityRecord) -> None:
         match record:
@@ -310,6 +303,8 @@ class _Draft:
                 self._autopilot = record
             case TopicPlacementRecord():
                 self._place(record)
+            case RestoreEndRecord():
+                self._put_topic(replace(self._topic(record.topic_id), restored_ms=record.time_ms))
             case WantedReplicasRecord():
                 self._put_topic(replace(self._topic(record.topic_id), wanted_replicas=record.replicas))
             case AccessControlEntryRecord() | RemoveAccessControlEntryRecord():

@@ -48,12 +48,12 @@ def metadata_of(catalog: Catalog, key: str | None) -> MetadataImage:
             image = decode_snapshot(_decrypt(str(catalog.name), catalog.secrets, key), image)
         for topic in image.topics:  # the names become paths
             check_name(topic.name)
-    except KafkaError:
-        raise DamagedObjectError(f"{catalog.name} is damaged: a topic has an illegal name") from None
     except UnknownRecordError as error:
         raise BucketError(f"{catalog.name} is from a newer release: {error}") from None
     except MalformedError as error:
         raise DamagedObjectError(f"{catalog.name} is damaged: {error}") from None
+    except KafkaError:
+        raise DamagedObjectError(f"{catalog.name} is damaged: a topic has an illegal name") from None
     return image
 
 
