@@ -3,10 +3,12 @@
 import pytest
 
 from chaos.bucket.cluster import scripted_cluster
+from chaos.bucket.stores import StoreFault, Trouble
 from kafkawire.private.backups import RESTORE_TOPIC, RestoreTopic
 from kraft.client.admin import Admin
 from replication.backups.names import CatalogName, data_name
 from tests.bucket.restore.scripts import append, ask, await_logs, back_up, create, restored
+from tests.bucket.rounds.scripts import order, setting
 from tests.chaos.children import in_a_child
 from tests.mirrors.sides import Side
 
@@ -73,9 +75,28 @@ def a_restored_cluster_outlives_the_backup_of_its_origin():
     ask(third, Side.has, "orders", expected)
 
 
+def copies_go_on_after_a_break_that_expiry_has_slept_through():
+    cluster = scripted_cluster(SHORT, brokers=1)
+    world = cluster.world
+    world.stores.faults.append(StoreFault(Trouble.FAILS_DELETES))
+    cluster.store.objects |= {data_name(1, f"orphan{number}"): b"" for number in range(1000)}
+    back_up(cluster)
+    create(cluster, "plain")
+    world.until("expiry does not back off", lambda: cluster.store.requests.count(("delete", "")) >= 5)
+    for url in ("", cluster.url):
+        order(cluster, setting("object.storage.url", url))
+        world.run_for(0.5)
+    create(cluster, "orders", configs=TIERED)
+    append(cluster, "orders", b"a record")
+    back_up(cluster)
+    ask(cluster, Side.call, RESTORE_TOPIC, RestoreTopic("orders", "again"))
+    world.until("the restore does not end", lambda: not cluster.image.topics.get("again").restored)
+
+
 @pytest.mark.parametrize(
     "script",
     [
+        copies_go_on_after_a_break_that_expiry_has_slept_through,
         deleted_topics_and_orphans_go_after_the_retention_and_then_requests_end,
         a_restored_cluster_outlives_the_backup_of_its_origin,
     ],

@@ -34,12 +34,16 @@ class Upkeep(Part):
     async def run(self) -> None:
         """See `Part`."""
         access, calls = self._access, self._calls
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._serve("expiry", lambda: Expiry(access, calls).run_if_due))
+            group.create_task(self._serve("copying", lambda: partial(copy_from_origins, access, calls)))
+
+    async def _serve(self, subject: str, new_work: Callable[[], Callable[[], Awaitable[None]]]) -> None:
+        """Each job follows the coordinator's role by itself: the other job may sleep through a change."""
         while True:
             while not (url := self._coordinated_url()):
-                await access.base.metadata.changed()
-            async with asyncio.TaskGroup() as group:
-                group.create_task(self._repeat(url, "expiry", Expiry(access, calls).run_if_due))
-                group.create_task(self._repeat(url, "copying", partial(copy_from_origins, access, calls)))
+                await self._access.base.metadata.changed()
+            await self._repeat(url, subject, new_work())
 
     def _coordinated_url(self) -> str:
         image = self._access.image
