@@ -206,9 +206,11 @@ class PartitionLedger:
             if is_current and log.end_offset < last.end:
                 raise ViolationError(f"{last.end} is committed, and the new leader is {leader!r}")
         elif all(each.header.partition_leader_epoch < leader.leader_epoch for each in last.entries[-1:]):
-            shared = max((each.shared_with(log) for each in reversed(self.branches)), key=len)
+            shared = max(
+                (Branch(each.shared_with(log)) for each in reversed(self.branches)), key=lambda it: it.end
+            ).entries
             if shared != last.entries and leader.leader_epoch > last.first_epoch:
-                last.replaced = now
+                last.replaced, self.catalog_start = now, 0
                 self.may_have_gaps |= shared != last.entries[: len(shared)]
                 self.branches.append(Branch(shared, leader.leader_epoch))
 

@@ -38,8 +38,8 @@ class Scene:
         self.access.metadata_received(image)
         self.access.base.replicas.apply(image, 0.0)
 
-    def write(self, url, end, topic=TOPIC):
-        topics = {topic.bytes: CatalogTopic("orders", (RemoteLog(0, end),))}
+    def write(self, url, end, topic=TOPIC, **fields):
+        topics = {topic.bytes: CatalogTopic("orders", (RemoteLog(0, end, **fields),))}
         self.written = Catalog(name := CatalogName(end, 0, "a", True), "cluster", topics, b"")
         self.stores[url].objects[str(name)] = encode_catalog(self.written)
         return str(name)
@@ -94,6 +94,8 @@ async def test_a_restored_tiered_topic_uses_its_origin(scene):
     assert await scene.access.read(Extent("data/a", 0, 1, crc32c(b"x")), TOPIC) == b"x"
     scene.commit(BucketRecord(OWN, scene.write(OWN, 9)))
     await until(scene.end, lambda end: end == 9)
+    scene.commit(BucketRecord(OWN, scene.write(OWN, 0, source=(3, 0))))  # an empty replica was elected
+    assert await until(scene.end, lambda end: end != 9) == 0
 
 
 async def test_writes_need_the_marker_and_an_emptied_prefix_is_noticed(scene, monkeypatch):

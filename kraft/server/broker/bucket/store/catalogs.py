@@ -83,7 +83,7 @@ class CatalogFollower:
         if self.catalog is None and bucket.catalog:
             return None
         own = self.catalog.remote_log(key) if self.catalog else None
-        if own is not None and own.end_offset:
+        if own is not None and own != _EMPTY:  # a leader's upload counts even if it has no records
             return own
         if (source := self._sources.get(key[0])) is not None:
             return source[key[1]] if key[1] < len(source) else _EMPTY
