@@ -44,6 +44,7 @@ from chaos.simulation.planting import replaced
 from chaos.simulation.scenario import RANDOM, Scenario
 from kraft.client.cluster import ClusterClient
 from metadata.configs.bucket_keys import STORE_URL
+from replication.tiers.best_copy import BRIEF_WAIT
 
 STEADY, ONE_TOPIC, DELETED_TOPIC = "steady", "topic", "topic-deleted-again"
 DISASTER, SECOND_DISASTER = "disaster", "second-disaster"
@@ -162,6 +163,8 @@ class BucketHistory:
         self._until("writes wait for the store", lambda: own.serves() and len(own.promises) > count)
         trials.stop_without_store(own)
         world.run_for(OUTAGE)
+        if any(each.replicas.candidates for each in map(own.broker, own.brokers) if each is not None):
+            world.run_for(BRIEF_WAIT + OUTAGE)  # so that clients meet a leader without a catalog
         world.stores.faults.clear()
 
     def _restore_topic(self) -> None:

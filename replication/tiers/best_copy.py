@@ -51,16 +51,11 @@ def is_ahead(remote: RemoteLog, replica: LocalReplica) -> bool:
     return theirs > ours if -1 != ours != theirs != -1 else remote.end_offset > log.end_offset
 
 
-def patience(replica: LocalReplica, image: PartitionImage, remote: RemoteLog | None, timeout: float) -> float:
-    """Seconds after which a candidate leads without the store. `remote` is None while it is unknown.
-
-    `timeout` is the wait of an election for a replica that may have the best log.
-    """
+def needs_store(replica: LocalReplica, image: PartitionImage, remote: RemoteLog | None) -> bool:
+    """Whether a candidate waits beyond BRIEF_WAIT. `remote` is None while it is unknown."""
     if remote is not None:
-        return inf if is_ahead(remote, replica) else BRIEF_WAIT
-    if image.recovering and replica.log.start_offset == replica.log.end_offset:
-        return inf
-    return max(timeout, BRIEF_WAIT) if image.recovering and len(image.replicas) > 1 else BRIEF_WAIT
+        return is_ahead(remote, replica)
+    return image.recovering and replica.log.start_offset == replica.log.end_offset
 
 
 def take_remote_log(replica: LocalReplica, remote: RemoteLog, producers: bytes) -> None:

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.cluster
 
 
 def offloaded(brokers, count, **configs):
-    scene = Scene(brokers, {"unclean.recovery.timeout.ms": "0"}, **configs)
+    scene = Scene(brokers, **configs)
     scene.produce(range(count))
     scene.until_all(0, count, count)
     return scene

@@ -97,7 +97,7 @@ def lost_files_and_an_absent_store_do_not_move_the_start():
 
 def diverged():
     """The first broker has offloaded ten records and is down. The second leads with four, uncompared."""
-    scene = Scene(2, {"unclean.recovery.timeout.ms": "0"}, **UNCLEAN)
+    scene = Scene(2, **UNCLEAN)
     first, second = scene.state.replicas
     scene.produce(range(4))
     scene.until_all(0, 4, 4)

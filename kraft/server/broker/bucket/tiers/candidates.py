@@ -134,8 +134,8 @@ class Candidates(Part):
             return
         base, known = self._base, self._access.remote_log(replica.key)
         remote = known if known and best_copy.is_ahead(known, replica) else self._remote_log(replica)
-        timeout = base.configuration.seconds("unclean.recovery.timeout.ms")
-        deadline = candidacy.since + best_copy.patience(replica, candidacy.image, remote, timeout)
-        if base.clock.monotonic() >= deadline or not replica.log.config.remote_storage_enable:
+        is_early = base.clock.monotonic() < candidacy.since + best_copy.BRIEF_WAIT
+        waits = is_early or best_copy.needs_store(replica, candidacy.image, remote)
+        if not waits or not replica.log.config.remote_storage_enable:
             self._events.warning("log.not_compared", topic=replica.topic, partition=replica.index)
             base.replicas.let_lead(replica)
