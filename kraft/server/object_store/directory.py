@@ -17,6 +17,7 @@ from kafkawire.aliases import Buffer
 from kraft.server.object_store.store import StoredObject, check_name
 from kraft.server.object_store.threads import in_own_thread
 from logstore.remote.extents import BucketError, MissingObjectError
+from replication.backups.names import OWNERS
 
 T = TypeVar("T")
 
@@ -37,7 +38,7 @@ class DirectoryStore:
         self._root = directory
         self._threads = asyncio.Semaphore(MAX_THREADS)
         self._made: set[str] = set()
-        """A folder is made only once. If it vanishes, the volume is no longer mounted."""
+        """If one of these folders vanishes along with the markers, the volume is no longer mounted."""
 
     async def put(self, name: str, data: Buffer) -> None:
         """See `ObjectStore`."""
@@ -96,7 +97,7 @@ class DirectoryStore:
         _sync(folder)
 
     def _make(self, folder: str) -> None:
-        if folder in self._made:
+        if folder in self._made and (os.path.isdir(folder) or not os.path.isdir(f"{self._root}/{OWNERS}")):
             return
         if folder != self._root:
             self._make(os.path.dirname(folder))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import shutil
 import threading
 
 import pytest
@@ -56,6 +57,19 @@ async def test_an_unmounted_volume_is_neither_filled_nor_taken_for_empty(store, 
             with pytest.raises(BucketError, match="Mount the volume"):
                 await call
     assert not (tmp_path / "shop").exists()
+
+
+@pytest.mark.parametrize("folder", [".unfinished", "data"])
+async def test_a_removed_folder_is_made_again_only_beside_the_markers(store, tmp_path, folder):
+    await store.put("owners/a", b"")
+    await store.put("data/a", b"x")
+    shutil.rmtree(tmp_path / "shop" / folder)
+    await store.put("data/b", b"y")
+    assert await store.get("data/b") == b"y"
+    for name in (folder, "owners"):
+        shutil.rmtree(tmp_path / "shop" / name)
+    with pytest.raises(BucketError, match="Mount the volume"):
+        await store.put("data/c", b"z")
 
 
 @pytest.mark.parametrize("name", ["../other", "data/../../other", "/other", "data/\0", ""])
