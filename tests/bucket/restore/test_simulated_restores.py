@@ -163,6 +163,25 @@ def a_bad_object_stops_only_its_topic_until_either_remedy():
     cluster.world.until("a problem stays", lambda: not problems)
 
 
+def the_commands_for_several_damaged_topics_work_in_a_row():
+    origin, names = origin_with_orders(), ("a", "b", "c")
+    for name in names:
+        create(origin, name)
+        append(origin, name, b"x")
+        back_up(origin)
+    for name in names:
+        del origin.store.objects[segments(origin, name)[0].content.object_name]
+    cluster = restored(origin)
+    await_logs(cluster, but=names)
+    cluster.world.run_for(30)
+    problems = cluster.broker(11).context.bucket.service.access.problems
+    for line in [problems[f"restore of {name}"] for name in names]:
+        set_default(cluster, *line.strip("`").split()[-1].split("="))
+        cluster.world.run_for(0.5)
+    await_logs(cluster)
+    assert [append(cluster, name, b"y") for name in names] == [1, 1, 1]
+
+
 def the_origins_static_defaults_count_unless_the_new_node_has_its_own():
     origin = scripted_cluster({"log.retention.hours": "1000", "log.retention.bytes": "5000"}, brokers=1)
     create(origin, "orders")
@@ -288,6 +307,7 @@ def a_coordinator_waits_for_its_whole_log_and_then_ends_the_transactions():
         power_cuts_at_any_moment_leave_no_short_log,
         one_node_takes_writes_and_its_topics_regain_their_replicas,
         a_bad_object_stops_only_its_topic_until_either_remedy,
+        the_commands_for_several_damaged_topics_work_in_a_row,
         the_origins_static_defaults_count_unless_the_new_node_has_its_own,
         a_log_without_room_waits_and_leaves_the_disk_to_other_topics,
         a_tiered_topic_is_served_from_the_bucket,

@@ -64,8 +64,12 @@ class LogBuilds(Part):
         self._problems: dict[str, str] = {}
         self._due = asyncio.Event()
 
-    def metadata_changed(self, delta: MetadataDelta) -> None:  # noqa: ARG002 - see `Part`
+    def metadata_changed(self, delta: MetadataDelta) -> None:
         """An image is published after each attempt to open logs."""
+        if delta.old.configs.cluster_defaults != delta.new.configs.cluster_defaults:
+            for job in self._jobs.values():  # the next command may replace a remedy during the pause
+                job.backoff.reset()
+                job.retry_at = 0.0
         if self._base.replicas.unbuilt:
             self._due.set()
 
