@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 
+from msgspec.structs import replace
+
 from kafkawire.private.backups import RestorePoint
 from kafkawire.private.restore_points import (
     PointChoice,
@@ -17,6 +19,7 @@ from kafkawire.private.restore_points import (
     VerifyCursor,
     VerifyStep,
 )
+from kraft.server.object_store.counting import CountedStore, StoreCounters
 from kraft.server.object_store.reading import list_catalogs, read_catalog, read_extent
 from kraft.server.object_store.secrets import metadata_of
 from kraft.server.object_store.store import ObjectStore
@@ -79,8 +82,13 @@ class Inspection:
         if step.cursor is None:
             await asyncio.to_thread(_check_metadata, catalog, self.secrets_key)
             return VerifiedStep(VerifyCursor(), warnings=self._warnings(catalog))
-        stores = [store, *[await self._open(each) for each in catalog.origins]]
+        asked = StoreCounters()
+        stores = [store, *[CountedStore(await self._open(each), asked) for each in catalog.origins]]
         done = await verify_step(catalog, partial(read_extent, stores), step.cursor, set(step.topics))
+        if asked.requests:
+            done = replace(
+                done, warnings=(f"the restore point may need objects of {', '.join(catalog.origins)}",)
+            )
         if done.damages:
             await _read(store, step.catalog)  # an expired catalog goes before its objects
         if done.cursor is None:
@@ -92,7 +100,6 @@ class Inspection:
             "some partitions are from an earlier moment": not catalog.name.is_whole,
             "the restore point lacks the cluster's passwords and other secrets": catalog.secrets == b"",
             f"the secrets were not decrypted: set {SECRETS_KEY}": catalog.secrets and not self.secrets_key,
-            f"the restore point may need objects of {', '.join(catalog.origins)}": catalog.origins,
         }
         return tuple(line for line, applies in doubts.items() if applies)
 

@@ -120,6 +120,12 @@ async def test_a_batch_that_was_uploaded_damaged_is_a_fault(backup):
     assert (await backup.verify()).damages[0].reason.endswith("has a damaged batch at offset 1")
 
 
+async def test_an_origin_whose_objects_are_copied_gets_no_warning(backup):
+    backup.commit(("origin",), a=[backup.log(2)])
+    found = await backup.verify()
+    assert (found.damages, found.warnings) == ((), ())
+
+
 async def test_the_origin_stands_in_and_the_list_of_faults_has_a_limit(backup, monkeypatch):
     log = backup.log(2)
     backup.origin.objects, backup.objects = backup.objects, {}

@@ -113,7 +113,7 @@ async def verify_point(
         done = await reader.verify(step)
         size, count = size + done.size, count + len(done.damages)
         damages += done.damages[: MAX_DAMAGES - len(damages)]
-        warnings += done.warnings
+        warnings += [each for each in done.warnings if each not in warnings]
         on_progress(size, total)
         if done.cursor is None:
             break
