@@ -105,5 +105,10 @@ CREATE_BACKUP: Final = PrivateCall(
     "backups.create", CreateBackup, CreatedBackup, AclOperation.ALTER, changes=True
 )
 RESTORE_TOPIC: Final = PrivateCall(
-    "backups.restore_topic", RestoreTopic, RestoredTopic, AclOperation.ALTER, changes=True
+    "backups.restore_topic",
+    RestoreTopic,
+    RestoredTopic,
+    AclOperation.ALTER,
+    changes=True,
+    is_preview=lambda asked: asked.validate_only,
 )

@@ -123,7 +123,14 @@ VERIFY_POINT: Final = PrivateCall(
     "backups.verify_point", VerifyStep, VerifiedStep, AclOperation.DESCRIBE, changes=False
 )
 """Also needs ALTER, since the call downloads the whole backup, and may name any topic."""
-REPAIR_BACKUP: Final = PrivateCall("backups.repair", Repair, BeyondRepair, AclOperation.ALTER, changes=True)
+REPAIR_BACKUP: Final = PrivateCall(
+    "backups.repair",
+    Repair,
+    BeyondRepair,
+    AclOperation.ALTER,
+    changes=True,
+    is_preview=lambda asked: asked.validate_only,
+)
 
 POINT_CALLS: Final[tuple[PrivateCall[Any, Any], ...]] = (
     LIST_POINTS,

@@ -20,3 +20,10 @@ from kraft.server.broker.access import changes
 def test_padding_hides_no_argument(argument: bytes, shown: str) -> None:
     message = PrivateCallRequest(name="autopilot.release", argument=argument)
     assert list(changes.private_call(message)) == [f"autopilot.release {shown}"]
+
+
+@pytest.mark.parametrize("name", ["backups.restore_topic", "backups.repair"])
+@pytest.mark.parametrize(("validate_only", "lines"), [(b"true", 0), (b"false", 1)])
+def test_a_preview_is_no_change(name: str, validate_only: bytes, lines: int) -> None:
+    argument = b'{"topic": "a", "name": "b", "damages": [], "validate_only": %s}' % validate_only
+    assert len([*changes.private_call(PrivateCallRequest(name=name, argument=argument))]) == lines

@@ -119,6 +119,8 @@ def private_call(message: PrivateCallRequest) -> Iterator[str]:
         except KafkaError:
             yield f"{call.name} with an invalid argument"
         else:
+            if call.is_preview is not None and call.is_preview(argument):
+                return
             shown = argument if call.audited is None else call.audited(argument)
             yield f"{call.name} {msgspec.json.encode(shown).decode()}"
 
