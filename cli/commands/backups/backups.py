@@ -29,7 +29,7 @@ from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.topics.lookup import fetch_topics
 from kraft.admin.operations.topics.sizes import replica_sizes
-from kraft.admin.operations.units import parse_duration_ms
+from kraft.admin.operations.units import format_duration, parse_duration_ms
 from kraft.process.clock import SystemClock
 from kraft.process.complaints import FAILURE
 
@@ -80,17 +80,19 @@ async def create(session: Invocation, wait: options.Wait = "2m") -> None:
 
 
 async def _create(session: Invocation, patience: float) -> RestorePoint:
-    with _waiting(session, "uploading") as on_look:
+    with _waiting(session, "uploading", patience) as on_look:
         return await create_restore_point(session.target, patience, on_look)
 
 
 @contextmanager
-def _waiting(session: Invocation, label: str, total: int | None = None) -> Iterator[OnLook]:
+def _waiting(session: Invocation, label: str, patience: float, total: int | None = None) -> Iterator[OnLook]:
     """Show progress, and each problem once."""
     said: set[str] = set()
 
     def on_look(size: int, problems: Sequence[str]) -> None:
         session.warn(*(each for each in problems if each not in said))
+        if problems and not said and patience:
+            session.warn(f"waiting up to {format_duration(round(patience * 1000))} for a remedy (--wait)")
         said.update(problems)
         bar.update(size)
 
@@ -256,7 +258,7 @@ async def restore(
     if is_done := session.proceeds(f"restore topic {asked.name}", Impact.ADDS):
         plan = await ask(target, RESTORE_TOPIC, replace(asked, at_ms=None, number=plan.restore_point.number))
         session.done(f"created {asked.name}, whose restore goes on")
-        with _waiting(session, "restoring", plan.size) as on_look:
+        with _waiting(session, "restoring", patience, plan.size) as on_look:
             await wait_until_restored(target, asked.name, patience, on_look)
     document = {"topic": topic, "name": asked.name, **asdict(plan)}
     session.show(document, lambda: views.restored(topic, asked.name, plan, is_done=is_done), [asked.name])

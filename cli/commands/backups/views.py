@@ -26,8 +26,9 @@ def point_text(point: RestorePoint) -> str:
 
 def status(found: BackupStatus, on_disks: Mapping[str, int]) -> Iterator[Block]:
     """The newest restore point, a row for each topic, and the problems last."""
+    problems = problem_lines(found.problems)
     if (summary := summary_of(found)) is None:
-        yield f"This cluster has no bucket. {TURN_ON}"
+        yield "This cluster has no bucket yet." if problems else f"This cluster has no bucket. {TURN_ON}"
     else:
         yield Fields(
             {
@@ -45,7 +46,7 @@ def status(found: BackupStatus, on_disks: Mapping[str, int]) -> Iterator[Block]:
         if summary or each.is_restoring or each.needs_origin
     ]:
         yield from ("", Table(("topic", "on all disks", "in bucket", "note"), rows))
-    if problems := problem_lines(found.problems):
+    if problems:
         yield Heading("Problems")
         yield from (Styled(each, "red") for each in problems)
 
@@ -62,7 +63,7 @@ def _state(topic: TopicInBucket) -> Cell:
 def listing(found: PointList, now_ms: int) -> Iterator[Block]:
     """A row for each chosen point, and the range of all points."""
     if found.oldest is None:
-        yield Remark(f"{found.url} has no restore point.")
+        yield Remark(f"{found.url} has no restore point. If it should, check the bucket and the prefix.")
         return
     rows = [
         (

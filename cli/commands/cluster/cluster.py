@@ -79,6 +79,8 @@ def health_label(overview: ClusterOverview) -> Styled:
     """The cluster's health. The label says so if ACLs hide a part of the cluster."""
     if overview.hidden and not overview.symptoms:
         return Styled("healthy in the visible part", "bold")
+    if overview.restoring_topics and not overview.symptoms:
+        return Styled("healthy, but not restored yet", "bold")
     return _label(overview.health)._replace(text=overview.health_text)
 
 

@@ -249,6 +249,11 @@ async def _change(session: Invocation, plan: ConfigPlan) -> None:
     if session.proceeds(f"change the configs of {resources}", impact):
         await apply_config_change(session.target, plan)
         session.done(f"changed the configs of {resources}")
+        for each in plan.changes:
+            if each.key == "object.storage.url" and each.after:
+                from cli.commands.backups.new_url import doubts_about
+
+                session.warn(*await doubts_about(session.target, each.after))
     session.show(
         plan.redacted(), lambda: [change_table(plan)], dict.fromkeys(each.key for each in plan.changes)
     )

@@ -80,11 +80,9 @@ def _view(report: DoctorReport) -> Iterator[Block]:
         ]
         if each.subjects:
             rest = len(each.subjects) - _SHOWN_SUBJECTS
-            yield (
-                indent
-                + ", ".join(each.subjects[:_SHOWN_SUBJECTS])
-                + (f", and {rest:,} more" if rest > 0 else "")
-            )
+            shown = [*each.subjects[:_SHOWN_SUBJECTS], *[f"and {rest:,} more"] * (rest > 0)]
+            are_sentences = any(". " in subject for subject in shown)
+            yield from (indent + line for line in (shown if are_sentences else [", ".join(shown)]))
         yield indent + each.advice
         yield [Styled(f"{indent}$ ", "dim"), Styled(each.command, "green")]
         yield ""

@@ -6,6 +6,7 @@ import re
 
 import pytest
 
+from cli.commands.backups import new_url
 from kafkawire.private.table import PRIVATE_CALLS
 from kraft.admin.operations.backups.status import backup_status, problem_lines
 from kraft.admin.operations.topics.lookup import fetch_topics
@@ -13,7 +14,7 @@ from kraft.admin.operations.topics.offsets import list_offsets
 from replication.backups.names import CatalogName
 from tests.admin.mirror_views.scenes import send
 from tests.bucket.admin.scenes import back_up
-from tests.waiting import until
+from tests.waiting import PATIENCE, until
 
 KEY = "object.storage.secrets.key"
 VERBS = ("create", "create --execute", "list", "describe", "verify", "repair", "restore orders --as new")
@@ -39,6 +40,17 @@ async def test_a_cluster_without_a_bucket_and_an_older_cluster_say_so(bare, cli,
         assert "need kraft-node 0.10.0" in one_line(await cli.run(f"backups {verb}", status=6))
     for line in ("topics list -o table", "topics describe orders -o table", "cluster --timeout 120"):
         assert not re.search("bucket|backup", str(await cli.run(line, status=None)))
+
+
+async def test_a_url_that_does_not_work_is_named_when_it_is_set(bare, cli, folder, monkeypatch):
+    monkeypatch.setattr(new_url, "WAIT", PATIENCE)
+    line = "configs set --cluster object.storage.url="
+    assert one_line(await cli.run(f"{line}{folder}", status=1)).endswith("Correct the value.")
+    assert "does not exist" in one_line(await cli.run(f"{line}{folder.as_uri()}/no/such/"))
+    assert "turns backups on" not in (await cli.run("backups status", status=3)).stdout
+    assert "up to 1ms" in (await cli.run("backups create --execute --wait 1ms", status=1)).stderr
+    assert (await cli.run(f"{line}{folder.as_uri()}/")).stderr == ""
+    assert (await backup_status(bare)).url == folder.as_uri()
 
 
 async def test_a_deleted_topic_and_an_earlier_moment_come_back(site, cli):
@@ -123,7 +135,9 @@ async def test_a_restore_names_its_missing_object_and_is_no_problem_itself(site,
     (path := max(folder.glob("data/*"))).unlink()
     ended = await cli.run("backups restore orders --as copy --execute --wait 0", status=1)
     assert f"{path.name} is missing" in ended.stderr.splitlines()[-1]
-    assert "restoring 1 topic" in (await cli.run("cluster", status=None)).stdout
+    overview = await cli.run("cluster", status=None)
+    assert "restoring 1 topic" in overview.stdout
+    assert overview.rows[-1] != "healthy"
     await cli.run("configs set --cluster backup.interval.ms=100")
     status = await until(lambda: backup_status(site), lambda it: any(each.is_backlog for each in it.problems))
     assert "being restored" not in str(problem_lines(status.problems))

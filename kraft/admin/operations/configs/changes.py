@@ -42,9 +42,6 @@ RATE_KEYS: Final = ("leader.replication.throttled.rate", "follower.replication.t
 HIDDEN: Final = "(hidden)"
 _UNLISTED: Final = (*RATE_KEYS, "listener.name.")
 """Prefixes of valid keys that Apache Kafka does not describe."""
-_ADVICE: Final[dict[int, str]] = {
-    ErrorCode.INVALID_REQUEST: "Correct the value. A read-only key needs the broker's file and a restart."
-}
 _MAX_MISTAKES: Final = 10
 _SET, _DELETE = 0, 1
 
@@ -229,10 +226,21 @@ async def _send(
     failed = (each for each in response.responses if each.error_code)
     return {
         each.resource_name: refusal(
-            each.error_code, each.error_message, _ADVICE.get(each.error_code, ""), needs="ALTER_CONFIGS"
+            each.error_code,
+            each.error_message,
+            _advice(each.error_code, each.error_message),
+            needs="ALTER_CONFIGS",
         )
         for each in failed
     }
+
+
+def _advice(code: int, message: str | None) -> str:
+    if code != ErrorCode.INVALID_REQUEST:
+        return ""
+    if (message or "").startswith("Invalid value"):
+        return "Correct the value."
+    return "Correct the value. A read-only key needs the broker's file and a restart."
 
 
 def _codes(response: IncrementalAlterConfigsResponse) -> list[int]:

@@ -55,7 +55,8 @@ class TopicRestores:
         name, image = catalog.name, await asyncio.to_thread(metadata_of, catalog, None)
         if (source := image.topics.get(asked.topic)) is None:
             raise BucketError(
-                f"the restore point {name.number}, of {time_of(name)}, has no topic {asked.topic}"
+                f"the restore point {name.number}, of {time_of(name)}, has no topic {asked.topic}. "
+                f"`kraft backups describe --at {name.number}` lists its topics"
             )
         topic = replace(backed_up_topic(image, source), name=asked.name, mirrored=None)
         command = RestoreOneTopic(source_of(url, catalog), topic, asked.validate_only)
