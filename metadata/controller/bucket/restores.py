@@ -190,6 +190,8 @@ def _hand_over(view: View, command: HandOverUnbuilt) -> _Records:
         change = Change(isr, recovery=LeaderRecoveryState.RECOVERED, leader=isr[0])
         rules = view.rules(topic.name)
         record = change_partition(topic.topic_id, number, partition, change, rules, brokers_of(view))
+        if record is not None and isr[0] not in (*partition.isr, *partition.elr):  # only a member is elected
+            return [PartitionChangeRecord(number, topic.topic_id, isr=(*partition.isr, isr[0])), record]
     return [record or PartitionChangeRecord(number, topic.topic_id)]  # the leader waits for a new epoch
 
 
