@@ -159,8 +159,7 @@ class BucketHistory:
         world.run_for(OUTAGE)
         self._heal()
         world.stores.faults.append(outage)
-        count = len(own.promises) if EVENTS in self._setup.workloads else -1
-        self._until("writes wait for the store", lambda: own.serves() and len(own.promises) > count)
+        trials.write_without_store(own)
         trials.stop_without_store(own)
         world.run_for(OUTAGE)
         if any(each.replicas.candidates for each in map(own.broker, own.brokers) if each is not None):

@@ -1,4 +1,4 @@
-"""Trials of a healed and idle cluster, in which the requests to the store can be counted."""
+"""Trials of a healed cluster whose store is slow or away."""
 
 from __future__ import annotations
 
@@ -41,6 +41,17 @@ class ColdReader(Auditor):
             stores.faults.clear()
             own.world.exercised["cold reads counted"] += 1
         self.stopping.set()
+
+
+def write_without_store(own: JudgedCluster) -> None:
+    """Check that writes go on. Only an unclean election lets a tiered partition wait for its store."""
+    count = len(own.promises)
+
+    def is_fine() -> bool:
+        topic = own.image.topics.get(EVENTS)
+        return topic is None or len(own.promises) > count or any(each.recovering for each in topic.partitions)
+
+    own.world.until("writes wait for the store", lambda: own.serves() and is_fine())
 
 
 def stop_without_store(own: JudgedCluster) -> None:

@@ -289,7 +289,9 @@ class NodeProcess:
 
     def _started(self) -> None:
         assert self.broker is not None
-        if self.broker.metadata.image.brokers[self.node_id].fenced:
+        image = self.broker.metadata.image
+        # A restore reports the start early, so that further nodes can join.
+        if image.brokers[self.node_id].fenced and not self.broker.context.configuration.awaits_restore(image):
             raise ViolationError(f"broker {self.node_id} has started, but hides itself from its clients")
         self.serving = True
         address = (self.machine.host, KAFKA_PORT)

@@ -554,12 +554,16 @@ class BrokerServer:
                 highest_producer_id(self.replicas), self.metadata.image.next_producer_id
             )
             await apply_tls_configs(base.configuration, self.metadata)
-            while not self._is_listed():  # the feed may lag behind the heartbeat's reply
-                await self.metadata.changed()
+            await self._await_listing()
             await self.context.bucket.restore_cluster(started)
+            await self._await_listing()  # the broker may have been fenced during a restore
             self.listeners.listen()
             self._start_parts(group, Stage.SERVING)
             started()
+
+    async def _await_listing(self) -> None:
+        while not self._is_listed():  # the feed may lag behind the heartbeat's reply
+            await self.metadata.changed()
 
     def _start_parts(self, group: asyncio.TaskGroup, stage: Stage) -> None:
         for part in self.parts:

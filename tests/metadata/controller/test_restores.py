@@ -96,6 +96,19 @@ def test_each_replica_gets_its_turn_and_each_hand_over_ends_its_epoch(cluster):
     assert leader_after_hand_over() == 1
 
 
+def test_a_replica_that_was_never_in_sync_gets_its_turn_too(cluster):
+    cluster.inherit(BucketRecord(SOURCE.urls[0]))
+    cluster.fence(2)
+    cluster.fence(3)
+    cluster.ask(ONE)
+    cluster.heartbeat(2)
+    assert cluster.partition().isr == (1,)
+    cluster.ask(
+        HandOverUnbuilt(cluster.image.topics.get("t").topic_id, 0, cluster.partition().partition_epoch)
+    )
+    assert (cluster.partition().leader, cluster.partition().isr) == (2, (2,))
+
+
 def test_a_replica_that_will_begin_empty_is_not_eligible(cluster):
     cluster.inherit(BucketRecord(SOURCE.urls[0]))
     cluster.ask(ONE)
