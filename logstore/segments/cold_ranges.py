@@ -130,6 +130,8 @@ class ColdRanges:
 
     def expect(self, source: _Source, file: File, position: int, size: int) -> None:
         """Raise WouldWait unless the batches from `position` on are at hand, and cheap to verify."""
+        if self.is_warm(position) and self._is_cached(file, position, size):
+            return
         load = self.ahead(source, position, size)
         if load is not None and not self.loads.was_loaded(load.subject):
             raise WouldWait(load)
@@ -159,6 +161,10 @@ class ColdRanges:
                     load.taken_to = position + run.ends[-1][0]
                     return run
         return None
+
+    def is_warm(self, position: int) -> bool:
+        """Whether no load bears on a read at `position`."""
+        return not (self.finished or self._is_uncached) and self.trail_at(position) is None
 
     def trail_at(self, position: int) -> _Trail | None:
         """The trail that a read at `position` follows."""

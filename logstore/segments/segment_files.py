@@ -247,6 +247,10 @@ class SegmentFile:
         """See `ColdRanges.take_run`."""
         return None if self._cold is None else self._cold.take_run(self, position, size)
 
+    def is_warm(self, position: int) -> bool:
+        """Whether the file is open, and a read at `position` has had no help from a load."""
+        return self.held is not None and self._cold is not None and self._cold.is_warm(position)
+
     def is_from_disk(self, position: int) -> bool:
         """Whether a load has recently brought this position into the cache."""
         return self._cold is not None and self._cold.trail_at(position) is not None

@@ -60,6 +60,11 @@ class LogSlice(NamedTuple):
         return self.file.ahead(self.position + self.size, self.size * 5 // 4)
 
     @property
+    def is_warm(self) -> bool:
+        """See `SegmentFile.is_warm`."""
+        return isinstance(self.file, SegmentFile) and self.file.is_warm(self.position)
+
+    @property
     def is_from_disk(self) -> bool:
         """Whether the batches had to be loaded."""
         return isinstance(self.file, SegmentFile) and self.file.is_from_disk(self.position)

@@ -228,6 +228,8 @@ class Outgoing:
         now, (probed, probed_at) = self._loop.time(), self._probed
         if not part.is_old and now - self._queued_at < CACHED_FOR:
             return None
+        if now - self._queued_at < PROBE_LASTS and part.is_warm:  # the read has probed the cache
+            return None
         if probed is part and now - probed_at < PROBE_LASTS:
             return None
         try:
