@@ -102,7 +102,12 @@ GLANCE_AT_BACKUPS: Final = PrivateCall(
 )
 """As DESCRIBE_BACKUPS, but without the problems of other brokers, so that no silent broker delays it."""
 CREATE_BACKUP: Final = PrivateCall(
-    "backups.create", CreateBackup, CreatedBackup, AclOperation.ALTER, changes=True
+    "backups.create",
+    CreateBackup,
+    CreatedBackup,
+    AclOperation.ALTER,
+    changes=True,
+    is_poll=lambda asked: bool(asked.ticket),
 )
 RESTORE_TOPIC: Final = PrivateCall(
     "backups.restore_topic",

@@ -30,6 +30,7 @@ class PrivateCall(msgspec.Struct, Generic[A, R], frozen=True):
     The argument of a call that `changes` something goes to the audit log; `audited` removes its secrets. A
     call may arrive twice, since brokers send it again after a lost reply. A call that `is_checked_by_handler`
     needs rights on its groups or subjects instead. An argument that `is_preview` is no change.
+    An argument that `is_poll` waits for an earlier change.
     """
 
     name: str
@@ -41,6 +42,7 @@ class PrivateCall(msgspec.Struct, Generic[A, R], frozen=True):
     audited: Callable[[A], A] | None = None
     max_argument_bytes: int = MAX_ARGUMENT_BYTES
     is_preview: Callable[[A], bool] | None = None
+    is_poll: Callable[[A], bool] | None = None
 
     def decode_argument(self, data: bytes) -> A:
         """Raises KafkaError(INVALID_REQUEST)."""

@@ -56,6 +56,12 @@ class AuditedAction(NamedTuple):
     name: str
 
 
+class PolledChange(str):
+    """A change that its caller repeats while waiting. A poll may start the change anew, so it has a line."""
+
+    __slots__ = ()
+
+
 class _Budget:
     """The lines of one category in the current period."""
 
@@ -102,14 +108,15 @@ class AuditLog:
     ) -> None:
         """Record a decision. `change` describes the change that the caller asks for; None for other requests.
 
-        Every allowed change gets a line. Other decisions get one line in each period.
+        Every allowed change gets a line. Polls and other decisions get one line in each period.
         """
         category = _category(action, verdict, change)
         name = action.name[:LONGEST_TEXT]
-        identity = (caller.principal[:LONGEST_TEXT], caller.address[0], caller.request, *action[:2], name)
-        if not self._admits(
-            category, caller.principal, caller.request, None if category is Category.CHANGES else identity
-        ):
+        asker = caller.principal[:LONGEST_TEXT], caller.address[0], caller.request
+        identity: Hashable = (*asker, *action[:2], name)
+        if category is Category.CHANGES:
+            identity = (*asker, change[:LONGEST_TEXT]) if isinstance(change, PolledChange) else None
+        if not self._admits(category, caller.principal, caller.request, identity):
             return
         texts = _safe(
             principal=caller.principal,
@@ -154,6 +161,8 @@ class AuditLog:
             self._period_ends = now + PERIOD
             self._budgets = {each: _Budget() for each in self._categories}
         budget, subject = self._budgets[category], subject[:LONGEST_TEXT]
+        if category is Category.CHANGES and identity in budget.written:
+            return False  # a repeated poll must not look like a lost change
         has_room = budget.total < self._limit and budget.by_subject[subject] < self._limit // 2
         if has_room and identity not in budget.written:
             budget.total += 1

@@ -30,6 +30,7 @@ from kafkawire.protocol.topics.alter_partition_reassignments import AlterPartiti
 from kafkawire.protocol.topics.alter_replica_log_dirs import AlterReplicaLogDirsRequest
 from kafkawire.protocol.topics.elect_leaders import ElectLeadersRequest
 from kafkawire.protocol.transactions.write_txn_markers import WriteTxnMarkersRequest
+from kraft.server.security.audit import PolledChange
 
 _SHOWN_NUMBERS: Final = 20
 _PATTERNS: Final[dict[int, str]] = {
@@ -122,7 +123,8 @@ def private_call(message: PrivateCallRequest) -> Iterator[str]:
             if call.is_preview is not None and call.is_preview(argument):
                 return
             shown = argument if call.audited is None else call.audited(argument)
-            yield f"{call.name} {msgspec.json.encode(shown).decode()}"
+            change = f"{call.name} {msgspec.json.encode(shown).decode()}"
+            yield PolledChange(change) if call.is_poll is not None and call.is_poll(argument) else change
 
 
 def added_voter(message: AddRaftVoterRequest) -> Iterator[str]:
