@@ -5,9 +5,15 @@ from __future__ import annotations
 import pytest
 
 from chaos.bucket.stores import Trouble
+from chaos.mirrors.operators import call
+from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode
+from kafkawire.fetch import FetchPartition, FetchRequest
+from kafkawire.private.backups import CREATE_BACKUP, CreateBackup
 from logstore.checkpoints import LEADER_EPOCHS
 from logstore.manifest import MANIFEST
-from tests.bucket.tiers.scenes import Scene
+from tests.bucket.rounds.scripts import problems
+from tests.bucket.tiers.scenes import TOPIC, Scene
 from tests.chaos.children import in_a_child
 
 pytestmark = pytest.mark.cluster
@@ -176,9 +182,40 @@ def a_topic_outgrows_its_disk_without_a_refused_write():
     assert scene.read(0) == list(range(70))
 
 
+def a_failed_read_is_no_problem_of_a_requested_backup():
+    scene = Scene(2)
+    scene.produce(range(2))
+    scene.until_all(0, 2, 2)
+    lost = scene.remote.spans[0].content.object_name
+    del scene.cluster.store.objects[lost]
+    wanted = [FetchPartition(TOPIC, 0, -1, 0, -1, -1, 1 << 20)]
+    (response,) = scene.ask(ApiKey.FETCH, FetchRequest(-1, 500, 1, 1 << 20, 1, 0, -1, wanted, [], ""))
+    assert response.results[0].error_code == ErrorCode.KAFKA_STORAGE_ERROR
+    scene.set_store(Trouble.AWAY)
+
+    async def create(client):
+        await client.metadata([])
+        return [await call(CREATE_BACKUP, CreateBackup(), client, each) for each in scene.state.replicas]
+
+    for created in scene.cluster.do(create):
+        assert created.restore_point is None
+        assert lost not in str(created.problems)
+    assert lost in problems(scene.cluster)
+
+
+def an_empty_policy_offloads_and_expires_nothing():
+    scene = Scene(1, cleanup_policy="", retention_ms=1)
+    scene.produce(range(3))
+    scene.until_all(0, 3, 3)
+    scene.world.run_for(3)
+    assert scene.read(0) == [0, 1, 2]
+
+
 @pytest.mark.parametrize(
     "story",
     [
+        a_failed_read_is_no_problem_of_a_requested_backup,
+        an_empty_policy_offloads_and_expires_nothing,
         only_uploaded_records_leave_or_expire,
         the_start_reaches_followers_and_the_catalog,
         the_next_leader_learns_the_start_from_the_catalog,

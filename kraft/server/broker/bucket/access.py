@@ -39,6 +39,8 @@ class BucketAccess(Part):
         self.base = base
         self.image = EMPTY_IMAGE
         """The newest image, which may not be published yet."""
+        self._harmless: set[str] = set()
+        """The subjects of the problems that delay no restore point."""
         self.problems: dict[str, str] = {}
         """A line for each subject that fails now."""
         self.damaged: dict[TopicIdPartition, int] = {}
@@ -155,12 +157,19 @@ class BucketAccess(Part):
         seed = f"{identity.cluster_id} {identity.node_id} {identity.incarnation} {self.base.clock.wall_ms()}"
         return blake2b(f"{seed} {next(self._tokens)}".encode(), digest_size=10).hexdigest()
 
-    def note_problem(self, subject: str, message: str | None) -> None:
+    def note_problem(self, subject: str, message: str | None, *, delays_backup: bool = True) -> None:
         """Note that some work fails, or with None that the work succeeds. Only a change is logged."""
         if message is None:
+            self._harmless.discard(subject)
             if self.problems.pop(subject, None) is not None:
                 self._events.info("bucket.recovered", subject=subject)
         elif subject in self.problems or len(self.problems) < MAX_PROBLEMS:
             if self.problems.get(subject) != message:
                 self._events.warning("bucket.problem", subject=subject, reason=message)
             self.problems[subject] = message
+            if not delays_backup:
+                self._harmless.add(subject)
+
+    def problem_lines(self, *, only_delays: bool) -> list[str]:
+        """All problems, or only the problems that may delay a restore point."""
+        return [line for each, line in self.problems.items() if not (only_delays and each in self._harmless)]

@@ -79,8 +79,8 @@ class Bucket(Part):
         for method in PEER_CALLS:
             handlers.handle(method, partial(self._answer, of_parts, method))
 
-    def _problems(self, _link: Link, _value: Any) -> CallResult:
-        return CallResult(list(self.loaded.access.problems.values()) if self.loaded else [])
+    def _problems(self, _link: Link, value: Any) -> CallResult:
+        return CallResult(self.loaded.access.problem_lines(only_delays=bool(value)) if self.loaded else [])
 
     async def glance(self, is_visible: Callable[[str], bool]) -> BackupStatus:
         """Answer GLANCE_AT_BACKUPS."""

@@ -13,11 +13,13 @@ from kraft.server.transport.errors import PeerError
 from metadata.levels import Level, allows
 
 PROBLEMS: Final = "bucket.problems"
-"""The call that returns a broker's lines."""
+"""The call that returns a broker's lines; with True, only those that may delay a restore point."""
 TIMEOUT: Final = 2.0
 
 
-async def gather_problems(base: BrokerBase, own: Iterable[str]) -> list[BackupProblem]:
+async def gather_problems(
+    base: BrokerBase, own: Iterable[str], *, only_delays: bool = False
+) -> list[BackupProblem]:
     """The lines of this broker, and of the other active brokers."""
     image, own_id = base.metadata.image, base.identity.node_id
 
@@ -27,7 +29,7 @@ async def gather_problems(base: BrokerBase, own: Iterable[str]) -> list[BackupPr
         if not allows(image, Level.BUCKET) or (peer := base.broker_links.peer(broker_id)) is None:
             return ()
         try:
-            return list((await peer.call(PROBLEMS, None, timeout=TIMEOUT)).value)
+            return list((await peer.call(PROBLEMS, only_delays, timeout=TIMEOUT)).value)
         except (PeerError, KafkaError):
             return [f"broker {broker_id} does not reply to broker {own_id}"] if image.bucket.url else ()
 

@@ -29,7 +29,7 @@ class RemoteReads(Part):
         self._now = access.base.clock.monotonic
         self._has_work = asyncio.Event()
         self._budget = ByteBudget()
-        self._problems = ReadProblems(access.note_problem, self._now)
+        self._problems = ReadProblems(partial(access.note_problem, delays_backup=False), self._now)
         self.cache = ReadCache(0, self._has_work.set, self._problems.failed)
         self.metadata_received(access.image)
         self.tick(self._now())

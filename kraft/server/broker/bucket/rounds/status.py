@@ -76,11 +76,11 @@ class BackupState:
             self._log_at = now + LOG_EVERY
             Events("broker").warning("backup.behind", reason=self._lags[0].line())
 
-    async def _problems(self, is_visible: IsVisible) -> tuple[BackupProblem, ...]:
-        problems, image = (
-            await gather_problems(self._base, self._access.problems.values()),
-            self._access.image,
-        )
+    async def _problems(
+        self, is_visible: IsVisible, *, only_delays: bool = False
+    ) -> tuple[BackupProblem, ...]:
+        own = self._access.problem_lines(only_delays=only_delays)
+        problems, image = await gather_problems(self._base, own, only_delays=only_delays), self._access.image
         if image.bucket.url and (coordinator := coordinator_of(image)) is not None:
             for lag in self._lags:
                 line = lag.line(names_topic=is_visible(lag.topic))
@@ -132,9 +132,9 @@ class BackupState:
             created = await self._calls.ask(-1 if coordinator is None else coordinator, CREATE, ticket)
         except KafkaError:
             await asyncio.sleep(RETRY_PAUSE)
-        return (
-            created if created.restore_point else replace(created, problems=await self._problems(is_visible))
-        )
+        if created.restore_point:
+            return created
+        return replace(created, problems=await self._problems(is_visible, only_delays=True))
 
     async def _check_wanted(self, is_visible: IsVisible) -> None:
         require(self._access.image, Level.BUCKET, "A backup")

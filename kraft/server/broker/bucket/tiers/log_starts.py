@@ -63,7 +63,7 @@ class LogStarts(Part):
                 except StorageError as error:
                     self._base.on_failure(error)
             if spared is not None:
-                self._access.note_problem(_SUBJECT, problem)
+                self._access.note_problem(_SUBJECT, problem, delays_backup=False)
             await asyncio.sleep(PAUSE)
 
     def _follow_catalog(self, replica: LocalReplica) -> None:

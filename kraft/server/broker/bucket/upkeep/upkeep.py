@@ -58,7 +58,7 @@ class Upkeep(Part):
             except (BucketError, KafkaError) as error:
                 cause = error.message if isinstance(error, KafkaError) else error
                 problem, intervals = f"{subject} waits: {cause}", min(2 * intervals, MAX_SKIPPED_CHECKS)
-            access.note_problem(subject, problem)
+            access.note_problem(subject, problem, delays_backup=subject != "expiry")
             interval = access.base.configuration.current(access.image, BACKUP_INTERVAL) / 1000
             await asyncio.sleep(intervals * min(interval, LONGEST_CHECK_INTERVAL))
         access.note_problem(subject, None)
