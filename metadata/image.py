@@ -194,9 +194,14 @@ class TopicImage(msgspec.Struct, frozen=True):
     restored_ms: int | None = None
     """See `RestoreEndRecord`."""
 
+    @property
+    def is_restoring(self) -> bool:
+        """Whether some logs are still to be built from a backup."""
+        return self.restored is not None and self.restored.needs_logs
+
     def is_newly_restored(self, now_ms: int, period_ms: int) -> bool:
         """Whether the restore goes on, or has ended within the period. The end's date may be far ahead."""
-        ended_ms = now_ms if self.restored is not None and self.restored.needs_logs else self.restored_ms
+        ended_ms = now_ms if self.is_restoring else self.restored_ms
         return ended_ms is not None and abs(now_ms - ended_ms) < period_ms
 
     def awaits_log(self, index: int) -> bool:

@@ -111,8 +111,8 @@ class SharePartitionManager:
         if not any(each.get(_DEAD_LETTER_TOPIC) for each in image.configs.by_resource.values()):
             return SparedRecords({})
         archiving, is_complete = await self.context.persister.find_archiving()
-        if not is_complete:
-            _EVENTS.warning("share.dead_letters.unknown")
+        if not is_complete and not image.topics.by_name[SHARE_GROUP_STATE].is_restoring:
+            _EVENTS.warning("share.dead_letters.unknown", reason="a share coordinator does not reply")
         offsets: dict[TopicIdPartition, int] = {}
         for share, offset in archiving.items():
             key = share.topic_id.bytes, share.partition

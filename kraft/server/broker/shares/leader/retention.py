@@ -91,9 +91,10 @@ class TaskRetention:
         return replace(await self._manager.resume_dead_letters(), tasks=progress)
 
     async def _find_progress(self) -> _Progress:
+        states = self._context.metadata.image.topics.by_name[SHARE_GROUP_STATE]
         found, is_complete = await self._persister.find_starts()
-        if not is_complete:
-            _EVENTS.warning("share.tasks.unknown")
+        if not is_complete and not states.is_restoring:  # a restore reports its own problems
+            _EVENTS.warning("share.tasks.unknown", reason="a share coordinator does not reply")
         starts: dict[TopicIdPartition, list[StoredStart]] = defaultdict(list)
         async for each in in_turns(found, self._context.clock):
             share = key_of(each.name)
