@@ -22,9 +22,10 @@ from metadata.records import (
 )
 from metadata.replay import replay
 from replication.backups.catalog import Catalog, encode_catalog
+from replication.backups.fresh_ids import MARGIN
 from replication.backups.names import CatalogName
 from tests.admin.support import isolate
-from tests.joining.nodes import kraft, machines
+from tests.joining.nodes import ask, kraft, machines
 from tests.joining.test_joining_nodes import TIMEOUT, as_admin, plain, records, write_record
 from tests.mirrors.sides import SETTINGS
 from tests.waiting import until
@@ -69,6 +70,14 @@ async def take_tasks(machine):
     return taken
 
 
+async def check_schema_ids(machine, schema):
+    """The old schema keeps its id. A new schema gets no id that the origin may have given since."""
+    assert (await ask("schemas", "register", "same-value", schema, *as_admin(machine)))["id"] == 1
+    schema.write_text('"long"')
+    assert (await ask("schemas", "register", "new-value", schema, *as_admin(machine)))["id"] > MARGIN
+    assert '"Ada"' in await kraft("consume", "names", "--exit", "--format=avro", TIMEOUT, *as_admin(machine))
+
+
 async def test_a_secure_cluster_comes_back_with_all_that_it_had(tmp_path):
     bucket, password, schema = tmp_path / "bucket", tmp_path / "password", tmp_path / "name.avsc"
     password.write_text("a password of the shop")
@@ -94,6 +103,8 @@ async def test_a_secure_cluster_comes_back_with_all_that_it_had(tmp_path):
             "quotas set --user shop producer_byte_rate=10MiB",
             "configs set --topic orders retention.ms=30d",
             f"schemas register names-value {schema}",
+            "topics create names",
+            'produce names "Ada" --format avro',
             "backups create --execute",
         ):
             await kraft(*line.split(), TIMEOUT, *as_admin(a))
@@ -107,6 +118,7 @@ async def test_a_secure_cluster_comes_back_with_all_that_it_had(tmp_path):
         assert (await kraft(*group, "--template=<%s>", *as_admin(z))).count("<") == 1
         assert await take_tasks(z) == ["second"]
         assert [await kraft(*each.split(), TIMEOUT, *as_admin(z)) for each in views] == before
+        await check_schema_ids(z, schema)
 
         own = (z.data / "clients/admin.properties").read_text()
         own = own.replace(read_membership(str(z.data)).secrets.admin_password, password.read_text())
