@@ -31,9 +31,8 @@ BULK = Load(300_000, 1024)
 BACKLOG = Load(1000, 100_000)
 PARTITIONS = 6
 QUIET_PARTITIONS = 1000
-INTERVAL = 3.0
-INTERVALS_A_MINUTE = 2
-"""By default. The measured cluster makes its restore points ten times as often."""
+INTERVAL = 30.0
+"""The default of `backup.interval.ms`, in seconds."""
 WITHOUT = "no bucket"
 
 _REQUESTS = re.compile(r"^kraft_bucket_requests_total\S* (\S+)$", re.MULTILINE)
@@ -42,11 +41,7 @@ _REQUESTS = re.compile(r"^kraft_bucket_requests_total\S* (\S+)$", re.MULTILINE)
 async def measure(bench: Bench) -> Sequence[Figure]:
     """Compare the clusters, and then upload two backlogs from one node."""
     with bench.directory() as directory, running_seaweed(directory) as server:
-        settings = {
-            **server.settings(),
-            STORE_URL: server.url("a"),
-            BACKUP_INTERVAL: f"{INTERVAL * 1000:.0f}",
-        }
+        settings = {**server.settings(), STORE_URL: server.url("a")}
         async with bench.combined(3, settings) as own, bench.combined(3) as plain:
             figures = [await asyncio.to_thread(each, bench, own, plain) for each in (_latency, _bulk)]
             requests = await asyncio.to_thread(_requests, own)
@@ -114,18 +109,23 @@ def _request_counts(cluster: LocalCluster) -> list[float]:
 
 
 def _requests(cluster: LocalCluster) -> list[Figure]:
-    """The busiest broker's requests for the restore points of a minute, and in as many idle intervals."""
+    """The busiest broker's requests in a minute with traffic, and then in an idle interval."""
     bootstrap, load = cluster.plan.bootstrap, Load(QUIET_PARTITIONS, 100)
     clients.create_topic(bootstrap, "quiet", QUIET_PARTITIONS, 3)
-    numbers, counts = [], []
-    for _ in range(1 + INTERVALS_A_MINUTE):
+
+    def settled_counts() -> list[float]:
+        _back_up(cluster)
+        time.sleep(INTERVAL / 10)  # the other brokers read the catalog
+        return _request_counts(cluster)
+
+    before, end = settled_counts(), time.monotonic() + 60
+    while time.monotonic() < end:
         clients.produce(bootstrap, "quiet", load, QUIET_PARTITIONS, enable_idempotence=True)
-        numbers.append(_back_up(cluster))
-        time.sleep(INTERVAL / 6)  # the other brokers read the catalog
-        counts.append(_request_counts(cluster))
-    busy = max(map(sub, counts[-1], counts[0])) * INTERVALS_A_MINUTE / (numbers[-1] - numbers[0])
-    time.sleep(INTERVALS_A_MINUTE * INTERVAL)
-    idle = max(map(sub, _request_counts(cluster), counts[-1]))
+        time.sleep(max(0, min(INTERVAL / 3, end - time.monotonic())))
+    busy = max(map(sub, _request_counts(cluster), before))
+    before = settled_counts()
+    time.sleep(INTERVAL)
+    idle = max(map(sub, _request_counts(cluster), before)) * 60 / INTERVAL
     title = f"{QUIET_PARTITIONS:,} partitions with little traffic"
     return [
         Figure(f"backup, {title}: requests of a broker", busy, "a minute", 5),
