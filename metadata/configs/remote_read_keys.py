@@ -7,7 +7,7 @@ from typing import Final
 from metadata.configs.node_keys import broker_setting
 from metadata.configs.types import LONG_MAX, Between, ConfigType, UpdateMode
 
-CACHE_BYTES: Final = "remote.fetch.cache.bytes"
+CACHE_BYTES: Final = "remote.log.cache.bytes"
 FETCH_WAIT: Final = "remote.fetch.max.wait.ms"
 SEARCH_TIMEOUT: Final = "remote.list.offsets.request.timeout.ms"
 FETCH_RATE: Final = "remote.log.manager.fetch.max.bytes.per.second"

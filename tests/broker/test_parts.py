@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kraft.process.clock import SystemClock
+from kraft.server.broker.bucket.bucket import Bucket
 from kraft.server.broker.client_service import ClientService
 from kraft.server.broker.cluster.broker_links import BrokerLinks
 from kraft.server.broker.disks.housekeeping import Housekeeping
@@ -19,7 +20,9 @@ def listed_parts() -> list[type[Part]]:
 
 
 async def test_each_part_stands_in_the_list_once() -> None:
-    listed = [each.__name__ for each in listed_parts() if each is not Job]
+    broker = lone_broker(SystemClock())
+    parts = map(type, (*broker.parts, *broker.context.bucket.service.parts))
+    listed = [each.__name__ for each in parts if each is not Job]
     assert sorted(listed) == sorted(each.__name__ for each in Part.__subclasses__() if each is not Job)
 
 
@@ -31,6 +34,7 @@ async def test_a_stop_closes_clients_before_coordinators_and_logs_last() -> None
         Registry,
         Transactions,
         GroupCoordinator,
+        Bucket,
         BrokerLinks,
         Housekeeping,
     ]

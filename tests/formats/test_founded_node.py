@@ -41,6 +41,7 @@ async def test_a_registry_opens_whole(number: int, tmp_path: Path) -> None:
     await registry_sample.check(tmp_path)
 
 
+@pytest.mark.cluster
 @pytest.mark.skipif(sys.platform != "linux", reason="the bucket's path leads through /proc")
 @pytest.mark.parametrize("number", [each for each in sorted(WRITERS) if each >= 11])
 async def test_a_bucket_and_its_clusters_open_whole(number: int, tmp_path: Path) -> None:

@@ -26,7 +26,7 @@ PARTITIONS = range(6)
 SETTINGS = sides.SETTINGS | {
     "backup.interval.ms": "200",
     "log.retention.check.interval.ms": "100",
-    "remote.fetch.cache.bytes": str(16 << 20),
+    "remote.log.cache.bytes": str(16 << 20),
     "http.api.enable": "true",
 }
 TIMES = range(1, 100)
