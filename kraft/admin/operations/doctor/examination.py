@@ -77,7 +77,7 @@ RULES: Final = {
     "racks": topic_rules.racks,
     "throttles": topic_rules.throttles,
     "backups": backup_rules.backup,
-    "secrets in backups": backup_rules.secrets,
+    "passwords in backups": backup_rules.secrets,
     "restored topics": backup_rules.origins,
     "mirrors": mirror_rules.problems,
     "mirror lag": mirror_rules.lag,
