@@ -245,7 +245,7 @@ def _change_no_partition(view: View, *_: object, **__: object) -> Generator[Any,
     return view
 
 
-def _load_unchecked(storage: Storage, directory: str, base_offset: int) -> AbortedTransactions:
+def _load_unchecked(storage: Storage, directory: str, base_offset: int, **_: bool) -> AbortedTransactions:
     data = read_whole(storage, path_of(directory, base_offset, ABORTED_INDEX))
     return AbortedTransactions.decode(base_offset, data or b"")
 
