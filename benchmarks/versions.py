@@ -21,7 +21,7 @@ from pathlib import Path
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
-from benchmarks import clients, machine
+from benchmarks import clients, machine, request_costs, rivals
 from benchmarks.bench import Bench, node_pids
 from benchmarks.clients import Load
 from benchmarks.figures import Figure, shown, text_table
@@ -119,6 +119,16 @@ async def costs_of_pair(bench: Bench, pythons: Sequence[str], size: int) -> dict
                 }
 
 
+async def costs_of_requests(bench: Bench, pythons: Sequence[str]) -> dict[str, list[list[float]]]:
+    """See `request_costs.costs`."""
+    with bench.directory() as data:
+        async with (
+            rivals.running(data / "first", 1, None, None, pythons[0]) as first,
+            rivals.running(data / "second", 1, None, None, pythons[1]) as second,
+        ):
+            return await asyncio.to_thread(request_costs.costs, (first, second))
+
+
 def compared(name: str, pairs: Sequence[Sequence[float]]) -> Figure:
     """The figure of a sample. Each pair has this version's cost, then the other version's cost."""
     low, median, high = statistics.quantiles([own / other for own, other in pairs], method="inclusive")
@@ -126,15 +136,18 @@ def compared(name: str, pairs: Sequence[Sequence[float]]) -> Figure:
     return Figure(name, median, "x", note=f"quartiles {low:.2f} and {high:.2f}; {own} against {other}")
 
 
-async def compare(other: str, rounds: int) -> list[Figure]:
+async def compare(other: str, rounds: int, *, requests_only: bool) -> list[Figure]:
     """Run the rounds. The versions take turns in starting first."""
     bench = Bench(quick=False, parent=None, profiles=None)
-    pairs = defaultdict(list)
+    pairs: dict[str, list[list[float]]] = defaultdict(list)
     for number in range(rounds):
         bench.say(f"round {number + 1} of {rounds}")
         order = slice(None, None, -1 if number % 2 else 1)
-        for size in SAMPLES:
-            for name, costs in (await costs_of_pair(bench, (sys.executable, other)[order], size)).items():
+        pythons = (sys.executable, other)[order]
+        for name, turns in (await costs_of_requests(bench, pythons)).items():
+            pairs[f"{name}, CPU-µs"] += [costs[order] for costs in turns]
+        for size in () if requests_only else SAMPLES:
+            for name, costs in (await costs_of_pair(bench, pythons, size)).items():
                 pairs[name].append(costs[order])
     return [compared(name, costs) for name, costs in pairs.items()]
 
@@ -144,13 +157,16 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.versions", description=__doc__)
     parser.add_argument("python", type=Path, help="the interpreter that has the other version installed")
     parser.add_argument("--rounds", type=int, default=10, help="at least 2; default: %(default)s")
+    parser.add_argument("--requests", action="store_true", help="only the costs of single requests")
     chosen = parser.parse_args()
     if not chosen.python.is_file():
         parser.error(f"{chosen.python} is not a file")
     if chosen.rounds < 2:
         parser.error("--rounds must be at least 2")
     described = machine.describe()
-    figures = asyncio.run(compare(str(chosen.python.absolute()), chosen.rounds))
+    figures = asyncio.run(
+        compare(str(chosen.python.absolute()), chosen.rounds, requests_only=chosen.requests)
+    )
     print(f"\n{text_table(figures)}\n\n{described}")
 
 
