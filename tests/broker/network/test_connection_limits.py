@@ -9,13 +9,16 @@ import itertools
 import os
 import resource
 import select
+import socket
 import struct
 import weakref
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 
 import pytest
+import uvloop
 
+from kafkawire.messages import LONG_REQUEST
 from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.connection_quota import ConnectionQuota
@@ -225,14 +228,48 @@ async def test_large_requests_end_a_turn_however_little_time_they_take() -> None
     accepting = asyncio.create_task(listeners.accept())
     _, writer = await asyncio.open_connection("127.0.0.1", port)
     request, following = framed(bytes(REQUEST_BYTES_PER_TURN // 2)), b""
-    # A client that has sent no more needs no pause.
-    for sent_ahead, expected in ((1, True), (1, False), (1, True), (0, True), (1, False)):
+    # A client that has sent no more needs no pause, and its next request begins a new turn.
+    for sent_ahead, expected in ((1, True), (1, False), (1, True), (0, True), (1, True), (1, False)):
         writer.write(request[len(following) :])
         following = request[:sent_ahead]
         assert await is_reading.get() is expected
     writer.close()
     accepting.cancel()
     await listeners.close()
+
+
+@pytest.mark.parametrize(
+    "new_loop", [asyncio.new_event_loop, uvloop.new_event_loop], ids=["asyncio", "uvloop"]
+)
+def test_a_request_that_arrives_in_a_bulk_turn_goes_before_the_next_turn(new_loop, monkeypatch) -> None:
+    monkeypatch.setattr("kraft.server.broker.network.connection.REQUEST_BYTES_PER_TURN", LONG_REQUEST)
+    bulk, small = socket.socket(), socket.socket()
+    order, connections = [], {}
+
+    def dispatch(connection: ClientConnection, frame: memoryview) -> None:
+        order.append(name := "bulk" if len(frame) == LONG_REQUEST else "small")
+        connections[name] = connection
+        if name == "bulk":
+            small.sendall(framed(b"s"))
+            select.select([connections["small"]._outgoing.socket], [], [], PATIENCE)
+
+    async def run() -> None:
+        listeners = Listeners(dispatch, ConnectionLimits(), now=lambda: 0.0)
+        address = "127.0.0.1", await listeners.bind("PLAINTEXT", "127.0.0.1", 0)
+        listeners.listen()
+        accepting = asyncio.create_task(listeners.accept())
+        small.connect(address)
+        small.sendall(framed(b"s"))
+        await until(lambda: order, bool)
+        bulk.connect(address)
+        bulk.sendall(framed(bytes(LONG_REQUEST)) * 3)
+        await until(lambda: order, lambda seen: len(seen) == 7)
+        accepting.cancel()
+        await listeners.close()
+
+    with bulk, small, asyncio.Runner(loop_factory=new_loop) as runner:
+        runner.run(run())
+    assert order == ["small", *["bulk", "small"] * 3]
 
 
 async def test_busy_connections_share_a_turn(responses: Responses) -> None:

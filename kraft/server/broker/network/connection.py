@@ -121,7 +121,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._ready: list[ResponsePart] = []
         """The finished responses that the next `_flush` writes."""
         self._ready_size = 0
-        self._bytes_since_yield = 0
+        self._bytes_in_turn = 0
         self._next_turn: asyncio.Handle | None = None
         self._idle_since: float | None = None
         """None after any traffic, until `idle_since` reads the clock."""
@@ -363,14 +363,16 @@ class ClientConnection(asyncio.BufferedProtocol):
             since_clock_check += 1
             if since_clock_check == _CLOCK_CHECK_EVERY or len(frame) >= LONG_REQUEST:
                 since_clock_check = 0
-                self._bytes_since_yield += len(frame)
-                is_spent = self._bytes_since_yield >= REQUEST_BYTES_PER_TURN and self._may_have_more()
-                if is_spent or self._shared.now() > turn_ends:
+                if self._spend(len(frame)) or self._shared.now() > turn_ends:
                     self._yield_turn()
                     return
 
-    def _may_have_more(self) -> bool:
-        """Whether further bytes may have arrived. Otherwise the turn ends by itself, which costs less."""
+    def _spend(self, size: int) -> bool:
+        """Count bytes, and tell whether to yield. Without further bytes the turn ends by itself, for less."""
+        self._bytes_in_turn += size
+        if self._bytes_in_turn < REQUEST_BYTES_PER_TURN:
+            return False
+        self._bytes_in_turn = 0
         plain = self._outgoing.socket
         if plain is None or self._frames.buffered:
             return True
@@ -381,8 +383,15 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def _yield_turn(self) -> None:
         """Leave the other requests to a later turn. Reading stops, or uvloop would go on with this socket."""
-        self._flow.turn, self._bytes_since_yield = Turn.YIELDED, 0
+        self._flow.turn, self._bytes_in_turn = Turn.YIELDED, 0
         self._shared.backlogged.add(self)
+        if self._next_turn is not None:
+            self._next_turn.cancel()
+        self._next_turn = self._loop.call_soon(self._skip_pass)
+
+    def _skip_pass(self) -> None:
+        """Let the requests that arrived during the turn go first. Callbacks run before sockets are read."""
+        self._next_turn = None
         self.process_soon()
 
     def _close_after_bad_frame(self, reason: str) -> None:
