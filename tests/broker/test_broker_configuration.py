@@ -45,9 +45,19 @@ def test_topics_that_come_and_go_leave_nothing_behind() -> None:
     configuration = BrokerConfiguration(1, {})
     for number in range(2000):
         name = f"t{number}"
-        own = ConfigRecord(TOPIC, name, "segment.ms", "500")
+        own = ConfigRecord(TOPIC, name, "segment.ms", str(500 + number))
         configuration.log_config(replay(EMPTY_IMAGE, [TopicRecord(name, UUID(int=number)), own], 0), name)
-    assert len(configuration._topics) < 200
+    assert len(configuration._by_overrides) < 200
+
+
+def test_topics_with_equal_overrides_are_resolved_once() -> None:
+    overrides = {"a": "500", "b": "600", "c": "500"}
+    records = [TopicRecord(name, UUID(int=ord(name))) for name in overrides]
+    records += [ConfigRecord(TOPIC, name, "segment.ms", value) for name, value in overrides.items()]
+    configuration, image = BrokerConfiguration(1, {}), replay(EMPTY_IMAGE, records, 0)
+    a, b, c = (configuration.log_config(image, name) for name in overrides)
+    assert a is c
+    assert (a.segment_ms, b.segment_ms) == (500, 600)
 
 
 def test_topics_without_overrides_share_their_resolved_settings() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 import msgspec
-from msgspec.structs import fields, replace
+from msgspec.structs import replace
 
 from kraft.server.config.values import Secret
 from kraft.server.security.tls.node_tls import NodeTls
@@ -37,8 +37,8 @@ _BROKER_ONLY = {
 
 HAND_OVER_WAIT = 6.0
 """Seconds in which followers notice a silent link and report it, and the controller replaces their leader."""
-_MAX_STALE_TOPICS = 64
-"""Deleted topics that may stay in the cache before it is pruned."""
+_MAX_STALE_SETTINGS = 64
+"""Settings that no topic has any more, and that may stay in the cache before it is emptied."""
 
 
 def throttle_moves(
@@ -70,7 +70,7 @@ def throttle_moves(
 
 
 class _Resolved(msgspec.Struct, frozen=True):
-    """A topic's settings, and the mappings that they were resolved from."""
+    """A topic's settings, and the broker's layers that they were resolved from."""
 
     sources: tuple[Mapping[str, str], ...]
     log: LogConfig
@@ -98,8 +98,8 @@ class BrokerConfiguration:
         self.token_key = token_key
         self._node_id = node_id
         self._static = static
-        self._topics: dict[str | None, _Resolved] = {}
-        """Settings by topic name; the key None covers all topics without overrides."""
+        self._by_overrides: dict[frozenset[tuple[str, str]], _Resolved] = {}
+        """Topics with equal overrides share their settings, since resolving takes a millisecond."""
         self._last: tuple[ConfigsImage, str, _Resolved] | None = None
         """The last result, since the partitions of one topic are resolved in a row."""
         self._last_moving: tuple[MetadataImage, str, ReplicationSettings] | None = None
@@ -206,9 +206,9 @@ class BrokerConfiguration:
 
     def _look_up(self, image: MetadataImage, topic: str) -> _Resolved:
         layers = self.layers(image, topic)
-        key = topic if layers.topic else None
-        known = self._topics.get(key)
-        if known is not None and all(a is b for a, b in zip(known.sources, layers, strict=True)):
+        key, sources = frozenset(layers.topic.items()), (layers.broker, layers.cluster)
+        known = self._by_overrides.get(key)
+        if known is not None and known.sources == sources:
             return known
         values = topic_config(*layers)
         log = self._log_config(values, layers)
@@ -227,11 +227,10 @@ class BrokerConfiguration:
             hand_over_wait=HAND_OVER_WAIT,
             schema_rules=schema_rules(values),
         )
-        resolved = _Resolved(tuple(layers), log, replace(log, keeps_manifest=True), replication)
-        if len(self._topics) > 2 * len(image.topics) + _MAX_STALE_TOPICS:
-            present = {None, *image.topics}
-            self._topics = {name: each for name, each in self._topics.items() if name in present}
-        self._topics[key] = resolved
+        resolved = _Resolved(sources, log, replace(log, keeps_manifest=True), replication)
+        if len(self._by_overrides) > 2 * len(image.topics) + _MAX_STALE_SETTINGS:
+            self._by_overrides.clear()
+        self._by_overrides[key] = resolved
         return resolved
 
     def _throttle(self, image: MetadataImage, rate_key: str, replicas: ConfigValue) -> ThrottleRule | None:
@@ -241,14 +240,14 @@ class BrokerConfiguration:
     @staticmethod
     def _log_config(values: Mapping[str, ConfigValue], layers: ConfigLayers) -> LogConfig:
         settings: dict[str, object] = {}
-        for field in fields(LogConfig):
-            if field.name == "keeps_manifest":  # follows the cluster's level
+        for name in LogConfig.__struct_fields__:
+            if name == "keeps_manifest":  # follows the cluster's level
                 continue
-            if field.name in _BROKER_ONLY:
-                settings[field.name] = value_of(broker_key(_BROKER_ONLY[field.name]), layers)
+            if name in _BROKER_ONLY:
+                settings[name] = value_of(broker_key(_BROKER_ONLY[name]), layers)
                 continue
-            value = values[field.name.replace("_", ".")]
-            settings[field.name] = format_value(value) if isinstance(value, tuple) else value
+            value = values[name.replace("_", ".")]
+            settings[name] = format_value(value) if isinstance(value, tuple) else value
         settings["segment_bytes"] = values["internal.segment.bytes"] or settings["segment_bytes"]
         if settings["remote_storage_enable"]:  # a broker's default may have changed since the topic's check
             settings["cleanup_policy"] = "delete" if "delete" in str(settings["cleanup_policy"]) else ""
