@@ -17,6 +17,8 @@ from typing import Final, Protocol
 _PAGE: Final = os.sysconf("SC_PAGE_SIZE")
 _ADVISED_AT_ONCE: Final = 1 << 20
 """Linux cuts longer advice down to the largest request of the device."""
+_MAPPED_AT_ONCE: Final = 128 << 20
+MAX_MAPPINGS: Final = 64
 
 _libc = ctypes.PyDLL(None, use_errno=True)  # the calls do not wait, so they keep the GIL
 _libc.mmap.restype = ctypes.c_void_p
@@ -66,9 +68,31 @@ class PageCache:
     def drop(self, file: CachedFile, position: int, size: int) -> None:
         """Give up the clean pages of a range. For a thread."""
 
+    def forget(self, file: CachedFile) -> None:
+        """Let go of a file before it is closed."""
+
+
+class _Mapping:
+    """The addresses by which mincore(2) asks about a range of a file. They take no memory."""
+
+    __slots__ = ("address", "end", "start")
+
+    def __init__(self, file: CachedFile, start: int, end: int) -> None:
+        self.start, self.end = start - start % _MAPPED_AT_ONCE, end + -end % _MAPPED_AT_ONCE
+        size = self.end - self.start
+        self.address = _libc.mmap(None, size, _PROT_READ, _MAP_SHARED, file.fileno(), self.start)
+
+    def __del__(self) -> None:
+        if self.address != _FAILED:
+            _libc.munmap(self.address, self.end - self.start)
+
 
 class SystemCache(PageCache):
     """The page cache of the operating system."""
+
+    def __init__(self) -> None:
+        self._mappings: dict[CachedFile, _Mapping] = {}
+        """Mapping costs more than probing, so a mapping serves a file's next probes too, in any thread."""
 
     def has_name(self, path: str) -> bool:
         """See `PageCache`. Only Linux 5.12 and later can tell; elsewhere every name counts as cached."""
@@ -85,15 +109,21 @@ class SystemCache(PageCache):
         """See `PageCache`."""
         if size <= 0:
             return True
-        before = position % _PAGE
-        size += before
-        address = _libc.mmap(None, size, _PROT_READ, _MAP_SHARED, file.fileno(), position - before)
-        if address == _FAILED:
-            return False
-        pages = ctypes.create_string_buffer(-(-size // _PAGE))
-        has_failed = _libc.mincore(address, size, pages)
-        _libc.munmap(address, size)
+        start, end, mapping = position - position % _PAGE, position + size, self._mappings.get(file)
+        if mapping is None or start < mapping.start or mapping.end < end:
+            mapping = _Mapping(file, start, end)
+            if mapping.address == _FAILED:
+                return False
+            if len(self._mappings) >= MAX_MAPPINGS:
+                self._mappings.clear()
+            self._mappings[file] = mapping
+        pages = (ctypes.c_char * -((start - end) // _PAGE))()
+        has_failed = _libc.mincore(mapping.address + start - mapping.start, end - start, pages)
         return not has_failed and 0 not in pages.raw.translate(_LOWEST_BIT)
+
+    def forget(self, file: CachedFile) -> None:
+        """See `PageCache`. A mapping would keep a deleted file's blocks."""
+        self._mappings.pop(file, None)
 
     def fill(self, file: CachedFile, position: int, size: int, *, is_sequential: bool) -> bytes:
         """See `PageCache`. Advice prevents the kernel's read-ahead, whose large folios cost less CPU."""

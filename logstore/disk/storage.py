@@ -239,6 +239,7 @@ class LocalFile:
         # Forget the descriptor first: another thread may reuse its number during the close.
         descriptor, self._descriptor = self._descriptor, -1
         if descriptor >= 0:
+            self._storage.cache.forget(self)
             self._storage.close_descriptor(descriptor)
 
 

@@ -266,6 +266,8 @@ class Integrity:
 
     def _loaded_prefix(self, found: LogSlice, segment: Segment) -> tuple[int, int, int] | None:
         """As `_valid_prefix`, if a load has verified the batches and left no doubt. Raises WouldWait."""
+        if segment.file.is_warm(found.position):
+            return None
         size = min(found.size + BATCH_OVERHEAD, segment.size - found.position)
         segment.file.expect(found.position, size)
         run, epochs = segment.file.take_run(found.position, size), self.content.epochs
@@ -283,33 +285,32 @@ class Integrity:
 
     def _valid_prefix(self, found: LogSlice, segment: Segment) -> tuple[int, int, int]:
         """The bytes of valid batches, their end offset, and the first base offset."""
-        try:
-            first = read_header(found.file.read_at(found.position, BATCH_OVERHEAD))
-        except KafkaError:
-            return 0, -1, -1
-        window = min(max(first.size * MAX_VERIFIED_BATCHES, _WINDOW_OF_SMALL_BATCHES), MAX_VERIFIED_BYTES)
-        size = min(found.size, max(window, first.size))
-        data = found.file.read_at(found.position, size + BATCH_OVERHEAD)
+        size = found.size if found.size <= _WINDOW_OF_SMALL_BATCHES else _window(found)
+        data, base_offset = found.file.read_at(found.position, size + BATCH_OVERHEAD), -1
         ends, view, epochs = [(0, -1)], memoryview(data)[:size], self.content.epochs
         while len(data) - (position := ends[-1][0]) >= BATCH_OVERHEAD:
             try:
                 header = read_header(data, position)
             except KafkaError:
                 break
-            if position and header.base_offset < ends[-1][1]:
+            if not position:
+                base_offset = header.base_offset
+            elif header.base_offset < ends[-1][1]:
                 ends.pop()  # this batch or its predecessor has a wrong offset
                 break
             if (
-                len(ends) > MAX_VERIFIED_BATCHES
+                position == size
+                or len(ends) > MAX_VERIFIED_BATCHES
                 or not check_crc(view, position, header)
                 or not self.fits(header, segment, found.position + position)
             ):
                 break
             ends.append((position + header.size, header.next_offset))
-            epoch = epochs.epoch_at(header.base_offset)
-            limit = min(segment.next_offset, epochs.end_offset_for(epoch, segment.next_offset).end_offset)
-            extend_run(ends, view, epoch, limit, MAX_VERIFIED_BATCHES + 1)
-        return (*ends[-1], first.base_offset)
+            if ends[-1][0] < size:
+                epoch = epochs.epoch_at(header.base_offset)
+                limit = min(segment.next_offset, epochs.end_offset_for(epoch, segment.next_offset).end_offset)
+                extend_run(ends, view, epoch, limit, MAX_VERIFIED_BATCHES + 1)
+        return (*ends[-1], base_offset)
 
     def _confirm_gap(self, offset: int, found: LogSlice) -> None:
         """Check that a gap at `offset` comes from compaction, and not from a corrupt header.
@@ -540,6 +541,16 @@ class Integrity:
                 if each.first_offset < gap.end and each.last_offset >= gap.start:
                     raise _unknown_outcome(each.first_offset)
         return found
+
+
+def _window(found: LogSlice) -> int:
+    """The bytes of a large slice that one read verifies, by the size of the first batch."""
+    try:
+        first = read_header(found.file.read_at(found.position, BATCH_OVERHEAD)).size
+    except KafkaError:
+        return 0
+    window = min(max(first * MAX_VERIFIED_BATCHES, _WINDOW_OF_SMALL_BATCHES), MAX_VERIFIED_BYTES)
+    return min(found.size, max(window, first))
 
 
 def _unknown_outcome(offset: int) -> KafkaError:

@@ -106,7 +106,7 @@ class ColdRanges:
         self.finished: dict[_RangeLoad, _Loaded] = {}
 
     def kept(self, source: _Source, file: File, position: int, size: int) -> bytes | None:
-        """The bytes that a load has kept, or None if the caller may read the file.
+        """The bytes of a cold range that a load has kept, or None if the caller may read the file.
 
         Raises WouldWait within an attempt, and the StorageError of a load of this very range.
         """
@@ -130,15 +130,13 @@ class ColdRanges:
 
     def expect(self, source: _Source, file: File, position: int, size: int) -> None:
         """Raise WouldWait unless the batches from `position` on are at hand, and cheap to verify."""
-        if self.is_warm(position) and self._is_cached(file, position, size):
-            return
         load = self.ahead(source, position, size)
         if load is not None and not self.loads.was_loaded(load.subject):
             raise WouldWait(load)
         earlier = self._covering(source, position, position + size)
         if any(loaded.data is not None or not loaded.is_whole for _, loaded in earlier):
             return
-        if not self._is_cached(file, position, size):
+        if not self.loads.is_cached(self._cache, file, position, size):
             raise WouldWait(
                 self._new_load(source, self._widened(source, position, size), keeps=bool(earlier))
             )
@@ -182,20 +180,8 @@ class ColdRanges:
         elif cold_to:
             self._trails = [_Trail(start, cold_to), *self._trails[: MAX_TRAILS - 1]]
 
-    def _is_cached(self, file: File, position: int, size: int) -> bool:
-        """A probe takes three system calls, so its result serves the rest of the attempt."""
-        loads, end = self.loads, position + size
-        if (known := loads.cached) and known[0] is file and known[1] <= position and end <= known[2]:
-            return True
-        is_cached = self._cache.has(file, position, size)
-        if is_cached and loads.read is not None:
-            loads.cached = file, position, end
-        return is_cached
-
     def _cold_end(self, file: File, position: int, size: int) -> int | None:
-        """The end of a range within the file; None if the range is cached."""
-        if self._is_cached(file, position, size):
-            return None
+        """The end of a cold range within the file; None if the cache lacks only bytes past the end."""
         present = file.size() - position
         if present <= 0 or (present < size and self._cache.has(file, position, present)):
             return None

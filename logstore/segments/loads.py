@@ -18,6 +18,7 @@ from collections.abc import Callable, Hashable, Sequence
 from typing import Any, Final, TypeVar
 
 from kafkawire.errors import ErrorCode, KafkaError
+from logstore.disk.page_cache import CachedFile, PageCache
 from logstore.steps import BlockingCall, LogSteps
 
 T = TypeVar("T")
@@ -122,12 +123,12 @@ class WouldWait(Exception):  # noqa: N818 - nothing is wrong
 class Loads:
     """The loads of one log, by subject. `read` names the read of the present attempt, if there is one."""
 
-    __slots__ = ("_spent", "cached", "finished", "observers", "read", "running")
+    __slots__ = ("_cached", "_spent", "finished", "observers", "read", "running")
 
     def __init__(self) -> None:
         self.observers: Sequence[LoadObserver] = ()
         self.read: Hashable | None = None
-        self.cached: tuple[object, int, int] | None = None
+        self._cached: tuple[object, int, int] | None = None
         """A file, and the start and end of a range that the present attempt has found in the page cache."""
         self.running: dict[Hashable, Load] = {}
         self.finished: dict[Hashable, Load] = {}
@@ -148,7 +149,7 @@ class Loads:
             spent = None
             return wait.load
         finally:
-            self.read, self.cached = outer, None
+            self.read, self._cached = outer, None
             if spent:
                 self._spent.pop(name, None)
 
@@ -173,6 +174,16 @@ class Loads:
             return read()
         finally:
             self.read = outer
+
+    def is_cached(self, cache: PageCache, file: CachedFile, position: int, size: int) -> bool:
+        """Ask the page cache. One probe serves the whole attempt."""
+        known, end = self._cached, position + size
+        if known is not None and known[0] is file and known[1] <= position and end <= known[2]:
+            return True
+        is_cached = cache.has(file, position, size)
+        if is_cached and self.read is not None:
+            self._cached = file, position, end
+        return is_cached
 
     def was_loaded(self, subject: Hashable) -> bool:
         """Whether the present read has had this load before."""

@@ -515,7 +515,9 @@ class Segment:
         if limit >= self.size and up_to >= self.next_offset:
             return self.size, self.next_offset
         offsets = self.indexes.offsets
-        entry = min(offsets.floor_position(limit), offsets.floor(up_to - 1))
+        entry = offsets.floor_position(limit)
+        if entry.last_offset >= up_to:
+            entry = offsets.floor(up_to - 1)
         indexed = entry.position >= start
         batches = self._scan_from(entry, self.size) if indexed else self.scan(start)
         next_offset = None

@@ -108,6 +108,7 @@ class SegmentFile:
     def __init__(self, files: SegmentFiles, path: str, descriptor: Descriptor | None) -> None:
         self._files = files
         self._cold: ColdRanges | None = None
+        """None until a read meets a cold range."""
         self._is_closed = False
         self._unlinked: Descriptor | None = None
         self.path = path
@@ -227,7 +228,9 @@ class SegmentFile:
 
     def kept(self, position: int, size: int) -> bytes | None:
         """See `ColdRanges.kept`. A failed load counts as a failed read."""
-        held = self.open_at_hand()
+        held, files = self.held or self.open_at_hand(), self._files
+        if files.loads.is_cached(files.storage.cache, held.file, position, size):
+            return None
         try:
             return self._ranges().kept(self, held.file, position, size)
         except StorageError as error:
@@ -235,9 +238,12 @@ class SegmentFile:
 
     def expect(self, position: int, size: int) -> None:
         """Announce a read of batches, so that one load serves the whole read. See `ColdRanges.expect`."""
-        if self._files.loads.read is not None and size > 0:
-            held = self.open_at_hand()
-            self._ranges().expect(self, held.file, position, size)
+        files = self._files
+        if files.loads.read is not None and size > 0:
+            held = self.held or self.open_at_hand()
+            is_warm = self._cold is None or self._cold.is_warm(position)
+            if not (is_warm and files.loads.is_cached(files.storage.cache, held.file, position, size)):
+                self._ranges().expect(self, held.file, position, size)
 
     def ahead(self, position: int, size: int) -> Load | None:
         """See `ColdRanges.ahead`."""
@@ -249,7 +255,7 @@ class SegmentFile:
 
     def is_warm(self, position: int) -> bool:
         """Whether the file is open, and a read at `position` has had no help from a load."""
-        return self.held is not None and self._cold is not None and self._cold.is_warm(position)
+        return self.held is not None and (self._cold is None or self._cold.is_warm(position))
 
     def is_from_disk(self, position: int) -> bool:
         """Whether a load has recently brought this position into the cache."""

@@ -15,7 +15,7 @@ from kafkawire.errors import KafkaError
 from kafkawire.records import build_batch
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryFile, MemoryStorage
-from logstore.disk.page_cache import PageCache
+from logstore.disk.page_cache import MAX_MAPPINGS, PageCache
 from logstore.disk.storage import LocalStorage, StorageError
 from logstore.log import Log, LogSlice
 from logstore.segments import cold_ranges
@@ -214,6 +214,30 @@ def test_the_systems_cache_has_written_pages_and_no_others(tmp_path: Path) -> No
     assert not storage.cache.has(file, 100, 1 << 25)
     file.close()
     assert not storage.cache.has(file, 0, 1)
+
+
+def test_probes_see_a_file_grow_and_shrink_at_any_position(tmp_path: Path) -> None:
+    storage = LocalStorage()
+    file = storage.open(f"{tmp_path}/file", create=True)
+    for position in (1 << 20, (1 << 27) - 50, 1 << 31, 1 << 26, 0):
+        assert not storage.cache.has(file, position, 100)
+        file.write_at(position, bytes(100))
+        assert storage.cache.has(file, position, 100)
+        file.truncate(0)
+        assert not storage.cache.has(file, position, 100)
+    file.close()
+
+
+@pytest.mark.skipif(not Path("/proc/self/maps").exists(), reason="needs /proc")
+def test_probes_keep_few_files_mapped_and_no_closed_file(tmp_path: Path) -> None:
+    storage, maps = LocalStorage(), Path("/proc/self/maps")
+    files = [storage.open(f"{tmp_path}/{number}", create=True) for number in range(MAX_MAPPINGS + 10)]
+    for file in files:
+        storage.cache.has(file, 0, 1)
+    assert 0 < maps.read_text().count(str(tmp_path)) <= MAX_MAPPINGS
+    for file in files:
+        file.close()
+    assert str(tmp_path) not in maps.read_text()
 
 
 def test_each_cached_read_asks_the_cache_once(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -34,7 +34,8 @@ class ReadTurns:
         is_complete = read(began + self._left)
         if (took := self._now() - began) > NEGLIGIBLE:
             self._left -= took
-            self._schedule()
+            if self._left < READ_BUDGET / 2:  # renewing the budget costs a pass of the loop
+                self._schedule()
         return is_complete
 
     def read_later(self, read: TimedRead) -> None:

@@ -136,7 +136,7 @@ class Outgoing:
                 return
             is_direct = self.socket is not None and self._transport.get_write_buffer_size() == 0
             first = self._queue[0]
-            if is_direct and _is_for_sendfile(first):
+            if is_direct and not isinstance(first, bytes) and _is_for_sendfile(first):
                 sent = self._send_file(first)
             elif isinstance(first, bytes) and len(first) > PIECE and not self._is_encrypted:
                 sent = self._write_to_transport(first)
@@ -180,9 +180,11 @@ class Outgoing:
         return cost if sent == count else None
 
     def _view(self) -> memoryview | None:
-        """The next bytes, if they are many and in the cache of remote reads."""
+        """The next bytes, if they need no copy: the last part, or many from the cache of remote reads."""
         part, start = self._queue[0], self._sent
-        if isinstance(part, bytes) or not _is_for_view(part):
+        if isinstance(part, bytes):
+            return memoryview(part)[start:] if len(self._queue) == 1 else None
+        if not _is_for_view(part):
             return None
         kept = part.kept(start, min(part.size - start, VIEW))
         return kept if isinstance(kept, memoryview) else None
@@ -273,10 +275,9 @@ class Outgoing:
         self._sent = sent
         return ended
 
-    def _send_file(self, part: ResponsePart) -> int | None:
+    def _send_file(self, part: LogSlice) -> int | None:
         """Send from a large slice with `sendfile`. Returns the same as `_send_piece`."""
         assert self.socket is not None
-        assert isinstance(part, LogSlice)
         cost = 1
         if part.is_old and self._loop.time() < self._gives_way_until:
             cost = COLD_COST if part.is_from_disk else OLD_COST
@@ -377,8 +378,8 @@ def _size(part: ResponsePart) -> int:
     return len(part) if isinstance(part, bytes) else part.size
 
 
-def _is_for_sendfile(part: ResponsePart) -> bool:
-    return not isinstance(part, bytes) and part.size >= SENDFILE_FROM and part.file.fileno() >= 0
+def _is_for_sendfile(part: LogSlice) -> bool:
+    return part.size >= SENDFILE_FROM and part.file.fileno() >= 0
 
 
 def _is_for_view(part: LogSlice) -> bool:
