@@ -24,6 +24,7 @@ from logstore.remote.remote_log import RemoteLog
 from metadata.configs.bucket_keys import SECRETS_KEY, STORE_URL
 from metadata.image import EMPTY_IMAGE, MetadataImage
 from replication.backups.catalog import Catalog
+from replication.backups.rounds import is_coordinator
 
 T = TypeVar("T")
 
@@ -77,6 +78,13 @@ class BucketAccess(Part):
             return str(parse_url(self.settings.get(STORE_URL, "")))
         except BucketError:
             return ""
+
+    @property
+    def coordinated_url(self) -> str:
+        """The bucket's URL while this broker is the backup coordinator, or empty."""
+        if self.base.configuration.awaits_restore(self.image):
+            return ""  # a catalog would show a part of the topics as the whole cluster
+        return self.image.bucket.url if is_coordinator(self.image, self.base.identity.node_id) else ""
 
     @property
     def secrets_key(self) -> str | None:

@@ -21,7 +21,6 @@ from kraft.server.stepping.backoff import Backoff
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import BACKUP_INTERVAL
 from metadata.delta import MetadataDelta
-from replication.backups.rounds import is_coordinator
 
 FIRST_PAUSE: Final = 0.25
 LONGEST_PAUSE: Final = 30.0
@@ -48,20 +47,14 @@ class BackupCoordinator(Part):
         """See `Part`."""
         async with asyncio.TaskGroup() as group:
             while True:
-                url = self._coordinated_url()
+                url = self._access.coordinated_url
                 self._tenure = Tenure(self._access, self._calls) if url else None
                 task = group.create_task(self._tenure.run()) if self._tenure else None
-                while self._coordinated_url() == url:
+                while self._access.coordinated_url == url:
                     await self._access.base.metadata.changed()
                 if task is not None:
                     task.cancel()
                     await asyncio.wait([task])
-
-    def _coordinated_url(self) -> str:
-        image = self._access.image
-        if self._access.base.configuration.awaits_restore(image):
-            return ""  # a catalog would show a part of the topics as the whole cluster
-        return image.bucket.url if is_coordinator(image, self._access.base.identity.node_id) else ""
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
         """See `Part`."""

@@ -15,7 +15,6 @@ from kraft.server.broker.bucket.upkeep.origins import copy_from_origins
 from kraft.server.broker.part import Part, Stage
 from logstore.remote.extents import BucketError
 from metadata.configs.bucket_keys import BACKUP_INTERVAL
-from replication.backups.rounds import is_coordinator
 
 LONGEST_CHECK_INTERVAL: Final = 30.0
 MAX_SKIPPED_CHECKS: Final = 16
@@ -41,17 +40,13 @@ class Upkeep(Part):
     async def _serve(self, subject: str, new_work: Callable[[], Callable[[], Awaitable[None]]]) -> None:
         """Each job follows the coordinator's role by itself: the other job may sleep through a change."""
         while True:
-            while not (url := self._coordinated_url()):
+            while not (url := self._access.coordinated_url):
                 await self._access.base.metadata.changed()
             await self._repeat(url, subject, new_work())
 
-    def _coordinated_url(self) -> str:
-        image = self._access.image
-        return image.bucket.url if is_coordinator(image, self._access.base.identity.node_id) else ""
-
     async def _repeat(self, url: str, subject: str, work: Callable[[], Awaitable[None]]) -> None:
         access, intervals = self._access, 1
-        while self._coordinated_url() == url:
+        while access.coordinated_url == url:
             try:
                 await work()
                 problem, intervals = None, 1
