@@ -9,28 +9,23 @@ cluster.world.until("no restore point comes", lambda: cluster.image.bucket.resto
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from functools import partial
 from typing import Generic, TypeVar
 
 from chaos.bucket.world import LATENCY, World
-from chaos.cluster.checks.committed_metadata import CommittedMetadata
 from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.clients.clients import ClientContext, Recorder, SimulatedClient
 from chaos.cluster.conditions import ClusterShape
 from chaos.cluster.machines.nodes import Machine, NodeProcess, Site
 from chaos.cluster.plan import TOPIC, Plan
 from chaos.cluster.simulation import COPIES, FIRST_CONTROLLER
+from chaos.cluster.watched import WatchedCluster
 from chaos.simulation.disk import DiskConditions
-from kafkawire.aliases import PartitionName
 from kraft.client.cluster import ClusterClient
-from kraft.server.broker.broker import BrokerServer
 from metadata.configs.bucket_keys import BACKUP_INTERVAL, STORE_URL
-from metadata.image import MetadataImage
-from metadata.invariants import image_violations, transition_violations
 from replication.backups.catalog import Catalog, decode_catalog
-from replication.partition import LocalReplica
 
 T = TypeVar("T")
 
@@ -71,7 +66,7 @@ class _Job(SimulatedClient, Generic[T]):
         self.result = await self._job(cluster)
 
 
-class BucketCluster:
+class BucketCluster(WatchedCluster):
     """The first cluster of a world has the brokers from 1 on, and the second those from 11 on.
 
     Each cluster has its own `url`. An empty value in `settings` leaves a key out.
@@ -84,7 +79,7 @@ class BucketCluster:
         self.url = settings.get(STORE_URL) or f"s3://logs/shop-{number}"
         self.store = world.stores[self.url]
         self.brokers = tuple(number * IDS + 1 + each for each in range(shape.brokers))
-        self._metadata = CommittedMetadata(simulator.checks, self._image_changed)
+        super().__init__(simulator.checks)
         settings = {**shape.settings(), **SETTINGS, STORE_URL: self.url, **settings}
         self.site = Site(
             simulator,
@@ -103,46 +98,14 @@ class BucketCluster:
         common = simulator, world.streams, Recorder(simulator), world.plan.chance
         self.context = ClientContext(*common, self.brokers, TOPIC, COPIES, shape.partitions)
 
-    def _started(self, process: NodeProcess) -> None:
-        if process.member is not None:
-            self._metadata.follow(process)
-
     def _failed(self, process: NodeProcess, error: BaseException) -> None:
         raise ViolationError(f"node {process.node_id} failed: {error!r}") from error
-
-    def _image_changed(self, old: MetadataImage, new: MetadataImage) -> None:
-        for problem in transition_violations(old, new) + image_violations(new):
-            raise ViolationError(problem)
-
-    @property
-    def image(self) -> MetadataImage:
-        """The committed metadata."""
-        return self._metadata.image
 
     @property
     def catalog(self) -> Catalog | None:
         """The newest committed catalog."""
         name = self.image.bucket.catalog
         return decode_catalog(name, self.store.objects[name]) if name else None
-
-    def broker(self, broker_id: int) -> BrokerServer | None:
-        """The broker, unless its process is dead."""
-        process = self.machines[broker_id].process
-        return None if process is None else process.broker
-
-    def serves(self) -> bool:
-        """Whether all brokers serve clients."""
-        processes = (self.machines[each].process for each in self.brokers)
-        return all(each is not None and each.serving and not each.is_leaving for each in processes)
-
-    def replicas(self, name: PartitionName) -> Iterator[LocalReplica]:
-        """The partition's replicas on running brokers, the leader first."""
-        topic = self.image.topics.by_name[name[0]]
-        partition = topic.partitions[name[1]]
-        for broker_id in sorted(partition.replicas, key=lambda each: each != partition.leader):
-            if (broker := self.broker(broker_id)) is not None:
-                replica = broker.replicas.by_key((topic.topic_id.bytes, name[1]))
-                yield from () if replica is None else (replica,)
 
     def start(self) -> None:
         """Start all machines, and wait until the brokers serve."""

@@ -2,29 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
 from itertools import count
 from typing import Any
 
 from chaos.cluster import full_disks
-from chaos.cluster.checks.committed_metadata import CommittedMetadata
-from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.clients.clients import ClientContext, Recorder
 from chaos.cluster.conditions import ClusterShape, FaultRates, draw_shape
-from chaos.cluster.machines.nodes import KAFKA_PORT, Machine, NodeProcess, Site, host
+from chaos.cluster.machines.nodes import KAFKA_PORT, Machine, Site, host
 from chaos.cluster.machines.streams import Streams
 from chaos.cluster.plan import TOPIC, Plan
 from chaos.cluster.simulation import FIRST_CONTROLLER
+from chaos.cluster.watched import WatchedCluster
 from chaos.mirrors.ledger import Ledger
 from chaos.simulation.disk import DiskConditions
 from chaos.simulation.scenario import override
 from chaos.simulation.trace import Trace
 from kafkawire.aliases import PartitionName
 from metadata.image import MetadataImage, TopicImage
-from metadata.invariants import image_violations, transition_violations
-from replication.partition import LocalReplica
 
 FAULTS: Mapping[str, tuple[float, float, float]] = {
     "kill": (2.0, 6.0, 0.4),
@@ -104,7 +101,7 @@ def _draw(plan: Plan) -> tuple[ClusterShape, FaultRates]:
     return override(shape, plan.scenario.shape), override(rates, plan.scenario.rates)
 
 
-class Side:
+class Side(WatchedCluster):
     """A cluster of one controller, and three or four brokers. Side 0 is the first source."""
 
     def __init__(self, number: int, plan: Plan, streams: Streams, trace: Trace) -> None:
@@ -115,7 +112,7 @@ class Side:
         self.bootstrap = ",".join(f"{host(each)}:{KAFKA_PORT}" for each in self.brokers)
         self.ledger = Ledger()
         self.trace = trace
-        self._metadata = CommittedMetadata(simulator.checks, self._image_changed)
+        super().__init__(simulator.checks)
         site = Site(
             simulator,
             streams,
@@ -139,24 +136,14 @@ class Side:
         )
         self.client_numbers = count(number, 2)
 
-    def _started(self, process: NodeProcess) -> None:
-        if process.member is not None:
-            self._metadata.follow(process)
-
     def _image_changed(self, old: MetadataImage, new: MetadataImage) -> None:
-        for problem in transition_violations(old, new) + image_violations(new):
-            raise ViolationError(problem)
+        super()._image_changed(old, new)
         self.ledger.image_changed(old, new)
         for topic, index, partition in new.topics.partitions():
             if old.topics.partition(topic.name, index) is not partition:
                 self.trace.detail("image {}-{} {}", topic.name, index, partition)
             if not index and topic.mirrored != getattr(old.topics.get(topic.name), "mirrored", None):
                 self.trace.detail("mirrored {} {}", topic.name, topic.mirrored)
-
-    @property
-    def image(self) -> MetadataImage:
-        """The committed metadata."""
-        return self._metadata.image
 
     def topics(self) -> list[TopicImage]:
         """The clients' topics."""
@@ -165,18 +152,3 @@ class Side:
     def partitions(self) -> list[PartitionName]:
         """The partitions of the clients' topics."""
         return [(each.name, index) for each in self.topics() for index in range(len(each.partitions))]
-
-    def serves(self) -> bool:
-        """Whether all brokers serve clients."""
-        processes = (self.machines[each].process for each in self.brokers)
-        return all(each is not None and each.serving and not each.is_leaving for each in processes)
-
-    def replicas(self, name: PartitionName) -> Iterator[LocalReplica]:
-        """The partition's replicas on running brokers, the leader first."""
-        topic = self.image.topics.by_name[name[0]]
-        partition = topic.partitions[name[1]]
-        for broker_id in sorted(partition.replicas, key=lambda each: each != partition.leader):
-            process = self.machines[broker_id].process
-            if process is not None and process.broker is not None:
-                replica = process.broker.replicas.by_key((topic.topic_id.bytes, name[1]))
-                yield from () if replica is None else (replica,)
