@@ -207,7 +207,7 @@ class Node:
             watch = next(role.loop_watch for role in (broker, member) if role is not None)
             self._spawn(stack, authenticator.run())
             starts = self._add_routes(stack, server, member, broker, watch, authenticator)
-            started = self._add_joining(stack, server, member, broker)
+            come_up = self._add_joining(stack, server, member, broker)
             ports = NodePorts(config.network)
             reached = await self._listen(ports, starts, broker)
             warn_if_reachable(without_login(config, self._tls))
@@ -216,7 +216,7 @@ class Node:
             self._spawn(stack, self._clock_check.run())
             self._spawn(stack, self._reserve.run(keeps_ballast=member is not None))
             self._spawn(stack, ExpiryWarnings(self._tls.certificates).run())
-            addresses = self._addresses(reached)
+            come_up_once = cache(partial(come_up, self._addresses(reached)))
             stack.push_async_callback(server.close)
             if member is not None:
                 stack.push_async_callback(member.close)
@@ -225,14 +225,14 @@ class Node:
             if broker is not None:
                 stack.push_async_callback(self._close_broker, broker)
                 self._spawn(stack, self._clock_check.follow_jumps(partial(_other_machines, config, broker)))
-                self._spawn(stack, broker.run(reached, partial(started, addresses)))
+                self._spawn(stack, broker.run(reached, started=come_up_once, admit_nodes=come_up_once))
                 if self._further is not None:
                     cluster_id = self._identity.cluster_id
                     watching = self._further.run(cluster_id, broker.metadata, self._announce, self.stop)
                     self._spawn(stack, watching)
             else:
                 self._spawn(stack, watch.run())
-                self._ready(addresses)
+                come_up_once()
             await self._stopping.wait()
             if self._failure is None:
                 await self._leave(member, broker, starts.drain)
@@ -400,7 +400,7 @@ class Node:
         member: QuorumMember | None,
         broker: BrokerServer | None,
     ) -> Callable[[NodeAddresses], None]:
-        """Returns the function to call when the broker serves. A member then writes its token first."""
+        """Returns the function that admits other nodes, and announces this node. A token is written first."""
         if member is not None:
             serve_rotation(server.handlers, member.service, has_token=self._config.is_member)
         if member is None or broker is None or not self._config.is_member:
@@ -416,7 +416,7 @@ class Node:
             from kraft.server.joining.certificate_wiring import keep_certificates
 
             self._spawn(stack, keep_certificates(self._config, keeper.membership, member, broker, server))
-        return keeper.broker_started
+        return keeper.admit_nodes
 
     def _add_routes(
         self,

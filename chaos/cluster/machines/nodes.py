@@ -278,7 +278,7 @@ class NodeProcess:
             else:
                 self.broker = self._broker(directories)
                 self.broker.register(server.handlers)
-                self.spawn(self.broker.run(self._addresses(), self._started))
+                self.spawn(self.broker.run(self._addresses(), self._started, admit_nodes=lambda: None))
         except (StorageError, FormatError) as error:
             self._fail(error)
             return
@@ -289,9 +289,7 @@ class NodeProcess:
 
     def _started(self) -> None:
         assert self.broker is not None
-        image = self.broker.metadata.image
-        # A restore reports the start early, so that further nodes can join.
-        if image.brokers[self.node_id].fenced and not self.broker.context.configuration.awaits_restore(image):
+        if self.broker.metadata.image.brokers[self.node_id].fenced:
             raise ViolationError(f"broker {self.node_id} has started, but hides itself from its clients")
         self.serving = True
         address = (self.machine.host, KAFKA_PORT)

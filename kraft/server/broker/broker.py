@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
-from functools import cache, partial
+from functools import partial
 
 import msgspec
 
@@ -532,12 +532,13 @@ class BrokerServer:
 
     # -- start and stop ---------------------------------------------------------------------------
 
-    async def run(self, addresses: BrokerAddresses, started: Callable[[], None]) -> None:
+    async def run(
+        self, addresses: BrokerAddresses, started: Callable[[], None], admit_nodes: Callable[[], None]
+    ) -> None:
         """Register, catch up, and serve until cancelled. `started` is called when clients may connect.
 
-        A restore that waits for further nodes calls `started` earlier, so that those nodes can join.
+        A restore that waits for further nodes calls `admit_nodes` before that, once or several times.
         """
-        started = cache(started)
         self.controller_links.start()
         base = self._base
         async with asyncio.TaskGroup() as group:
@@ -555,7 +556,7 @@ class BrokerServer:
             )
             await apply_tls_configs(base.configuration, self.metadata)
             await self._await_listing()
-            await self.context.bucket.restore_cluster(started)
+            await self.context.bucket.restore_cluster(admit_nodes)
             await self._await_listing()  # the broker may have been fenced during a restore
             self.listeners.listen()
             self._start_parts(group, Stage.SERVING)

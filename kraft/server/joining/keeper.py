@@ -64,7 +64,7 @@ class MembershipKeeper:
             from kraft.server.joining import secure_files
 
             self._secure = secure_files.SecureFiles(config.metadata_dir)
-        self._serving: asyncio.Future[NodeAddresses] = asyncio.get_running_loop().create_future()
+        self._caught_up: asyncio.Future[NodeAddresses] = asyncio.get_running_loop().create_future()
         self._owes_clients = not stored.has_served
         self._anchor = stored.anchor
         self._checked_credentials: object = None
@@ -87,13 +87,13 @@ class MembershipKeeper:
     def membership(self) -> MembershipFile:
         return self._stored
 
-    def broker_started(self, addresses: NodeAddresses) -> None:
-        """Note that the broker serves, and so has caught up with the metadata."""
-        self._serving.set_result(addresses)
+    def admit_nodes(self, addresses: NodeAddresses) -> None:
+        """Note that the broker has caught up with the metadata: it serves, or its restore awaits nodes."""
+        self._caught_up.set_result(addresses)
 
     async def run(self, ready: Callable[[NodeAddresses], None]) -> None:
-        """Write the files once the broker serves, and call `ready`. Then keep them until cancelled."""
-        addresses = await asyncio.shield(self._serving)
+        """Write the files after `admit_nodes`, and call `ready`. Then keep them until cancelled."""
+        addresses = await asyncio.shield(self._caught_up)
         metadata, is_first = self._broker.metadata, not self._stored.has_served
         if is_first and self._stored.is_founder and self._secrets.admin_password:
             await self._provide_admin()
@@ -130,7 +130,7 @@ class MembershipKeeper:
     # -- the token --------------------------------------------------------------------------------
 
     def _current_token(self) -> JoinToken | None:
-        return self._token(self._broker.metadata.image) if self._serving.done() else None
+        return self._token(self._broker.metadata.image) if self._caught_up.done() else None
 
     def _token(self, image: MetadataImage) -> JoinToken:
         return JoinToken(
