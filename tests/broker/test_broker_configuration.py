@@ -11,7 +11,14 @@ from msgspec.structs import replace
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.disks.log_cleaner import CleanerSettings
 from metadata.image import EMPTY_IMAGE, MetadataImage
-from metadata.records import CLUSTER_DEFAULT, ConfigRecord, ConfigResourceType, MetadataRecord, TopicRecord
+from metadata.records import (
+    CLUSTER_DEFAULT,
+    BucketRecord,
+    ConfigRecord,
+    ConfigResourceType,
+    MetadataRecord,
+    TopicRecord,
+)
 from metadata.replay import replay
 
 TOPIC, BROKER = ConfigResourceType.TOPIC, ConfigResourceType.BROKER
@@ -67,6 +74,15 @@ def test_topics_without_overrides_share_their_resolved_settings() -> None:
     assert broker.log_config(image, "orders").segment_ms == 9000
     assert broker.log_config(image, "special").segment_ms == 500
     assert broker.log_config(image, "orders").segment_ms == 9000
+
+
+def test_topics_share_their_settings_with_and_without_a_bucket() -> None:
+    broker = BrokerConfiguration(1, {})
+    for url in ("", "s3://logs/shop", ""):
+        image = replay(EMPTY_IMAGE, [BucketRecord(url)], 0)
+        settings = broker.replication_settings(image, "orders")
+        assert settings.has_bucket == bool(url)
+        assert broker.replication_settings(image, "payments") is settings
 
 
 def test_a_changed_cluster_default_applies_to_all_topics() -> None:

@@ -76,6 +76,7 @@ class _Resolved(msgspec.Struct, frozen=True):
     log: LogConfig
     log_with_manifest: LogConfig
     replication: ReplicationSettings
+    replication_with_bucket: ReplicationSettings
 
 
 class BrokerConfiguration:
@@ -178,9 +179,8 @@ class BrokerConfiguration:
 
     def replication_settings(self, image: MetadataImage, topic: str) -> ReplicationSettings:
         """See `replication.replicas.TopicSettings`."""
-        settings = self._resolve(image, topic).replication
-        if image.bucket.url:
-            settings = replace(settings, has_bucket=True)
+        resolved = self._resolve(image, topic)
+        settings = resolved.replication_with_bucket if image.bucket.url else resolved.replication
         if image.mirrors and (known := image.topics.get(topic)) is not None and known.is_read_only:
             settings = replace(settings, mirrored=known.mirrored)
         return self._with_moves(settings, image, topic) if image.autopilot.moves else settings
@@ -227,7 +227,8 @@ class BrokerConfiguration:
             hand_over_wait=HAND_OVER_WAIT,
             schema_rules=schema_rules(values),
         )
-        resolved = _Resolved(sources, log, replace(log, keeps_manifest=True), replication)
+        with_bucket = replace(replication, has_bucket=True)
+        resolved = _Resolved(sources, log, replace(log, keeps_manifest=True), replication, with_bucket)
         if len(self._by_overrides) > 2 * len(image.topics) + _MAX_STALE_SETTINGS:
             self._by_overrides.clear()
         self._by_overrides[key] = resolved
