@@ -12,13 +12,20 @@ from crc32c import crc32c
 from chaos.harness.stores.proxy import LosingResponses, StoreProxy
 from chaos.harness.stores.seaweed import running_seaweed
 from chaos.simulation.object_store import MemoryStore
+from kafkawire.private.backups import DESCRIBE_BACKUPS
+from kafkawire.private.call import Nothing
+from kraft.client.admin import Admin
 from kraft.server.object_store.opening import open_store
 from kraft.server.object_store.owners import check_owner, claim_prefix, owner_name
 from kraft.server.object_store.reading import read_catalog, read_extent
 from logstore.remote.extents import BucketError, DamagedObjectError, Extent, MissingObjectError
-from metadata.configs.bucket_keys import ACCESS_KEY, ACCESS_SECRET, STORE_ENDPOINT
+from metadata.configs.bucket_keys import ACCESS_KEY, ACCESS_SECRET, STORE_ENDPOINT, STORE_URL
+from metadata.configs.restore_keys import RESTORE_URL
 from replication.backups.catalog import Catalog, encode_catalog
 from replication.backups.names import CatalogName
+from tests.bucket.reads.test_remote_fetches import TIERED
+from tests.mirrors.sides import running_side
+from tests.waiting import PATIENCE, until
 
 pytestmark = pytest.mark.xdist_group("seaweed")
 
@@ -160,3 +167,20 @@ async def test_a_reader_sees_a_put_whose_response_was_lost_and_changes_nothing(s
     with pytest.raises(BucketError, match=r"cannot delete in .* no permission"):
         await reader.delete(["data/a"])
     assert await listed(reader) == {"data/a": 1}
+
+
+@pytest.mark.tools
+async def test_a_restored_cluster_serves_a_tiered_topic_to_its_end(seaweed, tmp_path):
+    url, values = seaweed.url("tiered"), [b"%03d," % each * 100_000 for each in range(12)]
+    keys = seaweed.settings() | {STORE_URL: url}
+    async with running_side(tmp_path / "origin", 1, keys) as origin:
+        await until(lambda: origin.call(DESCRIBE_BACKUPS, Nothing()), lambda status: status.url)
+        await Admin(origin.client).create_topic("old", partitions=1, replication_factor=1, configs=TIERED)
+        for each in values:
+            await origin.append("old", each)
+        await origin.kraft(f"backups create --execute --timeout {PATIENCE}")
+    keys = seaweed.settings("reader") | {RESTORE_URL: url}
+    async with running_side(tmp_path / "restored", 1, keys) as restored:
+        await restored.append("old", b"new")
+        await restored.has("old", dict(enumerate([*values, b"new"])))
+    assert sum(each.stat().st_size for each in tmp_path.glob("restored/*/old-0/*.log")) in range(1, 1000)
