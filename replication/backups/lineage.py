@@ -2,6 +2,9 @@
 
 A catalog's token begins with a checksum of its predecessor's name. All attempts of one cluster at a number
 have the same predecessor. Two copies differ from their second catalog on.
+
+A copy that was idle may use numbers that the other copy has expired. Then the times show the two copies,
+since a cluster's times never go back.
 """
 
 from __future__ import annotations
@@ -20,19 +23,37 @@ _DIGITS: Final = 8
 
 def successor_mark(bucket: BucketRecord) -> str:
     """The beginning of the next catalog's token."""
-    return f"{crc32c(bucket.catalog.encode()):0{_DIGITS}x}"
+    return _mark(bucket.catalog)
+
+
+def _mark(predecessor: str) -> str:
+    return f"{crc32c(predecessor.encode()):0{_DIGITS}x}"
 
 
 def has_fork(names: Sequence[CatalogName], since_ms: int) -> bool:
-    """Whether a catalog after `since_ms` shares its number with another copy's. `names` must be sorted."""
+    """Whether a catalog after `since_ms` shows a second copy. `names` must be sorted."""
     return any(
-        first.number == second.number and first.token[:_DIGITS] != second.token[:_DIGITS]
+        first.token[:_DIGITS] != second.token[:_DIGITS]
+        if first.number == second.number
+        else _is_left_behind(first, second, names)
         for first, second in pairwise(names)
-        if second.time_ms > since_ms
+        if max(first.time_ms, second.time_ms) > since_ms
     )
 
 
 def is_overtaken(names: Sequence[CatalogName], bucket: BucketRecord) -> bool:
-    """Whether the catalogs beyond the committed catalog are those of another copy."""
+    """Whether the catalogs beyond the committed catalog are another copy's. `names` has them, sorted."""
+    if (committed := CatalogName.parse(bucket.catalog)) is None:
+        return False
     marks = {each.token[:_DIGITS] for each in names if each.number == bucket.next_number}
-    return bool(bucket.catalog and marks) and successor_mark(bucket) not in marks
+    return successor_mark(bucket) not in marks if marks else _is_left_behind(committed, names[0], [committed])
+
+
+def _is_left_behind(lower: CatalogName, higher: CatalogName, names: Sequence[CatalogName]) -> bool:
+    """Whether `lower` was written after `higher`, which is a restore point whose predecessor has expired.
+
+    Any other catalog proves nothing: it may replace a lost catalog, or follow an attempt with a wrong clock.
+    """
+    if lower.time_ms <= higher.time_ms or not higher.is_whole:
+        return False
+    return higher.token[:_DIGITS] not in map(_mark, ("", *map(str, names)))

@@ -147,6 +147,41 @@ def test_a_clone_on_the_same_prefix_is_named_and_deletes_nothing():
 
 
 @forked
+def test_an_original_that_wakes_behind_a_clones_expiry_keeps_its_new_records():
+    BucketAccess._owner, expiry.LOOK_EVERY = owner_name("cloned", UUID(int=1)), 2.0
+    scene = Scene(1)
+    cluster = scene.cluster
+    back_up(cluster)
+    settings = {BACKUP_INTERVAL: "100", BACKUP_RETENTION: "3000", STORE_URL: cluster.url}
+    clone = scripted_cluster(settings, brokers=1, world=cluster.world)
+    create(clone, (11,))
+
+    def keep_the_clone_busy():
+        for _ in range(4):
+            append(clone, 0)
+            cluster.world.run_for(0.25)
+
+    for _ in range(10):
+        keep_the_clone_busy()
+    for sequence in range(6):
+        scene.produce([sequence])
+        keep_the_clone_busy()
+    scene.until_all(0, 6, 6)
+    assert cluster.image.bucket.next_number < clone.image.bucket.expired_below
+    assert all(
+        each.content.object_name in cluster.store.objects for each in scene.replicas[0].log.remote.spans
+    )
+    assert all("two copies of this cluster" in problems(each) for each in (cluster, clone))
+
+    for machine in clone.machines.values():
+        machine.crash(power_lost=True)
+    restart(cluster, 1)
+    back_up(cluster)
+    assert points(cluster)[-1] == cluster.catalog
+    assert scene.read(0) == [*range(6)]
+
+
+@forked
 def test_a_clone_is_named_long_before_any_expiry():
     BucketAccess._owner, expiry.LOOK_EVERY = owner_name("cloned", UUID(int=1)), 2.0
     cluster = scripted_cluster(brokers=1)

@@ -12,6 +12,7 @@ from metadata.image import MetadataImage
 from metadata.records import BucketRecord, RestoredTopicRecord, TopicRecord
 from metadata.replay import rebuild
 from replication.backups.expiry import kept_revivals, plan_expiry
+from replication.backups.lineage import has_fork, is_overtaken, successor_mark
 from replication.backups.names import CatalogName, data_name
 
 # Catalog 3 is partial, and catalog 7 is not committed.
@@ -62,3 +63,25 @@ def test_the_controller_refuses_a_stale_plan(meanwhile):
     assert expire_catalogs(image, command) == [replace(BUCKET, expired_below=2)]
     with pytest.raises(KafkaError):
         expire_catalogs(rebuild(image, [meanwhile], 2), command)
+
+
+def after(predecessor, number, time_ms, is_whole=True):
+    return CatalogName(number, time_ms, successor_mark(replace(BUCKET, catalog=str(predecessor))), is_whole)
+
+
+@pytest.mark.parametrize(
+    ("higher", "is_of_a_clone"),
+    [
+        pytest.param(after("expired", 9, 550), True, id="a clone is far ahead"),
+        pytest.param(after("expired", 9, 650), False, id="old metadata, or an interrupted expiry"),
+        pytest.param(after("lost", 9, 550, is_whole=False), False, id="a lost catalog is replaced"),
+        pytest.param(after("", 9, 550), False, id="a new backup with corrected clocks"),
+    ],
+)
+def test_a_later_time_below_the_expired_numbers_shows_a_clone(higher, is_of_a_clone):
+    assert has_fork([NAMES[5], higher], 599) == is_overtaken([higher], BUCKET) == is_of_a_clone
+    assert not has_fork([NAMES[5], higher], 600)
+
+
+def test_a_failed_attempt_with_a_wrong_clock_is_no_clone():
+    assert not has_fork([NAMES[5], NAMES[5]._replace(time_ms=9000), after(NAMES[5], 7, 700)], 0)
