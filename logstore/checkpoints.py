@@ -110,8 +110,12 @@ def write_offsets(
     durable: bool = True,
 ) -> None:
     """Replace an offset checkpoint; raises StorageError."""
-    text = run(encode_offsets({key: offsets[key] for key in sorted(offsets)}))
-    storage.write_text_atomically(f"{log_directory}/{name}", text, durable=durable)
+    storage.write_text_atomically(f"{log_directory}/{name}", offsets_text(offsets), durable=durable)
+
+
+def offsets_text(offsets: Mapping[PartitionName, int]) -> str:
+    """The text of an offset checkpoint, sorted by partition."""
+    return run(encode_offsets({key: offsets[key] for key in sorted(offsets)}))
 
 
 def read_epochs(storage: Storage, directory: str) -> list[EpochStart] | None:

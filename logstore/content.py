@@ -1,7 +1,7 @@
 """The parts of a log, and the operations that change them together.
 
 Segments, leader epochs, producer state and snapshots must agree. Each operation changes them in an order that
-is recoverable after a crash at any point.
+is recoverable after a crash at any point. An operation leaves the rest from its first sync on to `owed`.
 """
 
 from __future__ import annotations
@@ -18,18 +18,19 @@ from logstore.compaction.cleaned_segment import CleanedSegment
 from logstore.compaction.purges import Purges
 from logstore.config import LogConfig
 from logstore.disk.files import sync_file
-from logstore.disk.storage import Storage, StorageError, StorageFullError, Syncable
+from logstore.disk.storage import DirectoryNames, Storage, StorageError, StorageFullError, Syncable
 from logstore.durability import LogSyncState
 from logstore.epochs import NO_EPOCH, EpochCache, EpochStart
 from logstore.invariants import violated
-from logstore.manifest import MANIFEST, NEW_LOG, Listing, mark_first, write_manifest
+from logstore.manifest import MANIFEST, NEW_LOG, Listing, mark_first, replace_manifest, write_manifest
+from logstore.owed_syncs import OwedSyncs, SyncedChange, sync_here
 from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import note_batch, restore_producers
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
 from logstore.recovery.recovery import LoadedLog
 from logstore.remote.remote_log import RemoteLog
 from logstore.segments.segment import Segment
-from logstore.segments.segment_files import SegmentFile
+from logstore.segments.segment_files import FileSync, SegmentFile
 from logstore.segments.segments import Segments
 from logstore.validation import StampedBatch
 
@@ -48,7 +49,9 @@ class LogContent:
     __slots__ = (
         "_batches_since_snapshot",
         "_has_manifest",
+        "_is_manifest_queued",
         "_listing",
+        "_requested_start",
         "_storage",
         "_unreported",
         "cleaned_to",
@@ -62,6 +65,7 @@ class LogContent:
         "last_written",
         "now_ms",
         "on_appended",
+        "owed",
         "prepared",
         "producers",
         "purges",
@@ -87,10 +91,10 @@ class LogContent:
         recovery_point: int,
         now_ms: int,
     ) -> None:
-        self._storage = storage
-        self.directory = directory
+        self._storage, self.directory = storage, directory
         self.snapshots = SnapshotFiles(storage, directory)
-        self._batches_since_snapshot = self._unreported = 0
+        self._batches_since_snapshot = self._unreported = self._requested_start = 0
+        self.owed = OwedSyncs()
         self.on_appended: tuple[AppendObserver, ...] = ()
         self.reported_bytes = 1 << 20
         """Appended bytes that are collected for one call of `on_appended`."""
@@ -126,7 +130,7 @@ class LogContent:
         """The header of the last batch if this process has appended that batch; its offsets may be stale."""
         self._listing = loaded.listing
         """The content of the manifest, if this process knows it."""
-        self._has_manifest = loaded.listing is not None
+        self._has_manifest, self._is_manifest_queued = loaded.listing is not None, False
 
     def known_checksum(self, next_offset: int) -> int | None:
         """The checksum of the uncompacted batch before `next_offset`, if it is known without a read."""
@@ -171,22 +175,38 @@ class LogContent:
         """Set `purged_to`, without a sync. Raises StorageError."""
         if end != self.purges.end:
             self.purges.store(end)
-            self.save_manifest()
+            self._update_manifest()
 
     def fail(self, reason: str) -> None:
         """Reject all further changes. The first reason is kept."""
         if self.failure is None:
             self.failure = reason
+            self.owed.abandon()
 
     def check_usable(self) -> None:
         """Raise StorageError if the log has failed."""
         if self.failure is not None:
             raise StorageError(self.directory, self.failure)
 
+    def settle(self) -> None:
+        """Do the owed syncs in this thread. A StorageError fails the log."""
+        try:
+            while self.owed.changes:
+                sync_here(self.owed.syncs())
+        except StorageError as error:
+            self.fail(str(error))
+            raise
+
+    def prepare_change(self) -> None:
+        """As `check_usable`, and do the syncs that bar appends, unless the caller has waited for them."""
+        self.check_usable()
+        if self.owed.changes and self.owed.bars_appends:
+            self.settle()
+
     @contextlib.contextmanager
     def all_or_failed(self) -> Iterator[None]:
         """Guard a change of several files: a disk failure or a corrupt batch midway fails the log."""
-        self.check_usable()
+        self.prepare_change()
         try:
             yield
         except (StorageError, KafkaError) as error:
@@ -230,29 +250,60 @@ class LogContent:
             self._has_manifest = self._storage.exists(f"{self.directory}/{MANIFEST}")
 
     def save_manifest(self, *, durable: bool = False) -> None:
-        """Record the log's present parts. Raises StorageError."""
+        """Record the log's present parts at once. Raises StorageError."""
+        self.settle()
         if self._has_manifest or self.config.keeps_manifest:
             listing = Listing.of(self.start_offset, self.segments.all, self.purges.end, self.whole_start)
             self._record(listing, durable=durable)
 
+    def _update_manifest(self) -> None:
+        """Record a change behind which the manifest may lag. Raises StorageError."""
+        if self.owed.changes or self._must_stay_readable(self.start_offset):
+            self._owe_manifest()
+        else:
+            self.save_manifest()
+
+    def _must_stay_readable(self, start: int) -> bool:
+        """Whether the manifest has a start that must survive a power cut, and that no file name shows."""
+        is_unnamed = start > self.segments.first_offset or self.whole_start < start
+        return is_unnamed and self.config.flush_messages == 1
+
+    def _owe_manifest(self) -> None:
+        if not self._is_manifest_queued:
+            self._is_manifest_queued = True
+            self.owed.owe(self._record_durably(), bars_appends=False)
+
+    def _record_durably(self) -> SyncedChange:
+        """Record the log's parts and its requested start. Only then does that start count."""
+        self._is_manifest_queued = False
+        start = self.requested_start
+        listing = Listing.of(max(start, self.start_offset), self.segments.all, self.purges.end, start)
+        if self._begin_record(listing):
+            is_written = yield from replace_manifest(self._storage, self.directory, listing)
+            self._end_record(listing, is_written)
+        if start > self.whole_start:
+            self.whole_start, self.start_offset = start, max(start, self.start_offset)
+            self._forget_early_epochs()
+
     def _record(self, listing: Listing, *, durable: bool = False) -> None:
+        if self._begin_record(listing):
+            durable |= self._must_stay_readable(listing.start)
+            self._end_record(listing, write_manifest(self._storage, self.directory, listing, durable=durable))
+
+    def _begin_record(self, listing: Listing) -> bool:
+        """Returns whether the manifest must be written."""
         if not self._has_manifest and (listing == NEW_LOG or not self.config.keeps_manifest):
-            return
+            return False
         if not self._has_manifest:  # the first segments may have gone before the log had a mark
             mark_first(self._storage, self.directory, self.segments.first_offset, self.segments.first_offset)
-        if listing != self._listing:
-            # No file name shows such a start, so a power cut must not leave the manifest unreadable.
-            is_unnamed = listing.start > self.segments.first_offset or listing.whole_start is not None
-            durable |= self.config.flush_messages == 1 and is_unnamed
-            is_written = write_manifest(self._storage, self.directory, listing, durable=durable)
-            self._has_manifest = is_written and listing != NEW_LOG
-            self._listing = listing if self._has_manifest else None
-            self.durability.names_changed = True
-            if (
-                self._has_manifest
-                and (path := f"{self.directory}/{MANIFEST}") not in self.durability.unsynced
-            ):
-                self.durability.unsynced.append(path)
+        return listing != self._listing
+
+    def _end_record(self, listing: Listing, is_written: bool) -> None:
+        self._has_manifest = is_written and listing != NEW_LOG
+        self._listing = listing if self._has_manifest else None
+        self.durability.names_changed = True
+        if self._has_manifest and (path := f"{self.directory}/{MANIFEST}") not in self.durability.unsynced:
+            self.durability.unsynced.append(path)
 
     def _mark_first(self, old: int, new: int) -> None:
         if old != new and (self._has_manifest or self.config.keeps_manifest):
@@ -348,10 +399,13 @@ class LogContent:
         This is needed when the leader's log starts inside a batch, which must be copied whole. Raises
         StorageError.
         """
-        start = self.start_offset
-        self.reset(base_offset, keeps_purges=True)  # they belong to the batches that follow
+        start, is_blank = self.start_offset, self.epochs.latest == NO_EPOCH and not self.segments.size
+        with self.all_or_failed():
+            self._empty(base_offset, keeps_purges=True)  # they belong to the batches that follow
+            if not is_blank:  # otherwise a power cut has nothing to bring back
+                sync_here(self._sync_emptied())
         self.start_offset = self.whole_start = start
-        self.save_manifest()
+        self._update_manifest()
 
     def note_producer(self, header: BatchHeader, control: ControlRecord | None, first_offset: int) -> None:
         """Update the producer state for a batch written at `first_offset`."""
@@ -369,12 +423,13 @@ class LogContent:
 
     def roll(self) -> None:
         """Start a new segment. After a StorageError the old segment stays active."""
+        self.prepare_change()
         snapshot = self.snapshots.save(self.end_offset, self.producers)
         indexes = self.segments.roll(self.end_offset, self.config, self.now_ms)
         self.durability.unsynced.extend((snapshot, *indexes))
         self.durability.names_changed = True
         with contextlib.suppress(StorageError):  # a manifest may lag behind a new segment
-            self.save_manifest()
+            self._update_manifest()
 
     def assign_epoch(self, epoch: int, start_offset: int) -> None:
         """Start a leader epoch."""
@@ -406,10 +461,12 @@ class LogContent:
 
     def files_to_sync(self) -> list[Syncable]:
         """See `Log.files_to_sync`."""
+        if self.owed.bars_appends:
+            self.settle()
         if self.epochs_unsaved:
             self._save_epochs_if_room()
         if self.lacks_manifest:
-            self.save_manifest()
+            self._update_manifest()
         return self.durability.files(self.segments, self.end_offset)
 
     def save_epochs(self, *, durable: bool) -> None:
@@ -450,58 +507,78 @@ class LogContent:
             )
         with self.all_or_failed():
             if offset < self.end_offset:
-                self.truncations += 1
-                self.last_written = None
-                self.durability.lower(offset)
-                kept = self.segments.all[: self.segments.holding(offset) + 1]
-                self._record(
-                    Listing.of(min(self.start_offset, offset), kept, self.purges.end, self.whole_start)
-                )
-                self.segments.truncate(offset)
-                self.end_offset = self.segments.active.next_offset
-                self.durability.lower(self.end_offset)
-                self.cleaned_to = min(self.cleaned_to, self.end_offset)
-                self.start_offset = min(self.start_offset, self.end_offset)
-                self.whole_start = min(self.whole_start, self.end_offset)
-                self.save_manifest()
-                self.snapshots.remove_after(self.end_offset)
-                if self.producers.depends_on(self.end_offset):
-                    self.producers = restore_producers(
-                        self.snapshots, self.segments.all, self.end_offset, self.now_ms
-                    )
-                # Snapshots and epochs can wait for the next sync. After a power cut, recovery detects stale
-                # files.
-                self.durability.names_changed = True
-            if self.epochs.truncate_end(self.end_offset):
+                self._drop_batches(offset)
+            elif self.epochs.truncate_end(self.end_offset):
                 self._save_epochs_if_room()
 
-    def reset(self, offset: int, *, keeps_purges: bool = False) -> None:
+    def _begin_truncation(self, offset: int) -> None:
+        self.settle()
+        self.truncations += 1
+        self.last_written, self._requested_start = None, 0
+        self.durability.lower(offset)
+
+    def _drop_batches(self, offset: int) -> None:
+        self._begin_truncation(offset)
+        kept = self.segments.all[: self.segments.holding(offset) + 1]
+        deletes_segments = len(kept) < len(self.segments.all)
+        self._record(Listing.of(min(self.start_offset, offset), kept, self.purges.end, self.whole_start))
+        self.segments.truncate(offset)
+        end = self.end_offset = self.segments.active.next_offset
+        self.durability.lower(end)
+        self.cleaned_to = min(self.cleaned_to, end)
+        self.start_offset = min(self.start_offset, end)
+        self.whole_start = min(self.whole_start, end)
+        self.save_manifest()
+        self.snapshots.remove_after(end)
+        if self.producers.depends_on(end):
+            self.producers = restore_producers(self.snapshots, self.segments.all, end, self.now_ms)
+        # Snapshots and epochs can wait for the next sync. After a power cut, recovery detects stale files.
+        self.durability.names_changed = True
+        self.owed.owe(self._cut_files(deletes_segments, self.epochs.truncate_end(end)))
+
+    def _cut_files(self, has_deleted_segments: bool, has_cut_epochs: bool) -> SyncedChange:
+        if has_deleted_segments:  # if a power cut restored those segments, the log would have a hole
+            yield DirectoryNames(self._storage, self.directory)
+        self.segments.active.undo_write()
+        yield self.segments.active.file.for_write_back()  # so that no power cut mixes old and new bytes
+        if has_cut_epochs:  # not earlier: returning batches would contradict the checkpoint
+            self._save_epochs_if_room()
+
+    def reset(self, offset: int) -> None:
         """Drop everything and start empty at `offset`; raises StorageError."""
         with self.all_or_failed():
-            self.truncations += 1
-            self.last_written = None
-            self.durability.lower(offset)
-            self._record(NEW_LOG)
-            first = self.segments.first_offset
-            self._mark_first(first, max(first, offset))
-            self.segments.reset(offset, self.config, self.now_ms)
-            self._mark_first(max(first, offset), offset)
-            self.snapshots.remove_after(-1)
-            self.producers = ProducerStates()
-            self.whole_start = self.start_offset = self.end_offset = self.cleaned_to = offset
-            if self.purges.end and not keeps_purges:
-                self.purges.store(0)
-            self.save_manifest()
-            self.durability.names_changed = True
-            self.epochs.truncate_end(0)
-            self._save_epochs_if_room(durable=True)
+            self._empty(offset, keeps_purges=False)
+            self.owed.owe(self._sync_emptied())
+
+    def _empty(self, offset: int, *, keeps_purges: bool) -> None:
+        self._begin_truncation(offset)
+        self._record(NEW_LOG)
+        first = self.segments.first_offset
+        self._mark_first(first, max(first, offset))
+        self.segments.reset(offset, self.config, self.now_ms)
+        self._mark_first(max(first, offset), offset)
+        self.snapshots.remove_after(-1)
+        self.producers = ProducerStates()
+        self.whole_start = self.start_offset = self.end_offset = self.cleaned_to = offset
+        if self.purges.end and not keeps_purges:
+            self.purges.store(0)
+        self.save_manifest()
+        self.durability.names_changed = True
+        self.epochs.truncate_end(0)
+        self._save_epochs_if_room()
+
+    def _sync_emptied(self) -> SyncedChange:
+        yield FileSync(self._storage, f"{self.directory}/{LEADER_EPOCHS}")
+        yield DirectoryNames(self._storage, self.directory)
 
     def begin_after(self, remote: RemoteLog, producers: ProducerStates) -> None:
         """See `Log.begin_at_remote_end`. The new segment comes last, since it makes the other files count."""
+        self.settle()
         start, end = remote.start_offset, remote.end_offset
         is_blank = self.epochs.latest == NO_EPOCH and not self.purges.end and not len(self.producers)
         if not (is_blank and self.whole_start == self.segments.first_offset == self.end_offset == start):
             self.reset(start)
+            self.settle()
         epochs = EpochCache(remote.epochs)
         epochs.truncate_start(start)
         epochs.truncate_end(end)
@@ -535,12 +612,30 @@ class LogContent:
             with self.all_or_failed():
                 self.whole_start, self.start_offset = offset, max(offset, self.start_offset)
                 self.save_manifest(durable=self.config.flush_messages == 1)
-                if self.epochs.truncate_start(offset):
-                    self._save_epochs_if_room()
+                self._forget_early_epochs()
 
-    def remove_segments(self, count: int, high_watermark: int, *, offloads: bool = False) -> None:
-        """Delete the oldest segments, which must be closed. Raises StorageError.
+    @property
+    def requested_start(self) -> int:
+        """The log start offset after the owed syncs."""
+        return max(self.whole_start, self._requested_start)
 
+    def request_start(self, offset: int) -> None:
+        """As `advance_start`. If that would take a sync, the start rises with the owed syncs."""
+        if self.config.flush_messages != 1 and not self.owed.changes:
+            self.advance_start(offset)
+        elif offset > self.requested_start:
+            with self.all_or_failed():
+                self._requested_start = offset
+                self._owe_manifest()
+
+    def _forget_early_epochs(self) -> None:
+        if self.epochs.truncate_start(self.whole_start):
+            self._save_epochs_if_room()
+
+    def remove_segments(self, count: int, high_watermark: int, *, offloads: bool = False) -> int:
+        """Delete the oldest segments, which must be closed, and return their number. Raises StorageError.
+
+        Segments stay for a later call while the record of their removal is owed.
         With `offloads` their records stay in the log, as a part of the remote head.
         """
         end = self.segments.all[count - 1].next_offset
@@ -559,10 +654,12 @@ class LogContent:
         elif first > self.start_offset:
             if self.whole_start < self.start_offset:
                 violated("a remote head expires before the local segments", log=self.directory, first=first)
-            self.advance_start(first)  # records the removal
-        self._mark_first(self.segments.first_offset, first)
+            self.request_start(first)  # records the removal
+            count = min(count, self.segments.holding(self.start_offset))
+        self._mark_first(self.segments.first_offset, self.segments.all[count].base_offset)
         self.segments.remove_first(count)
         self.producers.forget_deleted_gap(self.segments.first_offset)
+        return count
 
     # Replacing segments.
 
@@ -619,12 +716,16 @@ class LogContent:
             new.written_ms = old[-1].written_ms
             self.segments.replace(old, new)
             self.replacements += 1
-            self.save_manifest()
+            self._update_manifest()
             self.durability.names_changed = True
 
     def sync_names(self) -> None:
         """Sync the log's directory; raises StorageError."""
         self._storage.sync_directory(self.directory)
+
+    def owe_names(self) -> None:
+        """Have the log's directory synced before the next append; raises StorageError."""
+        self.owed.owe(iter([DirectoryNames(self._storage, self.directory)]))
 
     def relocate(self, directory: str, remains: str) -> None:
         """See `Log.relocate`."""
@@ -638,6 +739,8 @@ class LogContent:
     def close(self, *, clean: bool) -> None:
         """Close all files. If `clean`, first save the state that avoids a recovery. Raises StorageError."""
         try:
+            if clean:
+                self.settle()
             # An empty log that never had records has nothing to save, and a broker may have thousands.
             if clean and self.failure is None and (self.end_offset or self.truncations):
                 self.segments.active.save(durable=True)

@@ -101,6 +101,8 @@ class Log:
         """The log's verification and corruption state."""
         self.loads = loaded.files.loads
         """Runs any read of this log without waiting for the disk."""
+        self.owed = content.owed
+        """The syncs that the log has left to a thread."""
         self.is_moving = False
         """Whether the files are being copied to another directory. Compaction would undo that work."""
         self.remote: RemoteLog | None = None
@@ -260,8 +262,8 @@ class Log:
         RECORD_LIST_TOO_LARGE, INVALID_TIMESTAMP, INVALID_PRODUCER_EPOCH, UNSUPPORTED_COMPRESSION_TYPE,
         OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_TXN_STATE, TRANSACTION_COORDINATOR_FENCED.
         """
-        if self._content.failure is not None:
-            self._content.check_usable()
+        if self._content.failure is not None or self.owed.changes:
+            self._content.prepare_change()
         try:
             header = read_header(records)
         except KafkaError as error:
@@ -357,7 +359,7 @@ class Log:
         StorageError, the batches before the failed batch may be in the log.
         """
         content = self._content
-        content.check_usable()
+        content.prepare_change()
         end = content.end_offset
         empty = end == content.whole_start
         batches = check_leader_batches(records, end, gaps=gaps, inside_first=empty, newest_epoch=newest_epoch)
@@ -386,7 +388,7 @@ class Log:
     def assign_epoch(self, epoch: int) -> None:
         """Start a leader epoch at the log end offset; raises StorageError if the log has failed."""
         content = self._content
-        content.check_usable()
+        content.prepare_change()
         if content.purged_to > content.end_offset:  # an unfinished copy was elected
             content.store_purge(content.end_offset)
             content.durability.names_changed = True
@@ -515,6 +517,7 @@ class Log:
         `end_offset` is then at most the start of that offset's batch. An offset in the remote head empties
         the log at its start, since the producers' state there is unknown. Raises StorageError, KafkaError.
         """
+        self._content.settle()
         if self.has_remote_head and offset < self.local_start_offset:
             self.reset_to(min(offset, self.start_offset))
         elif offset < self._content.segments.first_offset:
@@ -546,9 +549,20 @@ class Log:
 
         Raises KafkaError(OFFSET_OUT_OF_RANGE) past the end, StorageError.
         """
+        self.request_start(offset)
+        if offset > self.start_offset:
+            self._content.settle()
+
+    def request_start(self, offset: int) -> None:
+        """As `advance_start`, without waiting: a start that must be durable rises with the `owed` syncs."""
         if offset > self._content.end_offset:
             raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE, f"{offset} is past {self._content.end_offset}")
-        self._content.advance_start(offset)
+        self._content.request_start(offset)
+
+    @property
+    def requested_start(self) -> int:
+        """The log start offset after the `owed` syncs."""
+        return self._content.requested_start
 
     def apply_retention(
         self,
@@ -646,6 +660,7 @@ class Log:
 
     def prepare_summary(self) -> None:
         """Prepare `close_with_summary`. Call it before the last sync. Raises StorageError."""
+        self._content.settle()
         prepare(self._content)
 
     def close_with_summary(self) -> LogSummary | None:
@@ -653,6 +668,7 @@ class Log:
 
         Raises StorageError.
         """
+        self._content.settle()
         summary = None if self.integrity.has_findings else summarize(self._content)
         self.close(clean=summary is None)
         return summary

@@ -17,14 +17,15 @@ A release before 0.6.0 would leave the file stale. So a log begins its manifest 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Generator, Iterable, Sequence
 from typing import Final, NamedTuple
 
 import msgspec
 from crc32c import crc32c
 
 from logstore.disk.files import offset_in_name, path_of
-from logstore.disk.storage import Storage, StorageFullError
+from logstore.disk.storage import Storage, StorageError, StorageFullError, Syncable
+from logstore.owed_syncs import replace_file
 from logstore.segments.segment import Segment
 
 MANIFEST: Final = "log-manifest"
@@ -96,13 +97,22 @@ def write_manifest(storage: Storage, directory: str, listing: Listing, *, durabl
     if listing == NEW_LOG:
         storage.remove(path)
         return True
-    body = msgspec.json.encode(listing).decode()
     try:
-        storage.write_text_atomically(path, f"{_checksum(body)}\n{body}", durable=durable)
+        storage.write_text_atomically(path, _text(listing), durable=durable)
     except StorageFullError:
         storage.remove(path)
         return False
     return True
+
+
+def replace_manifest(storage: Storage, directory: str, listing: Listing) -> Generator[Syncable, None, bool]:
+    """A durable `write_manifest` as a `SyncedChange`."""
+    if listing != NEW_LOG:
+        with contextlib.suppress(StorageFullError):
+            yield from replace_file(storage, directory, MANIFEST, _text(listing))
+            return True
+    storage.remove(f"{directory}/{MANIFEST}")
+    return False
 
 
 def marked_first(names: Iterable[str]) -> int:
@@ -117,9 +127,17 @@ def mark_first(storage: Storage, directory: str, old: int, new: int) -> None:
         if not new:
             storage.remove(old_path)
         elif not storage.exists(old_path):
-            storage.open(new_path, create=True).close()
+            try:
+                storage.open(new_path, create=True).close()
+            except FileNotFoundError as error:
+                raise StorageError(directory, "the directory is gone") from error
         elif old != new:
             storage.rename(old_path, new_path)
+
+
+def _text(listing: Listing) -> str:
+    body = msgspec.json.encode(listing).decode()
+    return f"{_checksum(body)}\n{body}"
 
 
 def _checksum(body: str) -> str:

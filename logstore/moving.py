@@ -83,7 +83,7 @@ class LogCopy:
     @property
     def can_be_exact(self) -> bool:
         """Whether the log's files are at rest. A cleaning or a repair has files that are not copied."""
-        return not self._content.rewriting
+        return not self._content.rewriting and not self._content.owed.changes
 
     def _size_of(self, segment: Segment) -> int:
         known = self._segments.get(segment.base_offset)

@@ -38,6 +38,8 @@ def delete_expired_segments(
     that keeps unfinished tasks, only the segments below `finished_end` expire by age.
     """
     content.check_usable()
+    if content.owed.bars_appends:
+        return 0
     content.now_ms = now_ms
     if content.whole_start < content.start_offset:  # the remote head expires first
         high_watermark = min(high_watermark, content.start_offset)
@@ -58,9 +60,7 @@ def delete_expired_segments(
             content.roll()
         except StorageFullError:
             count -= 1  # the closed segments make room for the next attempt
-    if count:
-        content.remove_segments(count, high_watermark)
-    return count
+    return content.remove_segments(count, high_watermark) if count else 0
 
 
 def expired_segments(

@@ -54,6 +54,12 @@ class BlockingCall(Generic[T]):
         return self._result[0]
 
 
+class BlockingRead(BlockingCall[T]):
+    """Work that only reads, and keeps its file open itself. A shell that stops need not wait for the work."""
+
+    __slots__ = ()
+
+
 LogStep = BlockingCall[Any] | None
 LogSteps = Generator[LogStep, None, T]
 

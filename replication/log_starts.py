@@ -35,7 +35,7 @@ def delete_records(partition: LocalReplica, offset: int) -> int:
     if not 0 <= wanted <= partition.high_watermark:
         raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)
     if wanted > log.start_offset:
-        log.advance_start(wanted)
+        log.request_start(wanted)
         partition.notify_watchers()
     return wanted
 

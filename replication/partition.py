@@ -89,6 +89,8 @@ class LocalReplica:
         self._is_new_copy = False
         """Whether a reassignment adds this replica, which is not in sync yet."""
         self._follows_unclean_election = False
+        self._kept: tuple[int, int] | None = None
+        """The range of offsets that was set aside for the next truncation."""
         self.outbox = outbox
         self.role: ReplicaRole = OfflineRole(-1)
         self.high_watermark = min(max(high_watermark, log.local_start_offset), log.end_offset)
@@ -198,10 +200,10 @@ class LocalReplica:
         self._configured = settings
         self.settings = replace(settings, sync_before_acknowledging=True) if self._is_new_copy else settings
         self.outbox.awake[self] = None
-        self._sync_if_owed()
+        self.sync_if_required()
 
-    def _sync_if_owed(self) -> None:
-        # Records may be unsynced after a kill, or because syncing has only just been configured.
+    def sync_if_required(self) -> None:
+        """Ask for the sync that an acknowledgement needs, as after a kill or a change of the settings."""
         if self.durable_end() < self.log.end_offset:
             self.outbox.want_sync(self)
 
@@ -710,7 +712,7 @@ class LocalReplica:
         if committed > self.high_watermark:
             self._set_high_watermark(committed)
         if leader_start > self.log.start_offset:
-            self.log.advance_start(min(leader_start, self.high_watermark))
+            self.log.request_start(min(leader_start, self.high_watermark))
         has_caught_up_once = self.high_watermark >= leader_high_watermark or self.confirmed_start is not None
         if has_caught_up_once:
             self.confirmed_start = leader_start  # lets consumers read here (see `check_readable`)
@@ -736,8 +738,8 @@ class LocalReplica:
         was_compacted = max(end, log.start_offset) < log.compaction.compacted_to
         # An empty leader's reply equals COPY_ANEW, which only damaged and compacted logs get.
         is_replaced = diverging == COPY_ANEW and (self.health != ReplicaHealth.INTACT or log.config.compacts)
-        if self._follows_unclean_election or not is_replaced:
-            self._keep_committed(end)
+        if (self._follows_unclean_election or not is_replaced) and not self._keep_committed(end):
+            return
         if diverging == COPY_ANEW or (was_compacted and not self.is_electable):
             self._empty(0)
         else:
@@ -748,8 +750,8 @@ class LocalReplica:
         """Empty the log and copy from `offset` on."""
         if isinstance(self.role, LeaderRole):
             violated("a leader never empties its log", replica=self, offset=offset)
-        self._keep_committed(offset)
-        self._empty(offset)
+        if self._keep_committed(offset):
+            self._empty(offset)
 
     def restart_behind(self, remote: RemoteLog, producers: bytes) -> None:
         """Empty the log, and copy from the end of `remote` on. Raises as `Log.begin_at_remote_end`."""
@@ -759,14 +761,20 @@ class LocalReplica:
         self.log.begin_at_remote_end(remote, producers)
         self._set_high_watermark(remote.end_offset)
 
-    def _keep_committed(self, offset: int) -> None:
+    def _keep_committed(self, offset: int) -> bool:
         """Have the records from `offset` on set aside, if any may have been committed.
 
         The high watermark lags, above all after a kill. So after an unclean election all records count.
+        False while the log owes the copy's syncs. The reply to the next fetch then truncates the log.
         """
-        offset = max(offset, self.log.local_start_offset)
-        if offset < (self.log.end_offset if self._follows_unclean_election else self.high_watermark):
-            self.outbox.keep_cut(self, offset)
+        log = self.log
+        offset = max(offset, log.local_start_offset)
+        committed_end = log.end_offset if self._follows_unclean_election else self.high_watermark
+        if offset >= committed_end or self._kept == (offset, log.end_offset):
+            return True
+        self.outbox.keep_cut(self, offset)
+        self._kept = offset, log.end_offset
+        return not log.owed.changes
 
     def _empty(self, offset: int) -> None:
         self.log.reset_to(offset)
@@ -776,7 +784,7 @@ class LocalReplica:
     def _after_truncation(self) -> None:
         # Truncation removes whole batches, so the log may end below the requested offset.
         self._set_high_watermark(min(self.high_watermark, self.log.end_offset))
-        self.confirmed_start = None
+        self.confirmed_start = self._kept = None
         if not self.log.integrity.damaged:
             self.health = ReplicaHealth.INTACT
         self.outbox.on_truncated(self)

@@ -65,7 +65,9 @@ def leader_checksum(leader: LocalReplica | None, batch: ComparedBatch) -> int | 
 
 
 def truncate_if_different(follower: LocalReplica, batch: ComparedBatch, checksum: int | EpochEnd) -> bool:
-    """Apply the result of `leader_checksum`; return whether the epoch was reused. Raises StorageError."""
+    """Apply the result of `leader_checksum`; return whether a reused epoch went. Raises StorageError."""
+    if follower.log.owed.changes:
+        return False  # the follower asks again
     if isinstance(checksum, EpochEnd):
         follower.truncate_to_agreement(checksum)
         return False
@@ -79,7 +81,7 @@ def truncate_if_different(follower: LocalReplica, batch: ComparedBatch, checksum
         follower.needs_comparison = False
         return False
     follower.truncate_to_agreement(EpochEnd(batch.epoch - 1, batch.offset))
-    return True
+    return follower.log.end_offset <= batch.offset
 
 
 def load_for_comparison(follower: LocalReplica, batch: ComparedBatch) -> Load | None:

@@ -32,7 +32,6 @@ from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.server.broker import broker
 from kraft.server.broker.disks import dirty_ranges, disk_waits, log_directories
-from kraft.server.broker.replication import fetch_streams
 from replication.fetches import streams
 
 SLOW, SYNCS, WRITE_BACKS, WRITES, READS = TRIALS = (
@@ -57,7 +56,7 @@ SOLE = "sole"
 CREATOR, BULK_WRITER, TRIAL_CLIENT = 50, 51, 52
 
 _SCALED = (
-    *((module, "PIECE", PIECE) for module in (dirty_ranges, disk_waits, fetch_streams)),
+    *((module, "PIECE", PIECE) for module in (dirty_ranges, disk_waits)),
     (streams, "REPLY_BYTES", PIECE),
     (log_directories, "REPORTED_BYTES", 256),
     (shortcuts, "PAUSES", tuple(each for each in shortcuts.PAUSES if each[0] is not broker)),

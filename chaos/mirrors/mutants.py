@@ -23,7 +23,7 @@ from replication.mirrors.partition_copy import PartitionCopy
 from replication.mirrors.stopping import append_stop_markers
 from replication.partition import LocalReplica
 
-_init, _answered, _advance_start = PartitionCopy.__init__, PartitionCopy.answered, Log.advance_start
+_init, _answered, _request_start = PartitionCopy.__init__, PartitionCopy.answered, Log.request_start
 _ranges, _copy, _close = MirrorContext.ranges, GroupSurvey._copy, SourceCluster.close
 
 
@@ -37,9 +37,9 @@ def _trimming(wrong_start: Callable[[Log, int, int], int]) -> Replacement:
 
     def answered(self: PartitionCopy, position: Any, *args: Any) -> None:
         def advance(log: Log, start: int) -> None:
-            _advance_start(log, wrong_start(log, start, position.offset))
+            _request_start(log, wrong_start(log, start, position.offset))
 
-        with replaced([(Log, "advance_start", advance)]):
+        with replaced([(Log, "request_start", advance)]):
             _answered(self, position, *args)
 
     return PartitionCopy, "answered", answered

@@ -11,7 +11,7 @@ from logstore.disk.storage import Storage, write_paced
 from logstore.segments.aborted import AbortedTransaction, AbortedTransactions
 from logstore.segments.indexes import Indexes
 from logstore.segments.segment import Segment
-from logstore.steps import BlockingCall, LogSteps, in_thread
+from logstore.steps import BlockingRead, LogSteps, in_thread
 
 _LARGEST_FILE = 2**31 - 1
 """Positions in an index are int32."""
@@ -62,7 +62,7 @@ class BatchReader:
         start = self.position
         size = min(size, self._segment.size - start)
         yield from self._segment.at_hand(self._segment.file.open_at_hand)
-        aside = BlockingCall(partial(self._segment.file.reader(), start, size), size)
+        aside = BlockingRead(partial(self._segment.file.reader(), start, size), size)
         yield aside
         self._start, self._data = start, aside.result
 

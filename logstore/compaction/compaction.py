@@ -80,7 +80,7 @@ class Compaction:
         if purged_to > content.purged_to:
             content.check_usable()
             content.note_purge(purged_to)
-            content.sync_names()
+            content.owe_names()
 
     def cleanable(self, stable_offset: int, now_ms: int) -> CleanableRange:
         """The cleanable range below `stable_offset`, the last stable offset.

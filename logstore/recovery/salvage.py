@@ -112,7 +112,7 @@ def _may_be(data: bytes, position: int, after: int, limit: int) -> bool:
 
 
 def truncate_before_damage(segment: Segment, offset: int) -> None:
-    """Truncate before the batch at `offset`, or before an earlier corrupt batch.
+    """As `Segment.truncate`, but the segment ends before an earlier corrupt batch.
 
     The replica fetches the rest from its leader. Raises StorageError.
     """
@@ -122,7 +122,5 @@ def truncate_before_damage(segment: Segment, offset: int) -> None:
         if header.next_offset > offset or header.base_offset < segment.next_offset:
             break
         segment.note(header.size, header.next_offset, header.largest_timestamp)
-    segment.file.truncate(segment.size)
-    segment.file.sync()
     aborted.truncate(segment.next_offset)
     segment.aborted = aborted

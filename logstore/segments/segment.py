@@ -143,7 +143,7 @@ class Segment:
         self.next_offset = next_offset
 
     def undo_write(self) -> None:
-        """Truncate the remains of a failed write; raises StorageError."""
+        """Cut the file after the last batch, as after a failed write or `truncate`; raises StorageError."""
         self.file.truncate(self.size)
 
     def save(self, *, durable: bool = False) -> list[str]:
@@ -176,12 +176,9 @@ class Segment:
         return paths
 
     def truncate(self, offset: int) -> None:
-        """Remove the batch containing `offset` and all later batches; raises StorageError, KafkaError."""
+        """Forget the batch containing `offset` and all later batches; raises StorageError, KafkaError."""
         position = self.locate(offset)
         indexes = self.indexes
-        self.file.truncate(position)
-        # Sync before the next append, so that a power cut cannot mix old and new bytes.
-        self.file.sync()
         self.size, self.hole = position, None
         indexes.truncate(position, offset)
         self.aborted.truncate(offset)

@@ -176,17 +176,14 @@ class Segments:
     def truncate(self, offset: int) -> None:
         """Remove the batch that contains `offset` and all later batches; raises StorageError, KafkaError.
 
-        The first segment starts at or before `offset`.
+        The first segment starts at or before `offset`. The caller cuts the active segment's file.
         """
-        if self._bases[-1] > offset:
-            while self._bases[-1] > offset:
-                self._delete(self.all[-1])
-                del self.all[-1], self._bases[-1]
-            # Sync the deletions before truncating: if a power cut restored those segments, the log would have
-            # a hole.
-            self._storage.sync_directory(self._directory)
+        while self._bases[-1] > offset:
+            self._delete(self.all[-1])
+            del self.all[-1], self._bases[-1]
         self.active = self.all[-1]
         self.files.activate(self.active.file)
+        self.active.file.edits += 1  # outdates the running loads and copies
         self._warm = [segment for segment in self._warm if segment is not self.active]
         try:
             self.active.truncate(offset)

@@ -68,6 +68,8 @@ class ReplicaFetcher:
 
     A session consists either of calls (`next_request`), with one call in flight, or of the fetches of one
     stream (`next_on_stream`). No request may be built while a reply is half applied.
+
+    A log that owes syncs does not fetch. The shell calls `follow` after those syncs.
     """
 
     def __init__(
@@ -113,6 +115,7 @@ class ReplicaFetcher:
     def follow(self, partition: LocalReplica) -> None:
         """Start fetching a partition, or restart under a new leader epoch."""
         self.partitions[partition.key] = partition
+        partition.sync_if_required()  # an emptied log ends above its recovery point
         self._fetch_when_durable(partition)
         self._retry_at.pop(partition.key, None)
         self._retry_after.pop(partition.key, None)
@@ -209,7 +212,9 @@ class ReplicaFetcher:
             partition = self.partitions.get(key)
             if partition is None:
                 continue
-            if partition.needs_comparison:  # once after a restart
+            if partition.log.owed.changes:
+                self._give_up(key)
+            elif partition.needs_comparison:  # once after a restart
                 self._to_compare[key] = None
             elif partition.settings.follower_throttle is None or not self._pause_if_throttled(partition, now):
                 self._ask(partition, changed, now, on_stream)
@@ -386,7 +391,10 @@ class ReplicaFetcher:
         partition = self.partitions[key]
         if not partition.follows(self.leader_id, asked.leader_epoch):
             return  # the leader or its epoch has changed since the request
-        if fetched.error:
+        owed = partition.log.owed
+        if owed.changes and (owed.bars_appends or fetched.adjust_to >= 0):  # the reply would wait for them
+            self._give_up(key)
+        elif fetched.error:
             self._asked.pop(key)
             if fetched.error == ErrorCode.OFFSET_OUT_OF_RANGE:
                 self._recover_range(partition, fetched, now)
@@ -421,6 +429,9 @@ class ReplicaFetcher:
         try:
             if purged_to > 0:
                 partition.log.compaction.adopt_purges(purged_to)
+                if partition.log.owed.changes:
+                    self._give_up(partition.key)
+                    return
             partition.replicate(records, fetched.high_watermark, fetched.log_start, epoch_starts)
         except StorageFullError:
             if partition.log.failed is not None:

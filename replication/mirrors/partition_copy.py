@@ -290,7 +290,7 @@ class PartitionCopy:
                 self._complete_ms = self._advanced_ms = now_ms
                 self.problem = None
             if log.start_offset < self._source_start <= replica.high_watermark:
-                log.advance_start(self._source_start)
+                log.request_start(self._source_start)
                 replica.notify_watchers()
 
     def progress(self, now_ms: int, fresh_end: int | None = None) -> PartitionProgress:

@@ -33,7 +33,7 @@ MAY_WAIT = {
     "Log.from_summary",
     "Log.close_with_summary",
     "Log.truncate_to",
-    "CutRecords.keep",
+    "CutRecords._keep",
     "LogMoves._end",
 }
 """Atomic changes of a log, which docs/storage.md names."""
@@ -80,7 +80,7 @@ class Witness:
         is_cached = file._storage.cache.has(file, position, len(data))
         if is_cached or not file.path.endswith((".log", ".index")):
             return
-        stack = callers()
+        stack = [(module, name) for module, name in callers() if name != "ThreadJob.run"]
         names = [name for _, name in stack]
         if (file.path, position) in self._fresh and "Log.read" not in names:
             return

@@ -184,3 +184,10 @@ def test_batches_appended_in_steps_are_acknowledged_after_their_sync(
     assert fetcher.next_request(1, durable.now + 60, 0, 1000).changed == []
     durable.sync(2)
     assert fetcher.next_request(1, durable.now + 60, 0, 1000).changed[0].offset == follower.log.end_offset
+
+
+def test_an_emptied_follower_asks_for_the_sync_that_its_fetch_waits_for(durable: Any) -> None:
+    follower = durable.partition(2)
+    follower.restart_at(100)
+    durable.brokers[2].replicas.fetch_again(follower)
+    assert follower in follower.outbox.unsynced

@@ -68,7 +68,7 @@ from kraft.server.broker.quotas.client_quotas import ClientQuotas
 from kraft.server.broker.registry.context import RegistryContext, RunJob
 from kraft.server.broker.registry.registry import Registry
 from kraft.server.broker.replication.fetch_server import FetchServer
-from kraft.server.broker.replication.fetch_streams import FetchSettings, FollowerDisks
+from kraft.server.broker.replication.fetch_streams import FetchSettings
 from kraft.server.broker.replication.fetcher_manager import ReplicaFetcherManager
 from kraft.server.broker.replication.isr_updates import IsrUpdates
 from kraft.server.broker.replication.replica_changes import ReplicaChanges
@@ -79,6 +79,7 @@ from kraft.server.broker.transactions.producer_ids import ProducerIds
 from kraft.server.broker.transactions.wiring import TransactionContext, Transactions
 from kraft.server.object_store.store import OpenStore
 from kraft.server.security.access_control import AccessControl
+from kraft.server.stepping.disk_threads import running_jobs
 from kraft.server.stepping.loading import start_load
 from kraft.server.stepping.turns import Turns
 from kraft.server.system.loop_watch import LoopWatch
@@ -133,11 +134,11 @@ def _replication(
         partition_bytes=configuration.number("replica.fetch.max.bytes"),
     )
     syncs = LogSyncs(replicas, base.directories, clock, base.stalls, on_synced, base.on_failure)
-    disks = FollowerDisks(base.directories.waits, syncs.sync)
+    replicas.on_added.append(syncs.take_over)
     return _Replication(
         isr_updates=IsrUpdates(base.identity.node_id, replicas.outbox, base.controller, clock.monotonic),
         followers=ReplicaFetcherManager(
-            base.controller, base.broker_links.peer, clock, settings, base.on_failure, disks
+            base.controller, base.broker_links.peer, clock, settings, base.on_failure, base.directories.waits
         ),
         fetch_server=FetchServer(
             replicas,
@@ -205,7 +206,7 @@ def _maintenance(
 
 def _stall_detector(session_timeout: float, stalled: Callable[[float], None]) -> StallDetector:
     threshold = min(STALL_THRESHOLD, STALL_SHARE * session_timeout)
-    return StallDetector(threshold, STALL_COOLDOWN, stalled, time.thread_time)
+    return StallDetector(threshold, STALL_COOLDOWN, stalled, time.thread_time, running_jobs)
 
 
 def _log_moves(base: BrokerBase) -> LogMoves:

@@ -7,9 +7,14 @@ node off from its peers.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+import threading
+import time
+from collections.abc import Callable, Collection
+from concurrent.futures import Executor, ThreadPoolExecutor
 from typing import Final, TypeVar
+from weakref import WeakKeyDictionary
+
+from kraft.server.stepping.read_threads import ReadThreads
 
 T = TypeVar("T")
 
@@ -17,8 +22,59 @@ MAX_THREADS: Final = 64
 """More threads than callers; each caller runs one operation at a time. Threads start on demand."""
 
 _THREADS: Final = ThreadPoolExecutor(MAX_THREADS, thread_name_prefix="disk")
+_READERS: Final = ReadThreads(3, "background reads")
+"""One thread each for compaction, verification and repair."""
 
 
-def in_disk_thread(work: Callable[[], T]) -> asyncio.Future[T]:
-    """Run `work` in a disk thread, and return its future."""
-    return asyncio.get_running_loop().run_in_executor(_THREADS, work)
+class ThreadJob:
+    """Shows whether work in a thread gets on, whatever the work is.
+
+    A thread uses the processor between any two disk operations, and none while an operation hangs.
+    """
+
+    def __init__(self) -> None:
+        self._clock: int | None = None
+
+    def run(self, work: Callable[[], T]) -> T:
+        """Do the work in the calling thread."""
+        self._clock = time.pthread_getcpuclockid(threading.get_ident())
+        try:
+            return work()
+        finally:
+            self._clock = None
+
+    def progress(self) -> int:
+        """A number that changes whenever the thread has run."""
+        clock = self._clock
+        return 0 if clock is None else time.clock_gettime_ns(clock)
+
+
+_jobs: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[ThreadJob, None]] = WeakKeyDictionary()
+
+
+def running_jobs() -> Collection[ThreadJob]:
+    """The unfinished work of this event loop. Empty on a system without clocks of threads, such as macOS."""
+    return _jobs.get(asyncio.get_running_loop(), ())
+
+
+def in_disk_thread(work: Callable[[], T], *, counts_progress: bool = False) -> asyncio.Future[T]:
+    """Run `work` in a disk thread, as one of the `running_jobs` unless the work `counts_progress` itself."""
+    if counts_progress:
+        return asyncio.get_running_loop().run_in_executor(_THREADS, work)
+    return _as_job(_THREADS, work)
+
+
+def read_in_background(work: Callable[[], T]) -> asyncio.Future[T]:
+    """As `in_disk_thread`, for work that changes nothing, and that the exit need not wait for."""
+    return _as_job(_READERS, work)
+
+
+def _as_job(threads: Executor, work: Callable[[], T]) -> asyncio.Future[T]:
+    loop = asyncio.get_running_loop()
+    if not hasattr(time, "pthread_getcpuclockid"):
+        return loop.run_in_executor(threads, work)
+    job, jobs = ThreadJob(), _jobs.setdefault(loop, {})
+    future = loop.run_in_executor(threads, job.run, work)
+    jobs[job] = None
+    future.add_done_callback(lambda _: jobs.pop(job))
+    return future

@@ -9,11 +9,11 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from functools import cache, partial
 from typing import Final, TypeVar
 from weakref import WeakKeyDictionary
 
+from kraft.server.stepping.read_threads import ReadThreads
 from logstore.segments.loads import Load
 
 T = TypeVar("T")
@@ -36,8 +36,8 @@ def give_way() -> None:
 
 
 @cache
-def _threads(log_directory: str) -> ThreadPoolExecutor:
-    return ThreadPoolExecutor(THREADS_PER_DISK, f"read {log_directory}", give_way)
+def _threads(log_directory: str) -> ReadThreads:
+    return ReadThreads(THREADS_PER_DISK, f"read {log_directory}", give_way)
 
 
 def log_directory_of(load: Load) -> str:

@@ -13,8 +13,9 @@ from typing import TypeVar
 
 from kraft.process.clock import Clock
 from kraft.server.stepping.budgets import BACKGROUND_PAUSE, BACKGROUND_TURN
-from kraft.server.stepping.disk_threads import in_disk_thread
-from logstore.steps import BlockingCall, LogStep
+from kraft.server.stepping.disk_threads import in_disk_thread, read_in_background
+from logstore.segments.loads import Load
+from logstore.steps import BlockingCall, BlockingRead, LogStep
 
 T = TypeVar("T")
 
@@ -35,7 +36,7 @@ async def spread(
     paid_at = resumed = clock.monotonic()
     for step in steps:
         if step is not None:
-            await run_blocking(step)
+            await (read_in_background(step) if isinstance(step, BlockingRead | Load) else run_blocking(step))
             if step.size:
                 paid_at = await _pay(step.size, paid_at, clock, bytes_per_second, check)
         elif clock.monotonic() - resumed < BACKGROUND_TURN:

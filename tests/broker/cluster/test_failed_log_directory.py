@@ -222,7 +222,7 @@ async def fetch_in_version_5(site: Site) -> int:
     ("ask", "failing", "code"),
     [
         (search_by_time, "offset_for_time", ErrorCode.KAFKA_STORAGE_ERROR),
-        (delete_records, "advance_start", ErrorCode.KAFKA_STORAGE_ERROR),
+        (delete_records, "request_start", ErrorCode.KAFKA_STORAGE_ERROR),
         (fetch_in_version_5, "read", ErrorCode.NOT_LEADER_OR_FOLLOWER),
     ],
 )

@@ -29,6 +29,7 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageFullError
 from logstore.log import Log
+from logstore.steps import run
 from replication.replicas import NoRoomForLogError
 from tests.waiting import until
 
@@ -216,7 +217,9 @@ def test_a_checkpoint_that_cannot_be_lowered_is_removed(storage: MemoryStorage) 
 def test_the_log_starts_outlast_a_rewrite_without_a_free_byte(storage: MemoryStorage) -> None:
     write_offsets(storage, ROOT, LOG_STARTS, {("t", 0): 9, ("deleted", 0): 5})
     take_last_byte(storage)
-    OffsetCheckpoints(storage, DirectoryStates([ROOT]), ()).forget(("deleted", 0), lambda key: key[0] == "t")
+    checkpoints = OffsetCheckpoints(storage, DirectoryStates([ROOT]), ())
+    checkpoints.forget(("deleted", 0), lambda key: key[0] == "t")
+    run(checkpoints.correction_steps())
     assert read_offsets(storage, ROOT, LOG_STARTS) == {("t", 0): 9}
 
 

@@ -4,12 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import threading
+import time
 from collections.abc import Iterator
+from queue import SimpleQueue
 
+import pytest
+
+from kraft.process.clock import SystemClock
 from kraft.server.broker.disks.stalls import DiskWork, StallDetector
 from kraft.server.broker.disks.watched_loads import WatchedLoads
+from kraft.server.stepping.disk_threads import running_jobs
 from kraft.server.stepping.loading import start_load
+from kraft.server.stepping.spread import spread
 from logstore.segments.loads import Load, Loads
+from logstore.steps import BlockingCall, BlockingRead
+from tests.waiting import until
 
 THRESHOLD = 3.0
 COOLDOWN = 10.0
@@ -121,3 +130,51 @@ async def test_a_load_that_hangs_is_a_stall_until_it_ends() -> None:
     for now in range(4, 10):
         detector.tick(now)
     assert (len(stalls), detector.in_cooldown(9)) == (1, False)
+
+
+@pytest.mark.skipif(not hasattr(time, "pthread_getcpuclockid"), reason="needs the clocks of threads")
+@pytest.mark.parametrize("kind", [BlockingCall, BlockingRead])
+async def test_a_long_step_is_a_stall_only_while_its_thread_hangs(kind: type[BlockingCall[None]]) -> None:
+    watched, loop, operated = Watched(), asyncio.get_running_loop(), asyncio.Semaphore(0)
+    watched.detector = StallDetector(THRESHOLD, COOLDOWN, watched.stalls.append, float, running_jobs)
+    disk: SimpleQueue[bool] = SimpleQueue()
+
+    def work() -> None:
+        while disk.get():
+            loop.call_soon_threadsafe(operated.release)
+
+    def has_stalled() -> bool:
+        watched.wait(THRESHOLD)
+        return watched.in_cooldown
+
+    task = asyncio.create_task(spread([kind(work)], SystemClock()))
+    try:
+        for _ in range(10):
+            disk.put(True)
+            await operated.acquire()
+            watched.wait(THRESHOLD / 2)
+        assert watched.stalls == []
+        await until(has_stalled)
+    finally:
+        disk.put(False)
+    await task
+    assert not running_jobs()
+
+
+async def test_neither_a_stop_nor_the_exit_waits_for_a_hanging_read() -> None:
+    is_free, is_loaded, threads = threading.Event(), asyncio.Event(), []
+
+    def read() -> None:
+        threads.append(threading.current_thread())
+        is_free.wait()
+
+    start_load(Load(Loads(), "data/t-0/0.log", 0, read), is_loaded.set)
+    task = asyncio.create_task(spread([BlockingRead(read)], SystemClock()))
+    try:
+        await until(lambda: len(threads) == 2)
+        task.cancel()
+        await until(task.done)
+    finally:
+        is_free.set()
+    await is_loaded.wait()
+    assert all(each.daemon for each in threads)

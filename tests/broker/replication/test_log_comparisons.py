@@ -14,7 +14,7 @@ from kafkawire.records import build_batch
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.disks.disk_waits import DiskWaits
 from kraft.server.broker.replication.fetch_server import FetchServer
-from kraft.server.broker.replication.fetch_streams import FetchSettings, FollowerDisks
+from kraft.server.broker.replication.fetch_streams import FetchSettings
 from kraft.server.broker.replication.fetcher_manager import CHECKSUMS, ReplicaFetcherManager
 from kraft.server.transport.before_0_5 import (
     fetch_from_wire,
@@ -44,7 +44,7 @@ async def exchange(bench: Bench, before_fetch: Callable[[], object] = lambda: No
     peer: Any = SimpleNamespace(call=call)
     controller = ControllerClient({}, clock.monotonic)
     controller.broker_epoch = bench.brokers[FOLLOWER].epoch
-    disks = FollowerDisks(DiskWaits(), lambda _: asyncio.sleep(0))
+    disks = DiskWaits()
     manager = ReplicaFetcherManager(
         controller, lambda _: peer, clock, FetchSettings(), failures.append, disks
     )

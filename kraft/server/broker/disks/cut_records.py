@@ -7,6 +7,7 @@ file with a topic id, so no release takes it for a replica's log.
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Generator
 from itertools import count
 from typing import Final
 from uuid import UUID
@@ -18,8 +19,10 @@ from kraft.server.broker.disks.reserve import DiskReserve
 from kraft.server.broker.disks.stray_census import CUT, StrayCensus
 from kraft.server.broker.disks.stray_logs import STRAY
 from logstore.disk.files import LOG, path_of
-from logstore.disk.storage import Storage, StorageFullError
+from logstore.disk.storage import DirectoryNames, Storage, StorageFullError, Syncable
 from logstore.log import Log
+from logstore.owed_syncs import SyncedChange
+from logstore.segments.segment_files import FileSync
 from replication.partition import LocalReplica
 
 MAX_BYTES_PER_CUT: Final = 64 << 20
@@ -40,13 +43,17 @@ class CutRecords:
         self._events = Events("log")
 
     def keep(self, replica: LocalReplica, offset: int) -> None:
-        """Copy the records from `offset` on durably, as far as there is room. Raises StorageError."""
+        """Let a log owe a copy of its records from `offset` on, as far as they fit. Raises StorageError."""
+        replica.log.owed.owe(self._keep(replica, offset))
+
+    def _keep(self, replica: LocalReplica, offset: int) -> SyncedChange:
+        offset = max(offset, replica.log.local_start_offset)
         log, kept_to, directory = replica.log, offset, ""
         cuts = [each.size for each in self._census.within(parent_of(log.directory)) if each.is_cut]
         if len(cuts) < MAX_CUTS:
             room = min(MAX_BYTES_PER_CUT, MAX_BYTES - sum(cuts), self._spare_bytes(log))
             with contextlib.suppress(StorageFullError):
-                directory, kept_to = self._write(replica, offset, room)
+                directory, kept_to = yield from self._write(replica, offset, room)
         self._events.warning(
             "log.records_cut",
             topic=replica.topic,
@@ -62,7 +69,9 @@ class CutRecords:
         _, usable = self._storage.space(parent_of(log.directory))
         return MAX_BYTES if usable < 0 else usable - 2 * self._reserve.volume_of(log.directory).reserve
 
-    def _write(self, replica: LocalReplica, offset: int, room: int) -> tuple[str, int]:
+    def _write(
+        self, replica: LocalReplica, offset: int, room: int
+    ) -> Generator[Syncable, None, tuple[str, int]]:
         """Returns the copy's directory and end offset. A start removes an unfinished copy."""
         storage, parent = self._storage, parent_of(replica.log.directory)
         stem = stem_of(parent, f"{replica.topic}-{replica.index}", UUID(bytes=replica.key[0]))
@@ -72,23 +81,23 @@ class CutRecords:
         try:
             storage.make_directory(unfinished)
             kept_to = self._copy(replica.log, offset, room, path_of(unfinished, offset, LOG))
-            storage.sync_directory(unfinished)
+            yield FileSync(storage, path_of(unfinished, offset, LOG))
+            yield DirectoryNames(storage, unfinished)
             storage.rename(unfinished, directory)
         except StorageFullError:
             storage.remove_directory(unfinished)
             raise
-        storage.sync_directory(parent)
+        yield DirectoryNames(storage, parent)
         return directory, kept_to
 
     def _copy(self, log: Log, offset: int, room: int, path: str) -> int:
         size = 0
-        with contextlib.closing(self._storage.open(path, create=True)) as file:
-            with contextlib.suppress(KafkaError):  # the copy ends before a damaged batch
-                while size < room:
-                    batches = log.read(offset, min(_CHUNK, room - size), up_to=log.end_offset)
-                    if not 0 < batches.size <= room - size:
-                        break
-                    file.write_at(size, batches.verified())
-                    size, offset = size + batches.size, batches.next_offset
-            file.sync()
+        file = self._storage.open(path, create=True)
+        with contextlib.closing(file), contextlib.suppress(KafkaError):  # the copy ends at a damaged batch
+            while size < room:
+                batches = log.read(offset, min(_CHUNK, room - size), up_to=log.end_offset)
+                if not 0 < batches.size <= room - size:
+                    break
+                file.write_at(size, batches.verified())
+                size, offset = size + batches.size, batches.next_offset
         return offset

@@ -117,6 +117,7 @@ class Durability(Part):
         """Run until cancelled, or until a disk fails that the broker cannot do without."""
         try:
             async with asyncio.TaskGroup() as group:
+                group.create_task(self._syncs.run())
                 group.create_task(self._sync_on_demand(awaited=True))
                 group.create_task(self._sync_on_demand(awaited=False))
                 group.create_task(self._often(self._settings.high_watermarks, self._checkpoint_watermarks))
@@ -216,7 +217,7 @@ class Durability(Part):
     def _delete_some(self, partition: LocalReplica, spared: SparedRecords, now_ms: int) -> int:
         """Delete the segments of one step, and return their number."""
         log, tasks = partition.log, spared.tasks
-        start = log.start_offset
+        start = log.requested_start
         count = log.apply_retention(
             now_ms,
             self._deletable_end(partition, spared),
@@ -225,14 +226,29 @@ class Durability(Part):
             finished_end=0 if tasks is None else tasks.finished_end(partition),
             by_age=self._is_urgent(partition) or not has_grace(self._replicas.image, partition, now_ms),
         )
-        if count and tasks is not None:
-            tasks.note_deletion(partition, range(start, log.start_offset))
+        if start < log.requested_start and tasks is not None:
+            tasks.note_deletion(partition, range(start, log.requested_start))
         return count
 
     def _delete_at_hand(self, partition: LocalReplica, spared: SparedRecords, now_ms: int) -> int | Load:
         """Retention confirms a segment's age from a batch, which is seldom cached."""
         delete = partial(self._delete_some, partition, spared, now_ms)
         return partition.log.loads.attempt("retention", delete) if self._exists(partition) else 0
+
+    async def _delete_expired(self, partition: LocalReplica, spared: SparedRecords, now_ms: int) -> int:
+        """Segments that are written meanwhile wait for the next check, or other logs might wait for ever."""
+        log, delete = partition.log, partial(self._delete_at_hand, partition, spared, now_ms)
+        deleted, present = 0, log.segment_count
+        while deleted < present:
+            count = await when_at_hand(delete)
+            if not count and log.owed.changes:  # segments go after the record of their removal
+                await self._syncs.sync_owed(partition)
+                count = await when_at_hand(delete)
+            if not count:
+                break
+            deleted += count
+            await asyncio.sleep(0)
+        return deleted
 
     async def _retain(self) -> None:
         spared = await self._find_spared()
@@ -241,12 +257,7 @@ class Durability(Part):
             if not self._exists(partition):
                 continue
             partition.log.producers.forget_replicated(partition.high_watermark)
-            # Segments that are written meanwhile wait for the next check, or other logs might wait for ever.
-            deleted, present = 0, partition.log.segment_count
-            delete = partial(self._delete_at_hand, partition, spared, now_ms)
-            while deleted < present and (count := await when_at_hand(delete)):
-                deleted += count
-                await asyncio.sleep(0)
+            deleted = await self._delete_expired(partition, spared, now_ms)
             if deleted and partition.settings.has_bucket:
                 partition.notify_watchers()  # a follower cannot expire what the next catalog lacks
             if deleted:

@@ -116,6 +116,8 @@ class LogDirectories:
         self._recreated: set[str] = set()
         self._live: dict[tuple[str, int], _LiveLog] = {}
         self._untouched = True
+        self._marked = set(paths)
+        """The directories that may have a clean shutdown marker."""
         self._summarizes = False
         self.states.insist(self._load)
         self._recovery = RecoveryReport(0 if self._clean else len(self._found), clock.monotonic)
@@ -202,7 +204,7 @@ class LogDirectories:
         self, topic: str, topic_id: UUID, index: int, config: LogConfig, *, is_counted_on: bool = True
     ) -> LogSteps[tuple[Log, int]]:
         """See `LogHost`. If a directory fails meanwhile, a new log is created in another directory."""
-        self._clear_clean_shutdown()
+        yield from self._clear_clean_shutdown()
         key, existed = (topic, index), self.has_log(topic, topic_id, index)
         for _ in self.paths:
             if (topic_id.bytes, index) in self.offline_logs:
@@ -231,6 +233,7 @@ class LogDirectories:
             self._events.warning("log.outdated", directory=outdated)
         if resumed is None:
             self._forget_checkpoints(key)
+            yield from self.checkpoints.correction_steps()
             parent, known, clean = self.placement.choose(key), dict.fromkeys(CHECKPOINTS, 0), self._clean
         else:
             parent, known, clean = resumed
@@ -345,6 +348,7 @@ class LogDirectories:
             return None
         self.placement.add(returned.parent)
         self._forget_checkpoints(key)
+        run(self.checkpoints.correction_steps())
         self._events.warning("log.returned", directory=f"{returned.parent}/{name}")
         return returned.parent, {**dict.fromkeys(CHECKPOINTS, 0), **returned.checkpoints}, False
 
@@ -352,9 +356,11 @@ class LogDirectories:
         self, topic_id: UUID, key: tuple[str, int]
     ) -> LogSteps[tuple[str, dict[str, int], bool] | None]:
         """As `_find_log`, for a log from a backup. The log's name is synced before it counts."""
+        if (topic_id, key[1]) in self.built:
+            self._forget_checkpoints(key)
+            yield from self.checkpoints.correction_steps()
         if (topic_id, key[1]) not in self.built:
             return None
-        self._forget_checkpoints(key)
         parent, known = self.built.put_in_place(topic_id, key)
         yield from in_thread(partial(self._storage.sync_directory, parent))
         return parent, known, True
@@ -367,15 +373,24 @@ class LogDirectories:
             return choose_log(self._storage, name, logs, tied or ())
         return logs[0] if logs else None
 
-    def _clear_clean_shutdown(self) -> None:
+    def _clear_clean_shutdown(self) -> LogSteps[None]:
         """Remove the clean shutdown markers, which only `close` writes again."""
         if self._untouched:
             self._untouched = False
             self._recovery.begin()
-            for path in self.states.online:
+        for path in self.paths:
+            if path in self._marked and path in self.states.online:
                 with self.states.tolerating():
-                    self._storage.remove(f"{path}/{CLOSED_LOGS}")
-                    clear_clean_shutdown(self._storage, path)
+                    if self._found:  # the broker does not serve yet
+                        self._unmark(path)
+                    else:
+                        yield from in_thread(partial(self._unmark, path))
+
+    def _unmark(self, path: str) -> None:
+        if path in self._marked:  # logs that open together all wait for one removal
+            self._storage.remove(f"{path}/{CLOSED_LOGS}")
+            clear_clean_shutdown(self._storage, path)
+            self._marked.discard(path)
 
     def _create(self, directory: str, topic_id: UUID, open_log: Callable[..., Log]) -> Log:
         is_empty = False
@@ -415,6 +430,7 @@ class LogDirectories:
         """See `LogHost`."""
         parent, _, name = log.directory.rpartition("/")
         topic, _, index = name.rpartition("-")
+        log.owed.abandon()  # another log may get the directory's name
         live = self._live.pop((topic, int(index)), None)
         if live is None and log.failed is not None:
             return  # the log has gone offline

@@ -4,8 +4,10 @@ Logs whose acknowledgements wait for a sync have their own lane, and never queue
 lane runs one sync at a time; requests that arrive meanwhile share the next sync. After a failed sync the page
 cache cannot be trusted, so the log directory goes offline until a restart (Rebello et al., ATC'20).
 
-The kernel reports a failed write once. A write-back may take that report from a sync of the same log, so a
-sync counts only after such write-backs have succeeded.
+The syncs that logs owe (`logstore.owed_syncs`) have a third lane.
+
+The kernel reports a failed write once. A write-back or an owed sync may take that report from a sync of the
+same log, so a sync counts only after those have succeeded.
 """
 
 from __future__ import annotations
@@ -13,7 +15,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 from kraft.process.clock import Clock
 from kraft.server.broker.disks.dirty_ranges import DirtyRange
@@ -21,12 +23,15 @@ from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.log_names import parent_of
 from kraft.server.broker.disks.stalls import DiskWork, StallDetector
 from kraft.server.stepping.disk_threads import in_disk_thread
+from kraft.server.stepping.pace import in_turns
 from logstore.disk.dirty_pages import DirtyPages
 from logstore.disk.storage import StorageError, Syncable
 from logstore.segments.segment_files import FileSync
 from replication.fetches.fetcher import ReplicaFetcher
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
+
+T = TypeVar("T")
 
 LOGS_PER_SYNC = 32
 """Logs per sync. Preparing a log takes up to 0.2 ms of the event loop."""
@@ -57,7 +62,44 @@ class LogSyncs:
         self._lanes = {True: asyncio.Lock(), False: asyncio.Lock()}
         self._in_flight: dict[asyncio.Future[None], frozenset[LocalReplica]] = {}
         self._write_backs: dict[asyncio.Future[Any], set[str]] = {}
-        """The running and the failed write-backs, with the directories of their logs."""
+        """The running and the failed write-backs and owed syncs, with the directories of their logs."""
+        self._owing: dict[LocalReplica, None] = {}
+        self._has_owing = asyncio.Event()
+        self._owed_lane = asyncio.Lock()
+
+    def take_over(self, partition: LocalReplica) -> None:
+        """Let a log leave its syncs to `run`."""
+        partition.log.owed.observers += (partial(self._note_owing, partition),)
+
+    def _note_owing(self, partition: LocalReplica) -> None:
+        self._owing[partition] = None
+        self._has_owing.set()
+
+    async def run(self) -> None:
+        """Do the syncs that logs owe, until cancelled. Raises StorageError."""
+        while True:
+            await self._has_owing.wait()
+            self._has_owing.clear()
+            owing, self._owing = self._owing, {}
+            async for partition in in_turns(owing, self._clock):
+                await self.sync_owed(partition)
+                if self._exists(partition) and partition.log.failed is None:
+                    partition.notify_watchers()  # the log start may have risen
+                    self._replicas.fetch_again(partition)
+
+    async def sync_owed(self, partition: LocalReplica) -> None:
+        """Do the syncs that a log owes now, or take the log offline. Raises StorageError."""
+        log = partition.log
+        if not log.owed.changes:
+            return
+        async with self._owed_lane:
+            with self._directories.states.tolerating():
+                try:
+                    for file in log.owed.syncs():
+                        await self._beside_syncs(partial(_sync_all, [file]), {log.directory})
+                except StorageError as error:
+                    log.fail(str(error))
+                    raise
 
     async def sync(self, partitions: Iterable[LocalReplica]) -> None:
         """Sync these logs at least up to their current ends, or take them offline. Raises StorageError."""
@@ -72,6 +114,8 @@ class LogSyncs:
 
     async def sync_for_stop(self) -> None:
         """Sync every log that has changed. No other sync may be running. Raises StorageError."""
+        for each in self._replicas:
+            await self.sync_owed(each)
         states = self._directories.states
         unsynced = [each for each in self._replicas if each.log.needs_sync]
         for path in states.online:
@@ -89,14 +133,20 @@ class LogSyncs:
             for file, start, end in ranges
             for position in range(start, end, WRITE_BACK_STEP)
         ]
-        work = self._stalls.begin()
-        writing = in_disk_thread(partial(self._write_back, steps, work))
-        self._write_backs[writing] = {parent_of(each.file.path) for each in ranges}
         try:
-            await self._await_sync(writing)
+            logs = {parent_of(each.file.path) for each in ranges}
+            return await self._beside_syncs(partial(self._write_back, steps), logs)
         except StorageError as error:
             self._on_failure(error)
             return None
+
+    async def _beside_syncs(self, write: Callable[[DiskWork], T], logs: set[str]) -> T:
+        """Run work in a thread that may take the report of a failed write in these logs' directories."""
+        work = self._stalls.begin()
+        writing = in_disk_thread(partial(write, work), counts_progress=True)
+        self._write_backs[writing] = logs
+        try:
+            await self._await_sync(writing)
         finally:
             self._stalls.end(work)
         del self._write_backs[writing]
@@ -122,6 +172,9 @@ class LogSyncs:
             # A log may have changed its lane while it was being synced.
             while busy := [each for each, logs in self._in_flight.items() if not logs.isdisjoint(partitions)]:
                 await asyncio.wait(busy)
+            if owing := next((each for each in partitions if each.log.owed.bars_appends), None):
+                await self.sync_owed(owing)
+                continue
             if len(states.paths) == 1:
                 await self._sync(partitions)
                 return
@@ -140,7 +193,7 @@ class LogSyncs:
         files += [file for each in ends for file in each.log.files_to_sync()]
         work = self._stalls.begin()
         sync_all = _sync_all if volume is None else partial(self._sync_volume, volume)
-        syncing = in_disk_thread(partial(sync_all, files, work))
+        syncing = in_disk_thread(partial(sync_all, files, work), counts_progress=True)
         syncing.add_done_callback(lambda _: self._stalls.end(work))  # a write-back shows its own progress
         self._in_flight[syncing] = frozenset(ends)
         try:

@@ -1,13 +1,14 @@
 """Writes the offset checkpoints of a broker's log directories, and tracks their contents.
 
 A checkpoint that is too low only costs time after a restart, so offsets are raised in the background. A
-checkpoint that is too high would vouch for the wrong records, so offsets are lowered durably and at once.
+checkpoint that is too high would vouch for the wrong records, so offsets are lowered durably before the log's
+next append.
 """
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Generator, Iterable, Mapping
 from functools import partial
 from itertools import chain
 from typing import Final
@@ -23,12 +24,13 @@ from logstore.checkpoints import (
     OFFSETS_PER_STEP,
     RECOVERY_POINTS,
     encode_offsets,
+    offsets_text,
     read_offsets,
-    write_offsets,
 )
 from logstore.disk.files import write_whole
-from logstore.disk.storage import Storage, StorageError, StorageFullError
+from logstore.disk.storage import DirectoryNames, Storage, StorageError, StorageFullError, Syncable
 from logstore.log import Log
+from logstore.owed_syncs import ChangeQueue, SyncedChange, replace_file, sync_here
 from logstore.steps import LogSteps, in_thread, run
 from replication.partition import LocalReplica
 
@@ -54,6 +56,8 @@ class OffsetCheckpoints:
         """Contents of the files. During a replacement, the higher of the old and the new offsets."""
         self._replacing: set[tuple[str, str]] = set()
         """Files whose replacement has begun and not ended."""
+        self._corrections = {path: ChangeQueue() for path in states.paths}
+        """The unfinished work of `lower`, `enter` and `forget`."""
         self._log_changes = 0
         """Counts the log changes that invalidate offsets already collected."""
         self.at_start: dict[str, dict[PartitionName, int]] = {name: {} for name in CHECKPOINTS}
@@ -119,12 +123,18 @@ class OffsetCheckpoints:
             written = self.offsets(path, name) if self._unopened else {}
             unopened = (each for each in written.items() if "{}-{}".format(*each[0]) in self._unopened)
             here = (each for each in partitions if parent_of(each.log.directory) == path)
-            opened = (((each.topic, each.index), offset_of(each)) for each in here)
+            opened = (self._entry(path, name, each, offset_of(each)) for each in here)
             with self._states.tolerating():
                 yield from self.replace(path, name, chain(unopened, opened))
 
+    def _entry(self, path: str, name: str, partition: LocalReplica, offset: int | None) -> OffsetEntry:
+        """A log keeps its entry while a crash may undo its truncation."""
+        key = partition.topic, partition.index
+        return key, self._written[path, name].get(key) if partition.log.owed.bars_appends else offset
+
     def replace(self, path: str, name: str, entries: Iterable[OffsetEntry]) -> LogSteps[None]:
         """Replace a file. A log that is opened or truncated meanwhile may defer this to the next call."""
+        yield from self._correct(path)
         file, old, changes = (path, name), self._written[path, name], self._log_changes
         offsets: dict[PartitionName, int] = {}
         highest, differs = dict(old), file in self._replacing
@@ -167,57 +177,80 @@ class OffsetCheckpoints:
             self._written[file] = offsets
 
     def lower(self, path: str, key: PartitionName, log: Log) -> None:
-        """Lower every offset of a partition that is above the log's own."""
+        """Lower every offset of a partition that is above the log's own, as one of the log's owed syncs."""
         self._log_changes += 1
-        for name, offset in (
-            (RECOVERY_POINTS, log.recovery_point),
-            (LOG_STARTS, log.start_offset),
-            (CLEANED_OFFSETS, log.compaction.cleaned_to),
-        ):
-            written = self._written[path, name]
-            if written.get(key, 0) > offset:
-                self._write(path, name, {**written, key: offset})
+        for name, offset in _offsets_of(log):
+            if self._written[path, name].get(key, 0) > offset:
+                log.owed.owe(self._set(path, name, key, offset))
 
     def enter(self, path: str, key: PartitionName, log: Log) -> None:
         """Store the offsets of a log that is new in `path`, in place of any earlier offsets."""
         self._log_changes += 1
-        for name, offset in (
-            (RECOVERY_POINTS, log.recovery_point),
-            (LOG_STARTS, log.start_offset),
-            (CLEANED_OFFSETS, log.compaction.cleaned_to),
-            (HIGH_WATERMARKS, 0),
-        ):
-            written = self._written[path, name]
-            if offset or key in written:
-                self._write(path, name, {**written, key: offset})
+        sync_here(self._corrections[path].syncs())
+        for name, offset in (*_offsets_of(log), (HIGH_WATERMARKS, 0)):
+            if offset or key in self._written[path, name]:
+                sync_here(self._set(path, name, key, offset))
 
     def forget(self, key: PartitionName, exists: Callable[[PartitionName], bool]) -> None:
-        """If any file lists `key`, drop all deleted partitions, so one write covers a whole topic."""
+        """If any file lists `key`, drop all deleted partitions, so one write covers a whole topic.
+
+        `correction_steps` must follow.
+        """
         self._log_changes += 1
-        if not any(key in offsets for offsets in self._written.values()):
-            return
-        for (path, name), offsets in tuple(self._written.items()):
+        if any(key in offsets for (path, _), offsets in self._written.items() if path in self._states.online):
+            for path in self._states.online:
+                self._corrections[path].add(self._drop_deleted(path, exists))
+
+    def correction_steps(self) -> LogSteps[None]:
+        """Finish the work of `forget`."""
+        for path in self._states.paths:
+            yield from self._correct(path)
+
+    def _correct(self, path: str) -> LogSteps[None]:
+        while self._corrections[path].changes and path not in self._states.offline:
+            for file in self._corrections[path].syncs():
+                yield from in_thread(file.sync)
+                if path in self._states.offline:
+                    return
+
+    def _drop_deleted(self, path: str, exists: Callable[[PartitionName], bool]) -> SyncedChange:
+        for name in CHECKPOINTS:
+            offsets = self._written[path, name]
             kept = {each: offset for each, offset in offsets.items() if exists(each)}
             if len(kept) < len(offsets):
-                self._write(path, name, kept)
+                yield from self._write(path, name, kept)
 
-    def _write(self, path: str, name: str, offsets: dict[PartitionName, int]) -> None:
-        try:
-            if path not in self._states.offline:
-                write_offsets(self._storage, path, name, offsets, durable=True)
-        except StorageFullError:  # a missing file vouches for nothing
-            self._storage.remove(f"{path}/{name}")
-            self._storage.sync_directory(path)
-            if name != LOG_STARTS or not self._write_in_freed_space(path, name, offsets):
+    def _set(self, path: str, name: str, key: PartitionName, offset: int) -> SyncedChange:
+        def in_its_turn() -> SyncedChange:
+            yield from self._write(path, name, {**self._written[path, name], key: offset})
+
+        self._log_changes += 1
+        self._corrections[path].add(in_its_turn())
+        yield from self._corrections[path].syncs()
+
+    def _write(self, path: str, name: str, offsets: dict[PartitionName, int]) -> SyncedChange:
+        self._replacing.discard((path, name))
+        if path not in self._states.offline and not (yield from self._write_if_room(path, name, offsets)):
+            yield DirectoryNames(self._storage, path)
+            # Try again in the freed space: without log starts, a crash brings deleted records back.
+            if name != LOG_STARTS or not (yield from self._write_if_room(path, name, offsets)):
                 offsets = {}
         self._written[path, name] = offsets
-        self._replacing.discard((path, name))
 
-    def _write_in_freed_space(self, path: str, name: str, offsets: dict[PartitionName, int]) -> bool:
-        """Try again after the old file's removal: without log starts, a crash brings deleted records back."""
+    def _write_if_room(
+        self, path: str, name: str, offsets: dict[PartitionName, int]
+    ) -> Generator[Syncable, None, bool]:
         try:
-            write_offsets(self._storage, path, name, offsets, durable=True)
-        except StorageFullError:
+            yield from replace_file(self._storage, path, name, offsets_text(offsets))
+        except StorageFullError:  # a missing file vouches for nothing
             self._storage.remove(f"{path}/{name}")
             return False
         return True
+
+
+def _offsets_of(log: Log) -> tuple[tuple[str, int], ...]:
+    return (
+        (RECOVERY_POINTS, log.recovery_point),
+        (LOG_STARTS, log.start_offset),
+        (CLEANED_OFFSETS, log.compaction.cleaned_to),
+    )

@@ -6,9 +6,10 @@ is a single hanging operation. Many short operations, or computation, are not a 
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from kraft.server.broker.part import Part
+from kraft.server.stepping.disk_threads import ThreadJob
 
 MAX_GAP = 1.0
 """The most seconds counted between two checks. A longer gap means that the process was paused."""
@@ -29,6 +30,10 @@ class DiskWork:
         """Count a finished operation. Called in the thread."""
         self._done += 1
 
+    def reached(self, progress: int) -> None:
+        """Take the count from a `ThreadJob`."""
+        self._done = progress
+
     def check(self, passed: float) -> float:
         """Return the seconds for which an operation has hung, `passed` seconds after the last check."""
         if self._done != self.seen:
@@ -43,7 +48,7 @@ class StallDetector(Part):
     """Calls `stalled` once per stall.
 
     `threshold` and `cooldown` are seconds. `processor_time` returns the CPU seconds of the event loop's
-    thread.
+    thread. `jobs` returns the threads' work that does not go through `begin`.
     """
 
     def __init__(
@@ -52,7 +57,10 @@ class StallDetector(Part):
         cooldown: float,
         stalled: Callable[[float], None],
         processor_time: Callable[[], float],
+        jobs: Callable[[], Iterable[ThreadJob]] = tuple,
     ) -> None:
+        self._jobs = jobs
+        self._of_jobs: dict[ThreadJob, DiskWork] = {}
         self._threshold = threshold
         self._cooldown = cooldown
         self._stalled = stalled
@@ -85,7 +93,10 @@ class StallDetector(Part):
         passed = min(now - self._checked_at, MAX_GAP)
         self._checked_at = now
         self._computed = self._processor_time()
-        for work in self._in_flight:
+        self._of_jobs = {job: self._of_jobs.get(job) or DiskWork() for job in self._jobs()}
+        for job, work in self._of_jobs.items():
+            work.reached(job.progress())
+        for work in (*self._in_flight, *self._of_jobs.values()):
             hanging = work.check(passed)
             if hanging > self._threshold:
                 self._start_cooldown(hanging, now)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
 from math import inf
 
 import msgspec
@@ -22,7 +22,6 @@ from kraft.server.transport.errors import PeerTimeout, ProtocolError
 from kraft.server.transport.server.channel import ServedChannel
 from kraft.server.transport.server.link import Link
 from logstore.disk.storage import StorageError
-from logstore.disk.write_back import PIECE
 from logstore.steps import LogSteps
 from replication.fetches.fetch_messages import (
     MAX_REPLIES,
@@ -35,7 +34,6 @@ from replication.fetches.fetch_messages import (
 )
 from replication.fetches.fetcher import ReplicaFetcher
 from replication.fetches.streams import ReplyStream
-from replication.partition import LocalReplica
 
 STREAM = "replica.stream"
 
@@ -53,13 +51,6 @@ class FetchSettings(msgspec.Struct, frozen=True):
     max_bytes: int = 10 * 1024 * 1024
     partition_bytes: int = 1024 * 1024
     timeout: float = 5.0
-
-
-class FollowerDisks(msgspec.Struct, frozen=True):
-    """Lets a follower wait for its disks without holding the event loop. `sync` raises StorageError."""
-
-    waits: DiskWaits
-    sync: Callable[[Iterable[LocalReplica]], Awaitable[None]]
 
 
 class StreamSender:
@@ -170,10 +161,10 @@ class StreamReceiver:
         clock: Clock,
         next_fetch: Callable[[float], StreamFetch],
         compare: Callable[[StreamFetch], Awaitable[StreamFetch]],
-        disks: FollowerDisks,
+        waits: DiskWaits,
     ) -> None:
-        self._disks = disks
-        self._behind = disks.waits.behind
+        self._waits = waits
+        self._behind = waits.behind
         self._fetcher = fetcher
         self._wake = wake
         self._clock = clock
@@ -213,14 +204,10 @@ class StreamReceiver:
             self._channel.close()
 
     async def _wait_for_disks(self, reply: ReplicaFetchReply) -> None:
-        """Wait for a disk that is behind. Sync large logs before a truncation, to shorten its own sync."""
+        """Wait for a disk that is behind."""
         size = sum(each.size for each in reply.partitions) if self._behind else 0
-        if size and (wait := self._disks.waits.charge(self, size)) is not None:
+        if size and (wait := self._waits.charge(self, size)) is not None:
             await wait
-        diverged = [(each.topic_id, each.partition) for each in reply.partitions if each.diverging_epoch >= 0]
-        replicas = map(self._fetcher.partitions.get, diverged)
-        if large := [each for each in replicas if each and each.log.needs_sync and each.log.size > PIECE]:
-            await self._disks.sync(large)
 
     async def _sleep(self, timeout: float) -> None:
         """Wait for work. Raises PeerTimeout if a fetch has been without a reply for `timeout` seconds."""

@@ -13,8 +13,9 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.cluster.controller_client import ControllerClient
+from kraft.server.broker.disks.disk_waits import DiskWaits
 from kraft.server.broker.part import Part, Stage
-from kraft.server.broker.replication.fetch_streams import FetchSettings, FollowerDisks, StreamReceiver
+from kraft.server.broker.replication.fetch_streams import FetchSettings, StreamReceiver
 from kraft.server.stepping.loading import loaded
 from kraft.server.stepping.pace import in_turns
 from kraft.server.transport.before_0_5 import CallFetcher
@@ -52,9 +53,9 @@ class ReplicaFetcherManager(Part):
         clock: Clock,
         settings: FetchSettings,
         on_storage_failure: Callable[[BaseException], None],
-        disks: FollowerDisks,
+        waits: DiskWaits,
     ) -> None:
-        self._disks = disks
+        self._waits = waits
         self._controller = controller
         self._peer_of = peer_of
         self._clock = clock
@@ -131,7 +132,7 @@ class ReplicaFetcherManager(Part):
 
         fetcher.reset()  # a stream has a session of its own
         receiver = StreamReceiver(
-            fetcher, wake, self._clock, next_fetch, partial(self._compared, fetcher, peer), self._disks
+            fetcher, wake, self._clock, next_fetch, partial(self._compared, fetcher, peer), self._waits
         )
         await receiver.run(peer, settings.wait + settings.timeout)
 
@@ -145,7 +146,7 @@ class ReplicaFetcherManager(Part):
         if fetcher.uncompared:  # only logs of an earlier process
             request = await self._compared(fetcher, peer, request)
         await self._calls.exchange(fetcher, peer, request, settings.wait + settings.timeout)
-        if (wait := self._disks.waits.charge(fetcher, max_bytes)) is not None:
+        if (wait := self._waits.charge(fetcher, max_bytes)) is not None:
             await wait
 
     async def _compared(self, fetcher: ReplicaFetcher, peer: Peer, request: _Fetch) -> _Fetch:

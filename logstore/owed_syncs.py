@@ -1,0 +1,110 @@
+"""Lets a thread do the syncs in the middle of a change of files.
+
+A `SyncedChange` is a generator that changes files, and yields each sync after which it may go on. Changes run
+one after the other, so a crash leaves the same files as if nothing had paused between the syncs.
+
+Threads only sync, and a sync may be done twice. So whoever cannot wait for a thread finishes the changes at
+once, even while a thread is at work.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+
+from logstore.disk.files import write_whole
+from logstore.disk.storage import DirectoryNames, Storage, StorageError, Syncable
+from logstore.segments.segment_files import FileSync
+
+SyncedChange = Iterator[Syncable]
+
+
+def sync_here(change: SyncedChange) -> None:
+    """Make a change, and wait for its syncs in this thread. Raises StorageError."""
+    for file in change:
+        file.sync()
+
+
+def replace_file(storage: Storage, directory: str, name: str, text: str) -> SyncedChange:
+    """As a durable `Storage.write_text_atomically`."""
+    staged = f"{directory}/{name}.tmp"
+    try:
+        write_whole(storage, staged, text.encode())
+    except FileNotFoundError as error:
+        raise StorageError(directory, "the directory is gone") from error
+    yield FileSync(storage, staged)
+    storage.rename(staged, f"{directory}/{name}")
+    yield DirectoryNames(storage, directory)
+
+
+class ChangeQueue:
+    """The unfinished changes of some files, oldest first."""
+
+    __slots__ = ("_due", "_failure", "changes")
+
+    def __init__(self) -> None:
+        self.changes: tuple[SyncedChange, ...] = ()
+        self._due: Syncable | None = None
+        self._failure: StorageError | None = None
+
+    def add(self, change: SyncedChange) -> None:
+        """Queue a change, which begins in its turn."""
+        self.changes += (change,)
+
+    def syncs(self) -> SyncedChange:
+        """Finish the present changes. Several callers may do so at a time. Raises StorageError."""
+        for change in self.changes:
+            while change in self.changes:
+                if self._due is None:
+                    self._advance(change)
+                if (due := self._due) is not None:
+                    yield due
+                    if self._due is due:
+                        self._due = None
+
+    def _advance(self, change: SyncedChange) -> None:
+        if self._failure is not None:  # a failed generator would pass for finished
+            raise self._failure
+        try:
+            self._due = next(change, None)
+        except StorageError as error:
+            self._failure = error
+            raise
+        if self._due is None:
+            self.changes = self.changes[1:]
+
+    def abandon(self) -> None:
+        """Leave the files as a crash would."""
+        self.changes, self._due = (), None
+
+
+class OwedSyncs(ChangeQueue):
+    """The unfinished changes of a log. Without `observers`, each change is made at once."""
+
+    __slots__ = ("_barrier", "observers")
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.observers: tuple[Callable[[], None], ...] = ()
+        """Called for each new change. An observer sees to it that `syncs` are done."""
+        self._barrier: SyncedChange | None = None
+
+    @property
+    def bars_appends(self) -> bool:
+        """Whether a change must be durable before the log's segments or epochs change again."""
+        return self._barrier in self.changes
+
+    def owe(self, change: SyncedChange, *, bars_appends: bool = True) -> None:
+        """Have a change made. Raises StorageError."""
+        if not self.observers:
+            sync_here(change)
+            return
+        self.add(change)
+        if bars_appends:
+            self._barrier = change
+        for observer in self.observers:
+            observer()
+
+    def abandon(self) -> None:
+        """See `ChangeQueue`. Also ends the reference cycles through the observers."""
+        super().abandon()
+        self.observers, self._barrier = (), None

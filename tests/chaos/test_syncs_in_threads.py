@@ -1,0 +1,189 @@
+"""The brokers of a simulated cluster sync nothing on their event loops, and lose nothing by that."""
+
+from __future__ import annotations
+
+import time
+import traceback
+from collections.abc import Awaitable, Callable
+from functools import partial
+from itertools import count
+from typing import Any
+
+import pytest
+
+from chaos.cluster.clients.clients import SimulatedClient
+from chaos.cluster.machines.cuts import NodeCut, cut_off
+from chaos.cluster.plan import Plan
+from chaos.cluster.simulation import ClusterHistory
+from chaos.simulation.disk import CuttableStorage, SimulatedDisk
+from chaos.simulation.scenario import Scenario
+from kafkawire.apis import ApiKey
+from kafkawire.protocol.records.delete_records import DeleteRecordsRequest
+from kafkawire.records import build_batch
+from kraft.client.admin import Admin
+from kraft.client.cluster import ClusterClient
+from logstore.log import Log
+from replication.partition import LocalReplica
+from tests.chaos.children import in_a_child
+
+pytestmark = pytest.mark.cluster
+
+TOPIC, BROKERS = "flushed", (1, 2, 3)
+SHAPE = {"brokers": 3, "controllers": 1, "rare_clients": ()}
+
+
+class WatchedStorage(CuttableStorage):
+    """Notes the callers of each sync outside the disk's thread."""
+
+    on_loop: tuple[str, ...] = ()
+
+    def sync(self, path: str, inode: Any) -> None:
+        self.sync_directory(path)
+        super().sync(path, inode)
+
+    def sync_directory(self, directory: str) -> None:
+        callers = [frame.f_code.co_qualname for frame, _ in traceback.walk_stack(None)]
+        if not any(each.startswith(SimulatedDisk.__name__) for each in callers):
+            self.on_loop += (f"{directory}: {callers[:8]}",)
+
+
+class Operator(SimulatedClient):
+    act: Callable[[ClusterClient], Awaitable[None]]
+
+    async def work(self, cluster: ClusterClient) -> None:
+        await self.act(cluster)
+
+
+class Site(ClusterHistory):
+    """Three brokers, and a topic with `flush.messages=1` whose segments have two batches of two records."""
+
+    storage_class = WatchedStorage
+
+    def __init__(self) -> None:
+        super().__init__(Plan(0, scenario=Scenario(SHAPE, {"every": {}})))
+        self._numbers, self._timestamps = count(), count(0, 1000)
+        self.start(*self._machines)
+        self.operate(create)
+
+    def _settings(self) -> dict[str, str]:
+        often = ("log.retention.check.interval.ms", "log.flush.offset.checkpoint.interval.ms")
+        return super()._settings() | dict.fromkeys(often, "300") | {"auto.leader.rebalance.enable": "false"}
+
+    def start(self, *nodes: int) -> None:
+        for each in nodes:
+            self._machines[each].start()
+        self._await("the cluster does not come up", 30.0, self._serves)
+        for each in nodes:
+            self._machines[each].storage.on_loop = ()
+
+    def check_loops(self) -> None:
+        assert [sync for each in BROKERS for sync in self._machines[each].storage.on_loop] == []
+
+    def operate(self, act: Callable[[ClusterClient], Awaitable[None]]) -> None:
+        operator = Operator(self._context, next(self._numbers))
+        operator.act = act
+        operator.start()
+        assert self.simulator.run(self.simulator.now + 30.0, lambda: operator.done)
+
+    @property
+    def leader(self) -> int:
+        return self.image.topics.by_name[TOPIC].partitions[0].leader
+
+    def replica_on(self, broker: int) -> LocalReplica:
+        return self.replica(broker, (self.image.topics.by_name[TOPIC].topic_id.bytes, 0))
+
+    def append(self, batches: int) -> None:
+        self._run_for(1.0)  # the leader learns of its role
+        replica, machine = self.replica_on(self.leader), self._machines[self.leader]
+        for _ in range(batches):
+            batch = build_batch([(next(self._timestamps), None, bytes(10))] * 2)
+            now, now_ms = machine.clock.monotonic(), machine.clock.wall_ms()
+            machine.process.loop.call_soon(replica.append, batch, 1, now, now_ms)
+            self._run_for(0.01)
+
+    def all_logs(self, complaint: str, holds: Callable[[Log], bool]) -> None:
+        self._await(complaint, 30.0, lambda: all(holds(self.replica_on(each).log) for each in BROKERS))
+        self._run_for(1.0)
+        self.check_loops()
+
+    def diverge(self, batches: int) -> None:
+        """Depose a leader that has two batches of its own, and give the next leader other batches."""
+        old = self.leader
+        heal = cut_off(self._streams, self._machines.values(), old, NodeCut.PEERS)
+        self.append(2)
+        self._await("no failover", 30.0, lambda: self.leader not in (old, -1))
+        self.append(batches)
+        self._run_for(2.0)
+        heal()
+        end = self.replica_on(self.leader).log.end_offset
+        self.all_logs("the old leader does not follow", lambda log: log.end_offset == end)
+        assert self.replica_on(old).is_in_isr
+
+    def outrun_a_follower(self) -> None:
+        """Let retention pass the end of a stopped follower, which must then empty its log."""
+        away = self.leader % 3 + 1
+        self._machines[away].crash(power_lost=False)
+        self.append(20)
+        self._run_for(10.0)
+        self.start(away)
+        end = self.replica_on(self.leader).log.end_offset
+        self.all_logs("the emptied log is not copied", lambda log: log.end_offset == end)
+
+    def cut_power(self) -> None:
+        self.check_loops()
+        for each in BROKERS:
+            self._machines[each].crash(power_lost=True)
+        self.start(*BROKERS)
+
+
+async def create(cluster: ClusterClient) -> None:
+    configs = {"flush.messages": "1", "segment.ms": "1500", "retention.ms": "-1", "retention.bytes": "1000"}
+    await Admin(cluster).create_topic(TOPIC, partitions=1, replication_factor=3, configs=configs)
+
+
+async def delete_records(leader: int, offset: int, cluster: ClusterClient) -> None:
+    topic = DeleteRecordsRequest.DeleteRecordsTopic
+    request = DeleteRecordsRequest([topic(TOPIC, [topic.DeleteRecordsPartition(0, offset)])], 5000)
+    await Admin(cluster).topic(TOPIC)
+    (result,) = (await cluster.call(leader, ApiKey.DELETE_RECORDS, request)).topics[0].partitions
+    assert (result.error_code, result.low_watermark) == (0, offset)
+
+
+def live_through_a_topics_life() -> None:
+    site = Site()
+    site.append(3)
+    site.all_logs("nothing is copied", lambda log: log.end_offset == 6)
+    site.diverge(1)
+    site.diverge(20)
+    site.all_logs("retention deletes nothing", lambda log: log.first_segment_offset > 12)
+    site.outrun_a_follower()
+
+    site.operate(lambda cluster: Admin(cluster).delete_topic(TOPIC))
+    site.operate(create)
+    site.append(4)
+    site.all_logs("the new topic is not copied", lambda log: log.end_offset == 8)
+    site.operate(partial(delete_records, site.leader, 5))
+    site.append(4)
+    site.all_logs("no roll", lambda log: (log.first_segment_offset, log.end_offset) == (4, 16))
+    site.operate(partial(delete_records, site.leader, 7))
+    site.cut_power()
+    assert {site.replica_on(each).log.start_offset for each in BROKERS} == {7}
+
+
+def test_failovers_deletions_and_a_new_topic_sync_in_threads() -> None:
+    in_a_child(live_through_a_topics_life)
+
+
+def hang_in_a_removal() -> None:
+    site = Site()
+    site.append(0)
+    machine = site._machines[1]
+    machine.disk.conditions.stall = 60.0
+    site.operate(lambda cluster: Admin(cluster).delete_topic(TOPIC))
+    stalls = machine.process.broker.context.stalls
+    site._await("the hang is not noticed", 5.0, lambda: stalls.in_cooldown(machine.clock.monotonic()))
+
+
+@pytest.mark.skipif(not hasattr(time, "pthread_getcpuclockid"), reason="needs the clocks of threads")
+def test_background_work_that_hangs_is_a_stall() -> None:
+    in_a_child(hang_in_a_removal)
