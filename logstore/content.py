@@ -405,7 +405,7 @@ class LogContent:
             if not is_blank:  # otherwise a power cut has nothing to bring back
                 sync_here(self._sync_emptied())
         self.start_offset = self.whole_start = start
-        self._update_manifest()
+        self.save_manifest()  # before the batch, or a crash would bring its deleted records back
 
     def note_producer(self, header: BatchHeader, control: ControlRecord | None, first_offset: int) -> None:
         """Update the producer state for a batch written at `first_offset`."""

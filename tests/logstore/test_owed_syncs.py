@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from kafkawire.records import build_batch
+from kafkawire.records import build_batch, stamp
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError
@@ -106,3 +106,15 @@ def test_a_failed_sync_fails_the_log_before_the_append() -> None:
         with pytest.raises(StorageError):
             site.append(20)
     assert site.log.end_offset == 4
+
+
+def test_a_start_inside_the_first_copied_batch_survives() -> None:
+    site = Deferring(0)
+    batch = bytearray(build_batch([(1, None, b"deleted"), (1, None, b"kept")]))
+    stamp(batch, 0, 20, 10)
+    site.log.reset_to(21)
+    site.log.append_as_follower(batch)
+    for file in site.log.files_to_sync():
+        file.sync()
+    found = site.after_power_cut(0)
+    assert (found.start_offset, found.end_offset) == (21, 22)
