@@ -64,6 +64,18 @@ def the_next_leader_learns_the_start_from_the_catalog():
     scene.until_all(5, 8, 8)
 
 
+def a_flushed_head_expires_after_a_threads_sync():
+    scene = Scene(2, flush_messages=1)
+    scene.produce(range(4))
+    scene.until_all(0, 4, 4)
+    log, loop, starts = scene.replicas[0].log, scene.machines[scene.state.leader].process.loop, []
+    log.owed.observers += (lambda: loop.call_soon(lambda: starts.append(log.start_offset)),)
+    scene.configure(retention_ms=1)
+    scene.until_all(4, 4, 4)
+    assert starts == [0]
+    scene.world.until("the catalog keeps records", lambda: not scene.remote.spans)
+
+
 def replaced_brokers_copy_the_tail_while_the_store_is_away():
     """KAFKA-19523: nobody has a catalog at the end."""
     scene = Scene(local_retention_ms=-2, flush_messages=1)
@@ -219,6 +231,7 @@ def an_empty_policy_offloads_and_expires_nothing():
         only_uploaded_records_leave_or_expire,
         the_start_reaches_followers_and_the_catalog,
         the_next_leader_learns_the_start_from_the_catalog,
+        a_flushed_head_expires_after_a_threads_sync,
         replaced_brokers_copy_the_tail_while_the_store_is_away,
         lost_files_and_an_absent_store_do_not_move_the_start,
         an_unclean_leader_cuts_the_bucket_and_its_follower,

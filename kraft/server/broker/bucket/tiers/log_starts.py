@@ -82,9 +82,9 @@ class LogStarts(Part):
         by_age = not has_grace(self._access.image, replica, now_ms)
         reading = retained_start(log, limit, now_ms, finished_end, by_age=by_age)
         start = await self._access.finish(reading, replica.key[0])
-        deleted = range(log.start_offset, min(start, replica.deletable_end()))
+        deleted = range(log.requested_start, min(start, replica.deletable_end()))
         if deleted and replica.role is role and log.config == config:
-            log.advance_start(deleted.stop)
+            log.request_start(deleted.stop)
             replica.notify_watchers()
             if tasks is not None:
                 tasks.note_deletion(replica, deleted)
