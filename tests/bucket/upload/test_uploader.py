@@ -255,9 +255,12 @@ def test_no_renewal_replaces_records_that_are_offloaded_meanwhile(broker):
     fill(replica, 100)
     log.remote = remote = replace(log.remote, renewal=RemoteLog())
     broker.access.catalog.topics[replica.key[0]] = CatalogTopic("t", (remote,))
-    broker.store.on_put = lambda _: (
-        not log.has_remote_head and log.integrity.content.remove_segments(1, 100, offloads=True)
-    )
+
+    def offload(_):
+        if not log.has_remote_head:
+            log.integrity.content.remove_segments(1, 100, offloads=True)
+
+    broker.store.on_put = offload
     assert broker.round()
     assert (log.remote.start_offset, log.has_remote_head) == (0, True)
 
