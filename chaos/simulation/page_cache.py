@@ -23,7 +23,7 @@ class ForgetfulCache(PageCache):
     def has(self, file: CachedFile, position: int, size: int) -> bool:
         return self.pages.get(file.path, set()).issuperset(_pages(position, size))
 
-    def fill(self, file: CachedFile, position: int, size: int, *, is_sequential: bool) -> bytes:
+    def fill(self, file: CachedFile, position: int, size: int, *, is_sequential: bool) -> bytes | memoryview:
         data = super().fill(file, position, size, is_sequential=is_sequential)
         if self._rng.random() < self._forgetting:
             self.pages.clear()

@@ -10,24 +10,27 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import errno
+import mmap
 import os
 import sys
+import threading
 from typing import Final, Protocol
+
+from logstore.disk.mappings import FileMapping, map_range
 
 _PAGE: Final = os.sysconf("SC_PAGE_SIZE")
 _ADVISED_AT_ONCE: Final = 1 << 20
 """Linux cuts longer advice down to the largest request of the device."""
 _MAPPED_AT_ONCE: Final = 128 << 20
 MAX_MAPPINGS: Final = 64
+PIECE: Final = 512 << 10
+"""Bytes of one sequential read. The kernel's read-ahead then caches large folios, which cost less CPU."""
+BUFFER: Final = 8 << 20
+"""Bytes of a thread's buffer for sequential reads. Only the part that was used takes memory."""
 
 _libc = ctypes.PyDLL(None, use_errno=True)  # the calls do not wait, so they keep the GIL
-_libc.mmap.restype = ctypes.c_void_p
-_libc.mmap.argtypes = (ctypes.c_void_p, ctypes.c_size_t, *[ctypes.c_int] * 3, ctypes.c_int64)
 _libc.mincore.argtypes = (ctypes.c_void_p, ctypes.c_size_t, ctypes.c_char_p)
-_libc.munmap.argtypes = (ctypes.c_void_p, ctypes.c_size_t)
-_FAILED: Final = ctypes.c_void_p(-1).value
-_PROT_READ: Final = 1
-_MAP_SHARED: Final = 1
+_yield_core = ctypes.CDLL(None).sched_yield  # `os.sched_yield` of Python 3.11 would keep the GIL
 _LOWEST_BIT: Final = bytes(each & 1 for each in range(256))
 
 _OPENAT2: Final = ctypes.c_long(437)
@@ -60,8 +63,11 @@ class PageCache:
         del file, position, size
         return True
 
-    def fill(self, file: CachedFile, position: int, size: int, *, is_sequential: bool) -> bytes:
-        """Read a range into the cache, more only if `is_sequential`. For a thread; raises StorageError."""
+    def fill(self, file: CachedFile, position: int, size: int, *, is_sequential: bool) -> bytes | memoryview:
+        """Read a range into the cache, more only if `is_sequential`. For a thread; raises StorageError.
+
+        The result is valid until the thread's next call.
+        """
         del is_sequential
         return file.read_at(position, size)
 
@@ -72,27 +78,13 @@ class PageCache:
         """Let go of a file before it is closed."""
 
 
-class _Mapping:
-    """The addresses by which mincore(2) asks about a range of a file. They take no memory."""
-
-    __slots__ = ("address", "end", "start")
-
-    def __init__(self, file: CachedFile, start: int, end: int) -> None:
-        self.start, self.end = start - start % _MAPPED_AT_ONCE, end + -end % _MAPPED_AT_ONCE
-        size = self.end - self.start
-        self.address = _libc.mmap(None, size, _PROT_READ, _MAP_SHARED, file.fileno(), self.start)
-
-    def __del__(self) -> None:
-        if self.address != _FAILED:
-            _libc.munmap(self.address, self.end - self.start)
-
-
 class SystemCache(PageCache):
     """The page cache of the operating system."""
 
     def __init__(self) -> None:
-        self._mappings: dict[CachedFile, _Mapping] = {}
+        self._mappings: dict[CachedFile, FileMapping] = {}
         """Mapping costs more than probing, so a mapping serves a file's next probes too, in any thread."""
+        self._of_thread = threading.local()
 
     def has_name(self, path: str) -> bool:
         """See `PageCache`. Only Linux 5.12 and later can tell; elsewhere every name counts as cached."""
@@ -111,8 +103,8 @@ class SystemCache(PageCache):
             return True
         start, end, mapping = position - position % _PAGE, position + size, self._mappings.get(file)
         if mapping is None or start < mapping.start or mapping.end < end:
-            mapping = _Mapping(file, start, end)
-            if mapping.address == _FAILED:
+            mapping = map_range(file.fileno(), start - start % _MAPPED_AT_ONCE, end + -end % _MAPPED_AT_ONCE)
+            if mapping is None:
                 return False
             if len(self._mappings) >= MAX_MAPPINGS:
                 self._mappings.clear()
@@ -125,11 +117,25 @@ class SystemCache(PageCache):
         """See `PageCache`. A mapping would keep a deleted file's blocks."""
         self._mappings.pop(file, None)
 
-    def fill(self, file: CachedFile, position: int, size: int, *, is_sequential: bool) -> bytes:
-        """See `PageCache`. Advice prevents the kernel's read-ahead, whose large folios cost less CPU."""
-        for done in () if is_sequential else range(0, size, _ADVISED_AT_ONCE):
-            _advise(file, position + done, min(_ADVISED_AT_ONCE, size - done), "POSIX_FADV_WILLNEED")
+    def fill(self, file: CachedFile, position: int, size: int, *, is_sequential: bool) -> bytes | memoryview:
+        """See `PageCache`."""
+        if not is_sequential:  # advice prevents the kernel's read-ahead
+            for done in range(0, size, _ADVISED_AT_ONCE):
+                _advise(file, position + done, min(_ADVISED_AT_ONCE, size - done), "POSIX_FADV_WILLNEED")
+        elif size <= BUFFER:
+            with contextlib.suppress(OSError):  # the file's own read reports the error
+                return self._read_in_pieces(file, position, size)
         return file.read_at(position, size)
+
+    def _read_in_pieces(self, file: CachedFile, position: int, size: int) -> memoryview:
+        """Read into the thread's buffer, and let waiting threads have the core after each piece."""
+        if not hasattr(self._of_thread, "buffer"):
+            self._of_thread.buffer = mmap.mmap(-1, BUFFER, access=mmap.ACCESS_COPY)
+        buffer, done = memoryview(self._of_thread.buffer)[:size], 0
+        while count := os.preadv(file.fileno(), [buffer[done : done + PIECE]], position + done):
+            done += count
+            _yield_core()
+        return buffer[:done]
 
     def drop(self, file: CachedFile, position: int, size: int) -> None:
         """See `PageCache`."""

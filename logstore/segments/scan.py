@@ -129,7 +129,7 @@ class VerifiedRun(NamedTuple):
         return VerifiedRun(self.base_offsets[first:stop], self.epoch, ends)
 
 
-def verify_run(data: bytes) -> VerifiedRun | None:
+def verify_run(data: bytes | memoryview) -> VerifiedRun | None:
     """Verify the first batches of `data`, as far as that is possible without their log."""
     if len(data) < BATCH_OVERHEAD:
         return None

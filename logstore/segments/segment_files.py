@@ -17,7 +17,7 @@ from functools import partial
 
 from kafkawire.aliases import Buffer
 from logstore.disk.failures import is_disk_failure
-from logstore.disk.pins import Pin, pin
+from logstore.disk.mappings import FileMapping, pin
 from logstore.disk.storage import (
     File,
     LocalFile,
@@ -59,7 +59,11 @@ class FileSync:
     __slots__ = ("_descriptor", "_pin", "_storage", "path")
 
     def __init__(
-        self, storage: Storage, path: str, descriptor: Descriptor | None = None, pinned: Pin | None = None
+        self,
+        storage: Storage,
+        path: str,
+        descriptor: Descriptor | None = None,
+        pinned: FileMapping | None = None,
     ) -> None:
         self._pin = pinned
         self._storage = storage
@@ -116,7 +120,7 @@ class SegmentFile:
         """Counts the truncations and overwrites. Appends write to the descriptor, and do not count."""
         self.held: Descriptor | None = descriptor
         """The descriptor while the file is open."""
-        self.pinned: Pin | None = None
+        self.pinned: FileMapping | None = None
         """Stands in for the descriptor of a file that may have unsynced data."""
 
     def descriptor(self) -> Descriptor:
@@ -173,7 +177,7 @@ class SegmentFile:
         if cache.has(held.file, position, size):
             return self._read(held, position, size)
         try:
-            data = cache.fill(held.file, position, size, is_sequential=False)
+            data = bytes(cache.fill(held.file, position, size, is_sequential=False))
         except StorageError as error:
             return self._failed_read(error)
         cache.drop(held.file, position, len(data))

@@ -15,7 +15,7 @@ from kafkawire.errors import KafkaError
 from kafkawire.records import build_batch
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryFile, MemoryStorage
-from logstore.disk.page_cache import MAX_MAPPINGS, PageCache
+from logstore.disk.page_cache import BUFFER, MAX_MAPPINGS, PIECE, PageCache
 from logstore.disk.storage import LocalStorage, StorageError
 from logstore.log import Log, LogSlice
 from logstore.segments import cold_ranges
@@ -214,6 +214,32 @@ def test_the_systems_cache_has_written_pages_and_no_others(tmp_path: Path) -> No
     assert not storage.cache.has(file, 100, 1 << 25)
     file.close()
     assert not storage.cache.has(file, 0, 1)
+
+
+@pytest.mark.parametrize("size", [1, PIECE, 2 * PIECE + 1, BUFFER, BUFFER + 1])
+@pytest.mark.parametrize("position", [5, BUFFER])
+def test_a_sequential_fill_reads_what_the_file_has(tmp_path: Path, position: int, size: int) -> None:
+    storage, content = LocalStorage(), random.Random(0).randbytes(BUFFER + PIECE + 7)
+    file = storage.open(f"{tmp_path}/file", create=True)
+    file.write_at(0, content)
+    assert bytes(storage.cache.fill(file, position, size, is_sequential=True)) == content[position:][:size]
+    file.close()
+    with pytest.raises(StorageError):
+        storage.cache.fill(file, position, size, is_sequential=True)
+
+
+def test_kept_bytes_outlast_the_threads_next_load(monkeypatch: pytest.MonkeyPatch) -> None:
+    cold, buffer = ColdLog(monkeypatch), bytearray(1 << 20)
+
+    class OneBuffer(ForgetfulCache):
+        def fill(self, file: Any, position: int, size: int, *, is_sequential: bool) -> memoryview:
+            data = super().fill(file, position, size, is_sequential=is_sequential)
+            buffer[: len(data)] = data
+            return memoryview(buffer)[: len(data)]
+
+    cold.storage.cache = OneBuffer(random.Random(1), 1.0)
+    first, second = cold.read(0), cold.read(42)
+    assert (first.verify(), second.verify(), cold.waits) == (True, True, 0)
 
 
 def test_probes_see_a_file_grow_and_shrink_at_any_position(tmp_path: Path) -> None:

@@ -3,6 +3,9 @@
 Reads of old batches are slow, since they verify. Fetches that arrive or wake in
 a pass share READ_BUDGET seconds. Unfinished fetches take turns for another READ_BUDGET seconds. These fetches
 have their own queue, because a consumer must not wait behind the long requests of `Turns`.
+
+Renewing the budget costs a pass of the loop. So the budget is renewed only once half of it is spent, and a
+pass may begin with as little as half.
 """
 
 from __future__ import annotations
@@ -34,7 +37,7 @@ class ReadTurns:
         is_complete = read(began + self._left)
         if (took := self._now() - began) > NEGLIGIBLE:
             self._left -= took
-            if self._left < READ_BUDGET / 2:  # renewing the budget costs a pass of the loop
+            if self._left < READ_BUDGET / 2:
                 self._schedule()
         return is_complete
 

@@ -37,7 +37,7 @@ VIEW: Final = 1024 * 1024
 TURN_BYTES: Final = 4 * 1024 * 1024
 """Budget of one client per pass of the event loop, in bytes of `sendfile`."""
 OLD_COST: Final = 4
-COLD_COST: Final = 12
+COLD_COST: Final = 24
 """Cost of a byte of old records, and of records from the disk, relative to fresh records."""
 LONG_PASS: Final = 0.004
 """After a wait of this many seconds for its turn, a backlog counts as fresh, so that it does not starve."""
