@@ -12,18 +12,17 @@ from collections.abc import Callable, Iterator, Sequence
 from kafkawire.aliases import Buffer
 from kafkawire.errors import KafkaError
 from kafkawire.records import BatchHeader, ControlRecord
-from logstore.checkpoints import LEADER_EPOCHS, write_epochs
+from logstore.checkpoints import LEADER_EPOCHS, encode_entries, write_epochs
 from logstore.compaction import swap
 from logstore.compaction.cleaned_segment import CleanedSegment
 from logstore.compaction.purges import Purges
 from logstore.config import LogConfig
-from logstore.disk.files import sync_file
 from logstore.disk.storage import DirectoryNames, Storage, StorageError, StorageFullError, Syncable
 from logstore.durability import LogSyncState
 from logstore.epochs import NO_EPOCH, EpochCache, EpochStart
 from logstore.invariants import violated
 from logstore.manifest import MANIFEST, NEW_LOG, Listing, mark_first, replace_manifest, write_manifest
-from logstore.owed_syncs import OwedSyncs, SyncedChange, sync_here
+from logstore.owed_syncs import OwedSyncs, SyncedChange, replace_file, sync_here
 from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import note_batch, restore_producers
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
@@ -51,6 +50,7 @@ class LogContent:
         "_has_manifest",
         "_is_manifest_queued",
         "_listing",
+        "_offloads_to",
         "_requested_start",
         "_storage",
         "_unreported",
@@ -94,6 +94,8 @@ class LogContent:
         self._storage, self.directory = storage, directory
         self.snapshots = SnapshotFiles(storage, directory)
         self._batches_since_snapshot = self._unreported = self._requested_start = 0
+        self._offloads_to = 0
+        """The local start offset after the owed syncs, if segments wait to be offloaded."""
         self.owed = OwedSyncs()
         self.on_appended: tuple[AppendObserver, ...] = ()
         self.reported_bytes = 1 << 20
@@ -277,12 +279,14 @@ class LogContent:
         """Record the log's parts and its requested start. Only then does that start count."""
         self._is_manifest_queued = False
         start = self.requested_start
-        listing = Listing.of(max(start, self.start_offset), self.segments.all, self.purges.end, start)
+        local_start = max(start, self.start_offset, self._offloads_to)
+        listing = Listing.of(local_start, self.segments.all, self.purges.end, start)
         if self._begin_record(listing):
             is_written = yield from replace_manifest(self._storage, self.directory, listing)
             self._end_record(listing, is_written)
+        self.start_offset = max(local_start, self.start_offset)
         if start > self.whole_start:
-            self.whole_start, self.start_offset = start, max(start, self.start_offset)
+            self.whole_start = start
             self._forget_early_epochs()
 
     def _record(self, listing: Listing, *, durable: bool = False) -> None:
@@ -326,7 +330,7 @@ class LogContent:
             segment.file.append_at(segment.size, data)
         except StorageError as error:
             try:
-                segment.undo_write()
+                segment.cut_file()
             except StorageError:
                 self.fail(str(error))
             raise
@@ -514,7 +518,7 @@ class LogContent:
     def _begin_truncation(self, offset: int) -> None:
         self.settle()
         self.truncations += 1
-        self.last_written, self._requested_start = None, 0
+        self.last_written, self._requested_start, self._offloads_to = None, 0, 0
         self.durability.lower(offset)
 
     def _drop_batches(self, offset: int) -> None:
@@ -539,7 +543,7 @@ class LogContent:
     def _cut_files(self, has_deleted_segments: bool, has_cut_epochs: bool) -> SyncedChange:
         if has_deleted_segments:  # if a power cut restored those segments, the log would have a hole
             yield DirectoryNames(self._storage, self.directory)
-        self.segments.active.undo_write()
+        self.segments.active.cut_file()
         yield self.segments.active.file.for_write_back()  # so that no power cut mixes old and new bytes
         if has_cut_epochs:  # not earlier: returning batches would contradict the checkpoint
             self._save_epochs_if_room()
@@ -571,40 +575,44 @@ class LogContent:
         yield FileSync(self._storage, f"{self.directory}/{LEADER_EPOCHS}")
         yield DirectoryNames(self._storage, self.directory)
 
-    def begin_after(self, remote: RemoteLog, producers: ProducerStates) -> None:
-        """See `Log.begin_at_remote_end`. The new segment comes last, since it makes the other files count."""
-        self.settle()
+    def take_head(self, remote: RemoteLog, producers: ProducerStates) -> SyncedChange:
+        """See `Log.take_head`. The new segment comes last, since it makes the other files count."""
         start, end = remote.start_offset, remote.end_offset
-        is_blank = self.epochs.latest == NO_EPOCH and not self.purges.end and not len(self.producers)
-        if not (is_blank and self.whole_start == self.segments.first_offset == self.end_offset == start):
-            self.reset(start)
-            self.settle()
         epochs = EpochCache(remote.epochs)
         epochs.truncate_start(start)
         epochs.truncate_end(end)
         try:
-            sync_file(self._storage, self.snapshots.save(end, producers))
-            write_epochs(self._storage, self.directory, epochs.entries, durable=True)
+            yield FileSync(self._storage, self.snapshots.save(end, producers))
+            yield from replace_file(
+                self._storage, self.directory, LEADER_EPOCHS, encode_entries(epochs.entries)
+            )
         except StorageFullError:
             self.snapshots.remove(end)
             raise
-        with self.all_or_failed():
-            self.truncations += 1
-            self.producers, self.epochs = producers, epochs
-            if start < end:
-                self._record(NEW_LOG)
-                self._mark_first(start, end)
-                self.segments.reset(end, self.config, self.now_ms)
-                self.start_offset = self.end_offset = end
-            self.cleaned_to = min(remote.compacted_to, end)
-            if remote.compacted_to:
-                self.purges.store(min(remote.purged_to, end))
-            if start < end and len(producers):
-                with contextlib.suppress(StorageFullError):
-                    self.durability.unsynced.append(self.snapshots.save_head(end, producers, durable=False))
-            self.save_manifest(durable=True)
-            self.sync_names()
-            self.durability.recovery_point = end
+        try:
+            self._begin_after(remote, producers, epochs)
+        except StorageError as error:
+            self.fail(str(error))
+            raise
+        yield from self._record_durably()
+        yield DirectoryNames(self._storage, self.directory)
+        self.durability.recovery_point = end
+
+    def _begin_after(self, remote: RemoteLog, producers: ProducerStates, epochs: EpochCache) -> None:
+        start, end = remote.start_offset, remote.end_offset
+        self.truncations += 1
+        self.producers, self.epochs = producers, epochs
+        if start < end:
+            self._record(NEW_LOG)
+            self._mark_first(start, end)
+            self.segments.reset(end, self.config, self.now_ms)
+            self.start_offset = self.end_offset = end
+        self.cleaned_to = min(remote.compacted_to, end)
+        if remote.compacted_to:
+            self.purges.store(min(remote.purged_to, end))
+        if start < end and len(producers):
+            with contextlib.suppress(StorageFullError):
+                self.durability.unsynced.append(self.snapshots.save_head(end, producers, durable=False))
 
     def advance_start(self, offset: int) -> None:
         """Advance the log start offset, durably if the log promises syncs. Raises StorageError."""
@@ -628,6 +636,16 @@ class LogContent:
                 self._requested_start = offset
                 self._owe_manifest()
 
+    def request_local_start(self, offset: int) -> None:
+        """As `request_start`, but the records below `offset` stay in the log, as its remote head."""
+        with self.all_or_failed():
+            if self.config.flush_messages != 1 and not self.owed.changes:
+                self.start_offset = offset
+                self.save_manifest()
+            else:
+                self._offloads_to = max(offset, self._offloads_to)
+                self._owe_manifest()
+
     def _forget_early_epochs(self) -> None:
         if self.epochs.truncate_start(self.whole_start):
             self._save_epochs_if_room()
@@ -648,14 +666,12 @@ class LogContent:
             )
         first = self.segments.all[count].base_offset
         if first > self.start_offset and offloads:
-            with self.all_or_failed():
-                self.start_offset = first
-                self.save_manifest()
+            self.request_local_start(first)
         elif first > self.start_offset:
             if self.whole_start < self.start_offset:
                 violated("a remote head expires before the local segments", log=self.directory, first=first)
             self.request_start(first)  # records the removal
-            count = min(count, self.segments.holding(self.start_offset))
+        count = min(count, self.segments.holding(self.start_offset))
         self._mark_first(self.segments.first_offset, self.segments.all[count].base_offset)
         self.segments.remove_first(count)
         self.producers.forget_deleted_gap(self.segments.first_offset)

@@ -27,11 +27,12 @@ from kafkawire.records import (
 from logstore.compaction.compaction import Compaction
 from logstore.config import LOG_APPEND_TIME, LogConfig
 from logstore.content import AppendObserver, LogContent
-from logstore.disk.storage import Storage, StorageError, Syncable
+from logstore.disk.storage import Storage, StorageError, StorageFullError, Syncable
 from logstore.epochs import EpochEnd, EpochStart
 from logstore.invariants import violated
 from logstore.manifest import read_manifest
 from logstore.moving import LogCopy
+from logstore.owed_syncs import SyncedChange, sync_here
 from logstore.preparation import LongPreparation, prepare_at_once
 from logstore.producers.producers import NO_EPOCH, ProducerState, ProducerStates, RememberedBatch
 from logstore.producers.replay import control_of
@@ -541,8 +542,24 @@ class Log:
         The change is synced. A crash leaves the result, a prefix of the old log, or an empty log that ends
         earlier. Raises CorruptSnapshotError before any change; StorageError. A full disk leaves it empty.
         """
-        self._content.begin_after(remote, ProducerStates(decode_snapshot(producers) if producers else ()))
+        states = ProducerStates(decode_snapshot(producers) if producers else ())
+        self.reset_to(remote.start_offset)
+        self.make_at_once(self.take_head(remote, states))
+
+    def take_head(self, remote: RemoteLog, producers: ProducerStates) -> SyncedChange:
+        """The end of `begin_at_remote_end`, for a log that was reset to the start of `remote`."""
+        yield from self._content.take_head(remote, producers)
         self.integrity.forget_truncated()
+
+    def make_at_once(self, change: SyncedChange) -> None:
+        """Do the owed syncs, and then a change with its syncs, in this thread. Raises StorageError."""
+        self._content.settle()
+        try:
+            sync_here(change)
+        except StorageError as error:
+            if not isinstance(error, StorageFullError):
+                self.fail(str(error))
+            raise
 
     def advance_start(self, offset: int) -> None:
         """Raise the log start offset to `offset`; a lower offset is ignored. Retention frees the space.

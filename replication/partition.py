@@ -16,7 +16,10 @@ from kafkawire.errors import ErrorCode, KafkaError
 from logstore.epochs import EpochStart
 from logstore.invariants import violated
 from logstore.log import EMPTY_SLICE, EpochEnd, Log, LogAppendInfo, LogSlice, Origin
+from logstore.owed_syncs import SyncedChange
 from logstore.preparation import LongPreparation
+from logstore.producers.producers import ProducerStates
+from logstore.producers.snapshots import decode_snapshot
 from logstore.remote.remote_log import RemoteLog
 from metadata.image import PartitionImage
 from replication.activity import PartitionActivity
@@ -91,6 +94,8 @@ class LocalReplica:
         self._follows_unclean_election = False
         self._kept: tuple[int, int] | None = None
         """The range of offsets that was set aside for the next truncation."""
+        self.postponed_election: PartitionImage | None = None
+        """The image that has elected this replica, while its log owes a sync that bars appends."""
         self.outbox = outbox
         self.role: ReplicaRole = OfflineRole(-1)
         self.high_watermark = min(max(high_watermark, log.local_start_offset), log.end_offset)
@@ -177,9 +182,12 @@ class LocalReplica:
             return
         if (cut := due_cut(self.settings.mirrored, self.index, self.log, image.leader_epoch)) is not None:
             self._cut_for_mirror(cut)
-        if image.leader == self.local_id:
+        leads = isinstance(self.role, LeaderRole) and self.role.epoch == image.leader_epoch
+        waits = image.leader == self.local_id and not leads and self.log.owed.bars_appends
+        self.postponed_election = image if waits else None
+        if image.leader == self.local_id and not waits:
             self._lead(image, broker_epochs, now)
-        elif image.leader < 0:
+        elif image.leader < 0 or waits:
             self._step_down(OfflineRole(image.leader_epoch))
         else:
             self._step_down(FollowerRole(image.leader, image.leader_epoch))
@@ -753,13 +761,18 @@ class LocalReplica:
         if self._keep_committed(offset):
             self._empty(offset)
 
-    def restart_behind(self, remote: RemoteLog, producers: bytes) -> None:
-        """Empty the log, and copy from the end of `remote` on. Raises as `Log.begin_at_remote_end`."""
+    def restart_behind(self, remote: RemoteLog, producers: bytes) -> SyncedChange:
+        """Empty the log. The returned change makes it go on from the end of `remote`; see `Log.take_head`."""
         if isinstance(self.role, LeaderRole):
             violated("a leader never empties its log", replica=self, offset=remote.end_offset)
+        states = ProducerStates(decode_snapshot(producers) if producers else ())
         self._empty(remote.start_offset)  # lowers the checkpoints first
-        self.log.begin_at_remote_end(remote, producers)
-        self._set_high_watermark(remote.end_offset)
+
+        def change() -> SyncedChange:
+            yield from self.log.take_head(remote, states)
+            self._set_high_watermark(remote.end_offset)
+
+        return change()
 
     def _keep_committed(self, offset: int) -> bool:
         """Have the records from `offset` on set aside, if any may have been committed.

@@ -116,7 +116,7 @@ class Replicas:
         self.candidates: dict[LocalReplica, Candidacy] = {}
         """Elected replicas of tiered topics, which have no role until `let_lead`."""
         self.on_late_leader: list[Callable[[], None]] = []
-        """Observers of `let_lead`, which changes a role without new metadata."""
+        """Observers of each replica that begins to lead without new metadata."""
         self._to_reconsider: deque[LocalReplica] = deque()
         self._fetchers_changed: dict[int, None] = {}
         self._by_ref: dict[tuple[TopicRef, int], LocalReplica] = {}
@@ -479,7 +479,19 @@ class Replicas:
 
     def let_lead(self, candidate: LocalReplica) -> None:
         """End the wait of one of the `candidates`, which has no pending change. Raises StorageError."""
-        candidate.update(self.candidates.pop(candidate).image, self.broker_epoch_if_eligible, self._now)
+        self._lead_late(candidate, self.candidates.pop(candidate).image)
+
+    def resume_after_syncs(self, partition: LocalReplica) -> None:
+        """Go on with whatever has waited for the syncs that a log owed. Raises StorageError."""
+        if self.up_to_date(partition.key) is not partition or partition.log.failed is not None:
+            return
+        if partition.postponed_election is not None:
+            self._lead_late(partition, partition.postponed_election)
+        partition.notify_watchers()  # the log start may have risen
+        self.fetch_again(partition)
+
+    def _lead_late(self, partition: LocalReplica, image: PartitionImage) -> None:
+        partition.update(image, self.broker_epoch_if_eligible, self._now)
         for observer in self.on_late_leader:
             observer()
 

@@ -2,7 +2,8 @@
 
 1. `close_due_segments` chooses the segments, and closes the last of them.
 2. The caller syncs the log. A recovery could not rebuild epochs and producers from offloaded batches.
-3. `offload` removes the segments.
+3. `offload` removes the segments. If their removal must be recorded first, the log owes that sync, and the
+   caller tries again afterwards.
 """
 
 from __future__ import annotations
@@ -63,7 +64,7 @@ def offload(log: Log, due: DueSegments, limit: int, at_most: int) -> int:
     count = min(content.segments.holding(end), at_most) if due.truncations == content.truncations else 0
     if not count or not _keep_producers(log, content.segments.all[count].base_offset):
         return 0
-    content.remove_segments(count, limit, offloads=True)
+    count = content.remove_segments(count, limit, offloads=True)
     content.snapshots.remove_heads_before(log.first_segment_offset)
     log.integrity.forget_deleted()
     return count

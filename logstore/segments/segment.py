@@ -142,7 +142,7 @@ class Segment:
         self.size = position + size
         self.next_offset = next_offset
 
-    def undo_write(self) -> None:
+    def cut_file(self) -> None:
         """Cut the file after the last batch, as after a failed write or `truncate`; raises StorageError."""
         self.file.truncate(self.size)
 

@@ -99,7 +99,7 @@ class Segments:
     def _create(self, base_offset: int, config: LogConfig, now_ms: int) -> Segment:
         segment = Segment(self.files, base_offset, interval=config.index_interval_bytes, now_ms=now_ms)
         if segment.file.size():
-            segment.undo_write()
+            segment.cut_file()
         return segment
 
     def _append(self, segment: Segment) -> None:

@@ -64,4 +64,4 @@ def take_remote_log(replica: LocalReplica, remote: RemoteLog, producers: bytes) 
     diverged_at = max(log.agreed_end(remote), log.local_start_offset, remote.start_offset)
     if diverged_at < log.end_offset:
         replica.outbox.keep_cut(replica, diverged_at)
-    replica.restart_behind(remote, producers)
+    log.make_at_once(replica.restart_behind(remote, producers))

@@ -2,7 +2,7 @@
 
 1. The leader refuses the follower's fetch with OFFSET_MOVED_TO_TIERED_STORAGE.
 2. The follower asks the leader for the `Head`.
-3. The follower empties its log, begins behind the head, and fetches again.
+3. The follower empties its log, begins behind the head, and fetches again after the owed syncs.
 
 Kafka's follower reads epochs and producers from the store. Here they come from the leader's own log. So they
 are of the leader's lineage after any election, and a follower gets in sync while the store is away.
@@ -15,8 +15,10 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from kafkawire.errors import ErrorCode, KafkaError
+from logstore.disk.storage import StorageFullError
 from logstore.epochs import EpochStart
 from logstore.log import Log
+from logstore.owed_syncs import SyncedChange
 from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import load_producers, replay_range
 from logstore.producers.snapshots import encode_snapshot
@@ -87,7 +89,7 @@ def _producers_near(log: Log, end: int) -> LogSteps[tuple[int, ProducerStates]]:
 def skip_head(follower: LocalReplica, role: FollowerRole, head: Head) -> bool:
     """Begin behind the head that the leader of `role` has sent; False if it is stale. Raises StorageError."""
     is_awaited = follower.outbox.moved.pop(follower, None) is role and follower.role is role
-    if not is_awaited or follower.log.end_offset >= head.end_offset:
+    if not is_awaited or follower.log.end_offset >= head.end_offset or follower.log.owed.changes:
         return False
     remote = RemoteLog(
         head.start_offset,
@@ -96,12 +98,21 @@ def skip_head(follower: LocalReplica, role: FollowerRole, head: Head) -> bool:
         compacted_to=head.compacted_to,
         purged_to=head.purged_to,
     )
-    follower.restart_behind(remote, head.producers)
+    follower.log.owed.owe(_unless_full(follower.log, follower.restart_behind(remote, head.producers)))
     return True
 
 
+def _unless_full(log: Log, change: SyncedChange) -> SyncedChange:
+    """A full disk leaves the log empty. The leader then refuses the next fetch, and step 2 follows again."""
+    try:
+        yield from change
+    except StorageFullError:
+        if log.failed is not None:
+            raise
+
+
 def adopt_start(replica: LocalReplica, remote: RemoteLog) -> None:
-    """Raise a leader's log start to that of the newest catalog. Raises StorageError.
+    """Raise a leader's log start to that of the newest catalog; see `Log.request_start`.
 
     An earlier leader may have deleted records just before its end, or this log may have lost its manifest.
     The remote log of another history deletes nothing from the disk.
@@ -109,5 +120,5 @@ def adopt_start(replica: LocalReplica, remote: RemoteLog) -> None:
     log = replica.log
     if isinstance(replica.role, LeaderRole) and remote.start_offset > log.start_offset:
         limit = replica.high_watermark if log.agreed_end(remote) else log.local_start_offset
-        log.advance_start(min(remote.start_offset, limit))
+        log.request_start(min(remote.start_offset, limit))
         replica.notify_watchers()

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import time
-import traceback
 from collections.abc import Awaitable, Callable
 from functools import partial
 from itertools import count
-from typing import Any
 
 import pytest
 
@@ -15,7 +13,6 @@ from chaos.cluster.clients.clients import SimulatedClient
 from chaos.cluster.machines.cuts import NodeCut, cut_off
 from chaos.cluster.plan import Plan
 from chaos.cluster.simulation import ClusterHistory
-from chaos.simulation.disk import CuttableStorage, SimulatedDisk
 from chaos.simulation.scenario import Scenario
 from kafkawire.apis import ApiKey
 from kafkawire.protocol.records.delete_records import DeleteRecordsRequest
@@ -23,28 +20,15 @@ from kafkawire.records import build_batch
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from logstore.log import Log
+from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 from tests.chaos.children import in_a_child
+from tests.chaos.watched_storage import WatchedStorage
 
 pytestmark = pytest.mark.cluster
 
 TOPIC, BROKERS = "flushed", (1, 2, 3)
 SHAPE = {"brokers": 3, "controllers": 1, "rare_clients": ()}
-
-
-class WatchedStorage(CuttableStorage):
-    """Notes the callers of each sync outside the disk's thread."""
-
-    on_loop: tuple[str, ...] = ()
-
-    def sync(self, path: str, inode: Any) -> None:
-        self.sync_directory(path)
-        super().sync(path, inode)
-
-    def sync_directory(self, directory: str) -> None:
-        callers = [frame.f_code.co_qualname for frame, _ in traceback.walk_stack(None)]
-        if not any(each.startswith(SimulatedDisk.__name__) for each in callers):
-            self.on_loop += (f"{directory}: {callers[:8]}",)
 
 
 class Operator(SimulatedClient):
@@ -172,6 +156,35 @@ def live_through_a_topics_life() -> None:
 
 def test_failovers_deletions_and_a_new_topic_sync_in_threads() -> None:
     in_a_child(live_through_a_topics_life)
+
+
+def elect_a_replica_that_owes_a_sync() -> None:
+    site = Site()
+    site.append(3)
+    site.all_logs("nothing is copied", lambda log: log.end_offset == 6)
+    old = site.leader
+    followers = [each for each in BROKERS if each != old]
+    for each in followers:
+        machine = site._machines[each]
+        machine.disk.conditions.stall = 2.0
+        machine.process.loop.call_soon(site.replica_on(each).log.integrity.content.owe_names)
+    site._run_for(0.01)
+    site._machines[old].crash(power_lost=False)
+    site._await("no failover", 1.5, lambda: site.leader in followers)
+    site._run_for(0.2)
+    elected = site.replica_on(site.leader)
+    assert elected.log.owed.bars_appends
+    assert not isinstance(elected.role, LeaderRole)
+    for each in followers:
+        site._machines[each].disk.conditions.stall = 0.0
+    site._await("the elected replica does not lead", 5.0, lambda: isinstance(elected.role, LeaderRole))
+    site.append(1)
+    site._await("nothing is committed", 5.0, lambda: elected.high_watermark == 8)
+    site.check_loops()
+
+
+def test_an_elected_replica_leads_after_its_owed_sync() -> None:
+    in_a_child(elect_a_replica_that_owes_a_sync)
 
 
 def hang_in_a_removal() -> None:

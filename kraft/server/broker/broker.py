@@ -664,7 +664,8 @@ class BrokerServer:
         self._replication.followers.changed(fetcher)
 
     def _stalled(self, seconds: float) -> None:
-        Events("broker").warning("disk.stalled", seconds=round(seconds, 2))
+        directory = self._base.stalls.directory or "unknown"
+        Events("broker").warning("disk.stalled", seconds=round(seconds, 2), directory=directory)
         self.lifecycle.heartbeat_now()
 
     def _tick(self) -> None:

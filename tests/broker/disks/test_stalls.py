@@ -129,7 +129,7 @@ async def test_a_load_that_hangs_is_a_stall_until_it_ends() -> None:
     await is_over.wait()
     for now in range(4, 10):
         detector.tick(now)
-    assert (len(stalls), detector.in_cooldown(9)) == (1, False)
+    assert (len(stalls), detector.directory, detector.in_cooldown(9)) == (1, "data", False)
 
 
 @pytest.mark.skipif(not hasattr(time, "pthread_getcpuclockid"), reason="needs the clocks of threads")

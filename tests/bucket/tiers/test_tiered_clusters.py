@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 
+from chaos.bucket import cluster
 from chaos.bucket.stores import Trouble
 from chaos.mirrors.operators import call
 from kafkawire.apis import ApiKey
@@ -15,6 +18,7 @@ from logstore.manifest import MANIFEST
 from tests.bucket.rounds.scripts import problems
 from tests.bucket.tiers.scenes import TOPIC, Scene
 from tests.chaos.children import in_a_child
+from tests.chaos.watched_storage import WatchedStorage
 
 pytestmark = pytest.mark.cluster
 UNCLEAN = {"unclean_leader_election_enable": "true", "min_insync_replicas": 1}
@@ -91,6 +95,32 @@ def replaced_brokers_copy_the_tail_while_the_store_is_away():
     scene.set_store(None)
     scene.world.until("the upload does not go on", lambda: scene.remote.end_offset == 8)
     assert scene.read(0) == list(range(8))
+
+
+def flushed_logs_offload_and_skip_their_heads_without_a_sync_on_the_loop():
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(cluster, "Site", partial(cluster.Site, storage_class=WatchedStorage))
+        scene = Scene(flush_messages=1)
+    for machine in scene.machines.values():
+        machine.storage.on_loop = ()
+    scene.produce(range(7))
+    scene.until_all(0, 7, 7)
+    away = scene.state.replicas[1]
+    scene.stop(away)
+    scene.until_in_sync(2)
+    scene.produce(range(7, 14))
+    scene.until_all(0, 14, 14)
+    assert [sync for each in scene.cluster.brokers for sync in scene.machines[each].storage.on_loop] == []
+    machine = scene.machines[away]
+    machine.start()
+    scene.until_in_sync()
+    assert set(scene.ranges()) == {(0, 14, 14)}
+    assert [sync for sync in machine.storage.on_loop if f"/{TOPIC}-0" in sync] == []
+    for each in scene.cluster.brokers:
+        scene.machines[each].crash(power_lost=True)
+        scene.machines[each].start()
+    scene.until_in_sync()
+    assert (set(scene.ranges()), scene.read(0)) == ({(0, 14, 14)}, list(range(14)))
 
 
 def lost_files_and_an_absent_store_do_not_move_the_start():
@@ -233,6 +263,7 @@ def an_empty_policy_offloads_and_expires_nothing():
         the_next_leader_learns_the_start_from_the_catalog,
         a_flushed_head_expires_after_a_threads_sync,
         replaced_brokers_copy_the_tail_while_the_store_is_away,
+        flushed_logs_offload_and_skip_their_heads_without_a_sync_on_the_loop,
         lost_files_and_an_absent_store_do_not_move_the_start,
         an_unclean_leader_cuts_the_bucket_and_its_follower,
         a_second_unclean_leader_goes_on_behind_its_lost_records,

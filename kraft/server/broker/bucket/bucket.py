@@ -12,7 +12,8 @@ from msgspec.structs import replace
 from kafkawire.private.backups import BackupStatus
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.bucket.problems import PROBLEMS, gather_problems
-from kraft.server.broker.disks.durability import SparedRecords, SyncLogs
+from kraft.server.broker.disks.durability import SparedRecords
+from kraft.server.broker.disks.log_syncs import LogSyncs
 from kraft.server.broker.part import Part
 from kraft.server.object_store.store import OpenStore
 from kraft.server.transport.messages import CallResult
@@ -137,10 +138,10 @@ class Bucket(Part):
         for part in self._parts:
             part.roles_changed()
 
-    async def retain(self, spared: SparedRecords, sync: SyncLogs) -> None:
+    async def retain(self, spared: SparedRecords, syncs: LogSyncs) -> None:
         """Do the tiered topics' share of a round of retention. Raises StorageError."""
         if self.loaded is not None:
-            await self.loaded.retain(spared, sync)
+            await self.loaded.retain(spared, syncs)
 
     async def close(self) -> None:
         """See `Part`."""

@@ -22,7 +22,8 @@ from kraft.server.broker.bucket.tiers.local_retention import offload_segments
 from kraft.server.broker.bucket.tiers.log_starts import LogStarts
 from kraft.server.broker.bucket.upkeep.upkeep import Upkeep
 from kraft.server.broker.bucket.upload.uploader import Uploader
-from kraft.server.broker.disks.durability import SparedRecords, SyncLogs
+from kraft.server.broker.disks.durability import SparedRecords
+from kraft.server.broker.disks.log_syncs import LogSyncs
 from kraft.server.broker.part import Part, Stage
 from kraft.server.object_store.store import OpenStore
 
@@ -59,10 +60,10 @@ class BucketService:
             for part in self.parts:
                 group.create_task(self._run(part))
 
-    async def retain(self, spared: SparedRecords, sync: SyncLogs) -> None:
+    async def retain(self, spared: SparedRecords, syncs: LogSyncs) -> None:
         """See `Bucket`."""
         self._log_starts.expire(spared)
-        await offload_segments(self.access, sync)
+        await offload_segments(self.access, syncs)
 
     async def _run(self, part: Part) -> None:
         base = self.access.base

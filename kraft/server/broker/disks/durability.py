@@ -42,8 +42,6 @@ FREEING_SHARE = 0.05
 SEGMENTS_AT_ONCE = 8
 """Segments that retention deletes in one step. Each takes 0.6 ms, or more on a busy disk."""
 
-SyncLogs = Callable[[Iterable[LocalReplica]], Awaitable[None]]
-
 
 class DurabilitySettings(msgspec.Struct, frozen=True):
     """Seconds between two checkpoints of each kind, retention checks, file removals and producer expiries."""
@@ -101,7 +99,7 @@ class Durability(Part):
         self._events = Events("log")
         self._find_spared = find_spared
         """Asked before each round of retention."""
-        self.after_retention: list[Callable[[SparedRecords, SyncLogs], Awaitable[None]]] = []
+        self.after_retention: list[Callable[[SparedRecords, LogSyncs], Awaitable[None]]] = []
         """Further work of each round of retention."""
 
     @property
@@ -271,7 +269,7 @@ class Durability(Part):
             await asyncio.sleep(0)
         await self._remove_logs(self._directories.deleted.take())
         for work in self.after_retention:
-            await work(spared, self.sync)
+            await work(spared, self._syncs)
 
     async def _remove_logs(self, gone: list[Deleted]) -> None:
         await self._syncs.settled()  # an earlier sync may still use the files

@@ -4,7 +4,7 @@ Logs whose acknowledgements wait for a sync have their own lane, and never queue
 lane runs one sync at a time; requests that arrive meanwhile share the next sync. After a failed sync the page
 cache cannot be trusted, so the log directory goes offline until a restart (Rebello et al., ATC'20).
 
-The syncs that logs owe (`logstore.owed_syncs`) have a third lane.
+The syncs that logs owe (`logstore.owed_syncs`) have a lane in each log directory.
 
 The kernel reports a failed write once. A write-back or an owed sync may take that report from a sync of the
 same log, so a sync counts only after those have succeeded.
@@ -41,6 +41,15 @@ WRITE_BACK_STEP = 2 << 20
 """Bytes after which a write-back shows its progress, so that a slow disk does not seem to hang."""
 
 
+class _OwedLane:
+    """The logs of one log directory that owe syncs. One log syncs at a time."""
+
+    def __init__(self) -> None:
+        self.owing: dict[LocalReplica, None] = {}
+        self.has_owing = asyncio.Event()
+        self.turn = asyncio.Lock()
+
+
 class LogSyncs:
     """Syncs logs on demand. `on_synced` is called with the fetchers that can continue."""
 
@@ -61,38 +70,41 @@ class LogSyncs:
         self._on_failure = on_failure
         self._lanes = {True: asyncio.Lock(), False: asyncio.Lock()}
         self._in_flight: dict[asyncio.Future[None], frozenset[LocalReplica]] = {}
-        self._write_backs: dict[asyncio.Future[Any], set[str]] = {}
+        self._failure_takers: dict[asyncio.Future[Any], set[str]] = {}
         """The running and the failed write-backs and owed syncs, with the directories of their logs."""
-        self._owing: dict[LocalReplica, None] = {}
-        self._has_owing = asyncio.Event()
-        self._owed_lane = asyncio.Lock()
+        self._owed_lanes = {path: _OwedLane() for path in directories.states.paths}
 
     def take_over(self, partition: LocalReplica) -> None:
         """Let a log leave its syncs to `run`."""
         partition.log.owed.observers += (partial(self._note_owing, partition),)
 
     def _note_owing(self, partition: LocalReplica) -> None:
-        self._owing[partition] = None
-        self._has_owing.set()
+        lane = self._owed_lanes[parent_of(partition.log.directory)]
+        lane.owing[partition] = None
+        lane.has_owing.set()
 
     async def run(self) -> None:
         """Do the syncs that logs owe, until cancelled. Raises StorageError."""
+        async with asyncio.TaskGroup() as group:
+            for lane in self._owed_lanes.values():
+                group.create_task(self._serve(lane))
+
+    async def _serve(self, lane: _OwedLane) -> None:
         while True:
-            await self._has_owing.wait()
-            self._has_owing.clear()
-            owing, self._owing = self._owing, {}
+            await lane.has_owing.wait()
+            lane.has_owing.clear()
+            owing, lane.owing = lane.owing, {}
             async for partition in in_turns(owing, self._clock):
                 await self.sync_owed(partition)
-                if self._exists(partition) and partition.log.failed is None:
-                    partition.notify_watchers()  # the log start may have risen
-                    self._replicas.fetch_again(partition)
+                with self._directories.states.tolerating():
+                    self._replicas.resume_after_syncs(partition)
 
     async def sync_owed(self, partition: LocalReplica) -> None:
         """Do the syncs that a log owes now, or take the log offline. Raises StorageError."""
         log = partition.log
         if not log.owed.changes:
             return
-        async with self._owed_lane:
+        async with self._owed_lanes[parent_of(log.directory)].turn:
             with self._directories.states.tolerating():
                 try:
                     for file in log.owed.syncs():
@@ -142,14 +154,14 @@ class LogSyncs:
 
     async def _beside_syncs(self, write: Callable[[DiskWork], T], logs: set[str]) -> T:
         """Run work in a thread that may take the report of a failed write in these logs' directories."""
-        work = self._stalls.begin()
+        work = self._stalls.begin(parent_of(next(iter(logs), "")))
         writing = in_disk_thread(partial(write, work), counts_progress=True)
-        self._write_backs[writing] = logs
+        self._failure_takers[writing] = logs
         try:
             await self._await_sync(writing)
         finally:
             self._stalls.end(work)
-        del self._write_backs[writing]
+        del self._failure_takers[writing]
         return writing.result()
 
     def _write_back(self, steps: Sequence[tuple[FileSync, int, int]], work: DiskWork) -> Sequence[DirtyPages]:
@@ -191,14 +203,14 @@ class LogSyncs:
             return
         files = self._directories.placement.take_unsynced_directories(each.log for each in ends)
         files += [file for each in ends for file in each.log.files_to_sync()]
-        work = self._stalls.begin()
+        work = self._stalls.begin(parent_of(next(iter(ends)).log.directory))
         sync_all = _sync_all if volume is None else partial(self._sync_volume, volume)
         syncing = in_disk_thread(partial(sync_all, files, work), counts_progress=True)
         syncing.add_done_callback(lambda _: self._stalls.end(work))  # a write-back shows its own progress
         self._in_flight[syncing] = frozenset(ends)
         try:
             await self._await_sync(syncing)
-            for writing, logs in tuple(self._write_backs.items()):
+            for writing, logs in tuple(self._failure_takers.items()):
                 if any(each.log.directory in logs for each in ends):
                     await self._await_sync(writing)
         finally:

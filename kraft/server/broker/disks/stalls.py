@@ -18,9 +18,11 @@ MAX_GAP = 1.0
 class DiskWork:
     """A thread's sequence of disk operations. The thread counts them, and the event loop checks the count."""
 
-    __slots__ = ("_done", "hanging", "seen")
+    __slots__ = ("_done", "directory", "hanging", "seen")
 
-    def __init__(self) -> None:
+    def __init__(self, directory: str = "") -> None:
+        self.directory = directory
+        """The log directory, if it is known."""
         self._done = 0
         self.seen = 0
         self.hanging = 0.0
@@ -66,6 +68,8 @@ class StallDetector(Part):
         self._stalled = stalled
         self._processor_time = processor_time
         self._until = float("-inf")
+        self.directory = ""
+        """The log directory of the latest stall, if it is known."""
         self._in_flight: dict[DiskWork, None] = {}
         self._checked_at = float("-inf")
         self._computed = processor_time()
@@ -78,9 +82,9 @@ class StallDetector(Part):
             if waited > self._threshold:
                 self._start_cooldown(waited, ended)
 
-    def begin(self) -> DiskWork:
-        """Start watching a thread's disk work; `end` must follow."""
-        work = DiskWork()
+    def begin(self, directory: str = "") -> DiskWork:
+        """Start watching a thread's work in a log directory; `end` must follow."""
+        work = DiskWork(directory)
         self._in_flight[work] = None
         return work
 
@@ -99,12 +103,13 @@ class StallDetector(Part):
         for work in (*self._in_flight, *self._of_jobs.values()):
             hanging = work.check(passed)
             if hanging > self._threshold:
-                self._start_cooldown(hanging, now)
+                self._start_cooldown(hanging, now, work.directory)
 
-    def _start_cooldown(self, seconds: float, now: float) -> None:
+    def _start_cooldown(self, seconds: float, now: float, directory: str = "") -> None:
         fresh = now >= self._until
         self._until = now + self._cooldown
         if fresh:
+            self.directory = directory
             self._stalled(seconds)
 
     def in_cooldown(self, now: float) -> bool:

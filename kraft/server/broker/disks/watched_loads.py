@@ -20,7 +20,7 @@ class WatchedLoads:
     def begin(self, load: Load) -> Callable[[], None]:
         """See `LoadObserver`."""
         directory = log_directory_of(load)
-        work, count = self._running.get(directory) or (self._stalls.begin(), 0)
+        work, count = self._running.get(directory) or (self._stalls.begin(directory), 0)
         self._running[directory] = work, count + 1
         return partial(self._end, directory)
 

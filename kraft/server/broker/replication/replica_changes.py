@@ -66,6 +66,7 @@ class ReplicaChanges(Part):
         self._deadlines_due = asyncio.Event()
         self._unopened = asyncio.Event()
         self._events = Events("broker")
+        replicas.on_late_leader.append(self._roles_pending.set)
 
     def metadata_received(self, image: MetadataImage) -> None:
         """Start applying an image. Small changes complete at once. Raises StorageError."""

@@ -101,6 +101,7 @@ class Candidates(Part):
         replica.log.remote = remote
         self._base.replicas.let_lead(replica)
         adopt_start(replica, remote)
+        replica.log.advance_start(replica.log.requested_start)  # before the first fetch
 
     async def _producers(self, replica: LocalReplica, remote: RemoteLog) -> bytes:
         try:

@@ -7,7 +7,8 @@ from functools import partial
 
 from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
-from kraft.server.broker.disks.durability import SEGMENTS_AT_ONCE, SyncLogs
+from kraft.server.broker.disks.durability import SEGMENTS_AT_ONCE
+from kraft.server.broker.disks.log_syncs import LogSyncs
 from kraft.server.stepping.loading import when_at_hand
 from kraft.server.stepping.pace import in_turns
 from logstore.remote.offloading import DueSegments, close_due_segments, offload
@@ -15,7 +16,7 @@ from logstore.segments.loads import Load
 from replication.partition import LocalReplica
 
 
-async def offload_segments(access: BucketAccess, sync: SyncLogs) -> None:
+async def offload_segments(access: BucketAccess, syncs: LogSyncs) -> None:
     """Remove the due segments of all replicas. The round makes no request. Raises StorageError."""
     base = access.base
     due: dict[LocalReplica, DueSegments] = {}
@@ -23,10 +24,10 @@ async def offload_segments(access: BucketAccess, sync: SyncLogs) -> None:
         found: DueSegments | None = await when_at_hand(partial(_choose, access, replica))
         if found is not None:
             due[replica] = found
-    await sync(due)
+    await syncs.sync(due)
     for replica, segments in due.items():
         log, removed = replica.log, 0
-        while count := offload(log, segments, _limit(access, replica), SEGMENTS_AT_ONCE):
+        while count := await _offload_some(access, syncs, replica, segments):
             removed += count
             await asyncio.sleep(0)
         if removed:
@@ -37,6 +38,16 @@ async def offload_segments(access: BucketAccess, sync: SyncLogs) -> None:
                 segments=removed,
                 local_start=log.local_start_offset,
             )
+
+
+async def _offload_some(
+    access: BucketAccess, syncs: LogSyncs, replica: LocalReplica, due: DueSegments
+) -> int:
+    count = offload(replica.log, due, _limit(access, replica), SEGMENTS_AT_ONCE)
+    if not count and replica.log.owed.changes:
+        await syncs.sync_owed(replica)
+        count = offload(replica.log, due, _limit(access, replica), SEGMENTS_AT_ONCE)
+    return count
 
 
 def _limit(access: BucketAccess, replica: LocalReplica) -> int:
