@@ -27,14 +27,26 @@ from kraft.process.readiness import NodeAddresses, announce_ready
 CAPACITY = 4 * 1024**3
 AT_ONCE = 64
 """Requests served before yielding to the event loop."""
+CACHED_FOR = 3600
+"""Seconds for which the kernel may keep names and attributes."""
 
 NONE = b""
 
 
 class FileServer:
-    """Serves the kernel's requests from a volume."""
+    """Serves the kernel's requests from a volume.
 
-    def __init__(self, volume: Volume, clock: Callable[[], float] = time.time) -> None:
+    With `is_cached`, the kernel caches writes, names and attributes, as for a real disk. A power cut would
+    miss that cache.
+    """
+
+    def __init__(
+        self, volume: Volume, clock: Callable[[], float] = time.time, *, is_cached: bool = False
+    ) -> None:
+        self._features = protocol.BIG_WRITES | protocol.MAX_PAGES_FLAG
+        if is_cached:
+            self._features |= protocol.WRITEBACK_CACHE
+        self._valid_for = CACHED_FOR if is_cached else 0
         self._volume = volume
         self._clock = clock
         self._owner = os.geteuid()
@@ -78,7 +90,7 @@ class FileServer:
 
     def _init(self, request: FuseRequest) -> bytes:
         _, _, read_ahead, flags = protocol.INIT_IN.unpack_from(request.body)
-        wanted = flags & (protocol.BIG_WRITES | protocol.MAX_PAGES_FLAG)
+        wanted = flags & self._features
         return protocol.INIT_OUT.pack(
             protocol.MAJOR, protocol.MINOR, read_ahead, wanted, 16, 12, protocol.MAX_WRITE, 1,
             protocol.MAX_PAGES, 0, 0, 0,
@@ -91,11 +103,12 @@ class FileServer:
         )  # fmt: skip
 
     def _entry(self, node: Inode) -> bytes:
-        # Disable caching: a power cut may change anything.
-        return protocol.ENTRY_OUT.pack(node.number, 0, 0, 0, 0, 0) + self._stat(node)
+        return protocol.ENTRY_OUT.pack(node.number, 0, self._valid_for, self._valid_for, 0, 0) + self._stat(
+            node
+        )
 
     def _attributes(self, node: Inode) -> bytes:
-        return protocol.ATTR_OUT.pack(0, 0, 0) + self._stat(node)
+        return protocol.ATTR_OUT.pack(self._valid_for, 0, 0) + self._stat(node)
 
     def _look_up(self, request: FuseRequest) -> bytes:
         return self._entry(self._volume.look_up(request.node, protocol.names(request.body)[0]))
@@ -210,7 +223,7 @@ def _reply(descriptor: int, reply: bytes | None) -> None:
 async def serve(directory: Path, ready_fd: int, read_delay: float) -> None:
     """Mount the volume, and serve requests until the process ends."""
     volume = Volume(CAPACITY)
-    server = FileServer(volume)
+    server = FileServer(volume, is_cached=read_delay > 0)
     descriptor = mount_fuse(directory)
     asyncio.get_running_loop().add_reader(descriptor, serve_kernel, descriptor, server, read_delay)
 
@@ -237,7 +250,9 @@ def main() -> int:
     parser.add_argument("directory", type=Path)
     parser.add_argument("--ready-fd", type=int, required=True)
     parser.add_argument("--parent-pid", type=int, required=True)
-    parser.add_argument("--read-delay", type=float, default=0.0, help="seconds that each read takes")
+    parser.add_argument(
+        "--read-delay", type=float, default=0.0, help="seconds that each read takes; writes are then cached"
+    )
     arguments = parser.parse_args()
     die_with_parent(arguments.parent_pid)
     try:
