@@ -90,7 +90,9 @@ _Listeners = Annotated[
 ]
 _NodeListener = Annotated[
     str | None,
-    typer.Option(help="Listener for other nodes: host:port (default: as in the voters, or :9093)"),
+    typer.Option(
+        help="Listener for other nodes: host:port (default: all interfaces; the port in the voters, or 9093)"
+    ),
 ]
 _Role = Annotated[str | None, typer.Option(help="broker, controller, or both (default: broker,controller)")]
 _NodeId = Annotated[int | None, typer.Option(help="This node's id, unique in the cluster (node.id)")]
