@@ -288,6 +288,7 @@ class LogContent:
         if start > self.whole_start:
             self.whole_start = start
             self._forget_early_epochs()
+        self.configure(self.config)  # tiering may have ended meanwhile
 
     def _record(self, listing: Listing, *, durable: bool = False) -> None:
         if self._begin_record(listing):

@@ -33,6 +33,9 @@ def is_candidate(replica: LocalReplica, image: PartitionImage) -> bool:
     """
     if image.leader != replica.local_id or isinstance(replica.role, LeaderRole) or not image.partition_epoch:
         return False
+    elected = replica.postponed_election
+    if elected is not None and elected.leader_epoch == image.leader_epoch:  # only a sync delays that election
+        return False
     return image.recovering or (isinstance(replica.role, OfflineRole) and len(image.isr) == 1)
 
 

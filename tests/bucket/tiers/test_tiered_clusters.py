@@ -14,7 +14,9 @@ from kafkawire.errors import ErrorCode
 from kafkawire.fetch import FetchPartition, FetchRequest
 from kafkawire.private.backups import CREATE_BACKUP, CreateBackup
 from logstore.checkpoints import LEADER_EPOCHS
+from logstore.disk.storage import DirectoryNames
 from logstore.manifest import MANIFEST
+from replication.leader import LeaderRole
 from tests.bucket.rounds.scripts import problems
 from tests.bucket.tiers.scenes import TOPIC, Scene
 from tests.chaos.children import in_a_child
@@ -121,6 +123,55 @@ def flushed_logs_offload_and_skip_their_heads_without_a_sync_on_the_loop():
         scene.machines[each].start()
     scene.until_in_sync()
     assert (set(scene.ranges()), scene.read(0)) == ({(0, 14, 14)}, list(range(14)))
+
+
+def hold_syncs(scene, replica):
+    """Let a log owe a sync that bars appends. Returns the list whose emptying ends that sync."""
+    held, names = [True], DirectoryNames(scene.machines[replica.local_id].storage, replica.log.directory)
+    change = (names for _ in iter(lambda: bool(held), False))
+    scene.machines[replica.local_id].process.loop.call_soon(replica.log.owed.owe, change)
+    return held
+
+
+def a_candidate_that_owes_a_sync_leads_with_the_catalogs_start():
+    scene = Scene(2, flush_messages=1, local_retention_ms=-2, **UNCLEAN)
+    scene.produce(range(8))
+    scene.world.until("nothing is uploaded", lambda: scene.replicas[0].uploaded_end() == 8)
+    leader, follower = scene.state.replicas
+    scene.stop(follower)
+    scene.until_in_sync(1)
+    scene.delete_records(5)
+    scene.world.until("the catalog keeps its start", lambda: scene.remote.start_offset == 5)
+    scene.stop(leader)
+    scene.set_store(Trouble.AWAY)
+    scene.machines[follower].start()
+    scene.world.until("nobody is elected", lambda: scene.state.leader == follower and scene.replicas)
+    (replica,) = scene.replicas
+    held = hold_syncs(scene, replica)
+    scene.set_store(None)
+    scene.world.run_for(4)
+    held.clear()
+    while not isinstance(replica.role, LeaderRole):
+        scene.world.run_for(0.001)
+    assert replica.log.start_offset == 5
+
+
+def a_clean_election_that_waits_for_a_sync_does_not_wait_for_the_store():
+    scene = Scene(min_insync_replicas=1)
+    scene.produce(range(4))
+    scene.until_all(0, 4, 4)
+    first, second, third = scene.state.replicas
+    replica = next(each for each in scene.replicas if each.local_id == second)
+    scene.set_store(Trouble.AWAY)
+    held = hold_syncs(scene, replica)
+    scene.stop(first)
+    scene.world.until("no failover", lambda: scene.state.leader == second)
+    scene.stop(third)
+    scene.world.until("the ISR does not shrink", lambda: len(scene.state.isr) == 1)
+    scene.world.run_for(0.1)
+    held.clear()
+    scene.world.run_for(1)
+    assert isinstance(replica.role, LeaderRole)
 
 
 def lost_files_and_an_absent_store_do_not_move_the_start():
@@ -264,6 +315,8 @@ def an_empty_policy_offloads_and_expires_nothing():
         a_flushed_head_expires_after_a_threads_sync,
         replaced_brokers_copy_the_tail_while_the_store_is_away,
         flushed_logs_offload_and_skip_their_heads_without_a_sync_on_the_loop,
+        a_candidate_that_owes_a_sync_leads_with_the_catalogs_start,
+        a_clean_election_that_waits_for_a_sync_does_not_wait_for_the_store,
         lost_files_and_an_absent_store_do_not_move_the_start,
         an_unclean_leader_cuts_the_bucket_and_its_follower,
         a_second_unclean_leader_goes_on_behind_its_lost_records,

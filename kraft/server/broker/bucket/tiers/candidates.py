@@ -98,6 +98,8 @@ class Candidates(Part):
             best_copy.take_remote_log(replica, remote, producers)
             name = {"topic": replica.topic, "partition": replica.index}
             self._events.warning("log.taken_from_bucket", **name, local_end=end, end=remote.end_offset)
+        if replica.log.owed.bars_appends:  # it could not lead yet, and must take the start as it begins
+            return
         replica.log.remote = remote
         self._base.replicas.let_lead(replica)
         adopt_start(replica, remote)
