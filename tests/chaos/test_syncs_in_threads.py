@@ -187,6 +187,22 @@ def test_an_elected_replica_leads_after_its_owed_sync() -> None:
     in_a_child(elect_a_replica_that_owes_a_sync)
 
 
+def fail_over_beside_checkpoints() -> None:
+    site = Site()
+    site.append(1)
+    old = site.leader
+    for each in BROKERS:
+        site._machines[each].storage.replaced_on_loop = ()
+    site._machines[old].crash(power_lost=False)
+    site._await("no failover", 30.0, lambda: site.leader not in (old, -1))
+    site._run_for(11.0)
+    assert [path for each in BROKERS for path in site._machines[each].storage.replaced_on_loop] == []
+
+
+def test_neither_a_failover_nor_a_checkpoint_replaces_a_file_on_the_loop() -> None:
+    in_a_child(fail_over_beside_checkpoints)
+
+
 def hang_in_a_removal() -> None:
     site = Site()
     site.append(0)

@@ -12,6 +12,13 @@ class WatchedStorage(CuttableStorage):
     """Notes the callers of each sync outside the disk's thread."""
 
     on_loop: tuple[str, ...] = ()
+    replaced_on_loop: tuple[str, ...] = ()
+    """The small files that were replaced without a sync. ext4 writes such a file to the disk at once."""
+
+    def write_text_atomically(self, path: str, text: str, *, durable: bool = True) -> None:
+        if not durable and _callers_on_loop():
+            self.replaced_on_loop += (path,)
+        super().write_text_atomically(path, text, durable=durable)
 
     def sync(self, path: str, inode: Any) -> None:
         self._note(path)
@@ -22,6 +29,11 @@ class WatchedStorage(CuttableStorage):
         super().sync_directory(directory)
 
     def _note(self, path: str) -> None:
-        callers = [frame.f_code.co_qualname for frame, _ in traceback.walk_stack(None)]
-        if not any(each.startswith(SimulatedDisk.__name__) for each in callers):
+        if callers := _callers_on_loop():
             self.on_loop += (f"{path}: {callers[:8]}",)
+
+
+def _callers_on_loop() -> list[str]:
+    """The callers; none in the disk's thread."""
+    callers = [frame.f_code.co_qualname for frame, _ in traceback.walk_stack(None)]
+    return [] if any(each.startswith(SimulatedDisk.__name__) for each in callers) else callers

@@ -62,6 +62,16 @@ def test_producer_ids_never_go_back():
     assert start(storage).memory.next_producer_id == 5000
 
 
+def test_new_bounds_need_no_new_file():
+    storage = new_storage()
+    memory, name = start(storage).memory, f"a/{METADATA_CHECKPOINT}"
+    storage.write_text_atomically(name, "damaged, and longer than the numbers will ever be\n" * 2)
+    memory.record(image(OURS, 9))
+    inode = storage.stamp(name)[0]
+    memory.record(image(OURS, 2**63 - 1))
+    assert (storage.stamp(name)[0], start(storage, "a").memory.next_producer_id) == (inode, 2**63 - 1)
+
+
 def test_logs_of_the_first_release_belong_to_metadata_without_an_id():
     storage = new_storage()
     place = start(storage)

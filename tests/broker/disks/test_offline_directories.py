@@ -189,7 +189,7 @@ def test_the_node_stops_without_a_confirmation(machine: Machine) -> None:
     machine.watch.tick(math.inf)
 
 
-@pytest.mark.parametrize("after", range(9))
+@pytest.mark.parametrize("after", range(8))  # each change of the creation
 def test_a_new_log_goes_to_the_next_directory_8526(after: int) -> None:
     machine = Machine()
     machine.create("earlier", FIRST)

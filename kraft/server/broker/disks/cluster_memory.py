@@ -4,11 +4,14 @@
 log, which lacks this broker's topics.
 
 `metadata-checkpoint` has upper bounds of all producer ids and of all leader epochs. Controllers restored from
-an older copy would otherwise reuse ids and epochs.
+an older copy would otherwise reuse ids and epochs. The file changes with each election, on the event loop. So
+its numbers have a fixed width, and are overwritten in the page cache. A new file would wait for a hanging
+disk, just when the broker gives up its leaderships.
 """
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Sequence
 from uuid import UUID
 
@@ -37,6 +40,8 @@ class ClusterMemory:
         self._paths = tuple(paths)
         self._without_id: list[str] = []
         self._topics: TopicsImage | None = None
+        self._stored: dict[str, str] = {}
+        """The text that this process has last written to each directory's checkpoint."""
         self._events = Events("metadata")
         self.metadata_id: UUID | None = NO_METADATA_ID if holds_logs else None
         self.next_producer_id = 0
@@ -85,12 +90,24 @@ class ClusterMemory:
         self._topics = image.topics
         self.next_producer_id = max(self.next_producer_id, image.next_producer_id)
         self.leader_epochs_end = image.leader_epochs_end
-        text = encode_entries([(self.next_producer_id, self.leader_epochs_end)])
+        text = encode_entries([(f"{self.next_producer_id:019d}", f"{self.leader_epochs_end:010d}")])
         for path in self._paths:
             try:
-                self._storage.write_text_atomically(f"{path}/{METADATA_CHECKPOINT}", text, durable=False)
+                self._store(path, text)
             except StorageFullError:  # the image may delete a topic
                 self._topics = None  # the next image is stored in any case
+
+    def _store(self, path: str, text: str) -> None:
+        """Write `metadata-checkpoint`. A disk writes so few bytes whole or not at all."""
+        if self._stored.get(path) == text:
+            return
+        name, has_width = f"{path}/{METADATA_CHECKPOINT}", self._stored.pop(path, None) is not None
+        if has_width and self._storage.exists(name):
+            with contextlib.closing(self._storage.open(name)) as file:
+                file.write_at(0, text.encode())
+        else:
+            self._storage.write_text_atomically(name, text, durable=False)
+        self._stored[path] = text
 
 
 _ADVICE = (

@@ -151,12 +151,8 @@ class OffsetCheckpoints:
         if changes != self._log_changes:
             return
         with contextlib.suppress(StorageFullError):  # the next call tries again
-            if name == HIGH_WATERMARKS:  # not synced: a replica can learn its high watermark from the others
-                self._storage.write_text_atomically(f"{path}/{name}", text, durable=False)
-                self._written[file] = offsets
-            else:
-                self._written[file] = highest
-                yield from self._replace_durably(path, name, text.encode(), offsets)
+            self._written[file] = highest
+            yield from self._replace_durably(path, name, text.encode(), offsets)
 
     def _replace_durably(
         self, path: str, name: str, data: bytes, offsets: dict[PartitionName, int]
