@@ -50,7 +50,7 @@ class LogContent:
         "_has_manifest",
         "_is_manifest_queued",
         "_listing",
-        "_offloads_to",
+        "_requested_local_start",
         "_requested_start",
         "_storage",
         "_unreported",
@@ -93,15 +93,13 @@ class LogContent:
     ) -> None:
         self._storage, self.directory = storage, directory
         self.snapshots = SnapshotFiles(storage, directory)
-        self._batches_since_snapshot = self._unreported = self._requested_start = 0
-        self._offloads_to = 0
-        """The local start offset after the owed syncs, if segments wait to be offloaded."""
+        self._batches_since_snapshot = self._unreported = 0
+        self._requested_start = self._requested_local_start = 0
         self.owed = OwedSyncs()
         self.on_appended: tuple[AppendObserver, ...] = ()
         self.reported_bytes = 1 << 20
         """Appended bytes that are collected for one call of `on_appended`."""
-        self.config = config
-        self.segments = Segments(loaded.files, loaded.segments)
+        self.config, self.segments = config, Segments(loaded.files, loaded.segments)
         self.end_offset = self.segments.active.next_offset
         self.start_offset = self.whole_start = self.segments.first_offset
         self.epochs = loaded.epochs
@@ -279,7 +277,7 @@ class LogContent:
         """Record the log's parts and its requested start. Only then does that start count."""
         self._is_manifest_queued = False
         start = self.requested_start
-        local_start = max(start, self.start_offset, self._offloads_to)
+        local_start = max(start, self.start_offset, self._requested_local_start)
         listing = Listing.of(local_start, self.segments.all, self.purges.end, start)
         if self._begin_record(listing):
             is_written = yield from replace_manifest(self._storage, self.directory, listing)
@@ -519,7 +517,7 @@ class LogContent:
     def _begin_truncation(self, offset: int) -> None:
         self.settle()
         self.truncations += 1
-        self.last_written, self._requested_start, self._offloads_to = None, 0, 0
+        self.last_written, self._requested_start, self._requested_local_start = None, 0, 0
         self.durability.lower(offset)
 
     def _drop_batches(self, offset: int) -> None:
@@ -644,7 +642,7 @@ class LogContent:
                 self.start_offset = offset
                 self.save_manifest()
             else:
-                self._offloads_to = max(offset, self._offloads_to)
+                self._requested_local_start = max(offset, self._requested_local_start)
                 self._owe_manifest()
 
     def _forget_early_epochs(self) -> None:
