@@ -75,6 +75,19 @@ async def test_a_producer_goes_on_here_after_another_leader_has_taken_the_batch(
     assert await leader.produce(batch(1)) == [ErrorCode.NONE]
 
 
+async def test_a_retry_of_a_later_batch_that_another_leader_has_stored_is_a_duplicate() -> None:
+    leader = LonelyLeader()
+    give_to(leader.partition, 2, epoch=2)
+    assert await leader.produce(batch(0)) == [ErrorCode.NOT_LEADER_OR_FOLLOWER]
+    for sequence in range(3):
+        stored = bytearray(batch(sequence))
+        stamp(stored, 0, sequence, 2)
+        leader.partition.replicate(memoryview(stored), 1, 0)
+    give_to(leader.partition, 1, epoch=3, isr=(1,))
+    assert await leader.produce(batch(1), batch(2), batch(3)) == [ErrorCode.NONE] * 3
+    assert leader.partition.log.end_offset == 4
+
+
 def test_remembered_refusals_are_bounded() -> None:
     refused = RefusedBatches()
     for producer in range(MAX_REMEMBERED + 5):

@@ -14,7 +14,7 @@ from kafkawire.codec.primitives import TopicRef
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.produce import ProducePartition
 from kafkawire.records import BatchHeader, read_header
-from logstore.producers.producers import ProducerStates
+from logstore.producers.producers import ProducerState, ProducerStates
 from metadata.controller.topics.topic_names import MAX_NAME_LENGTH
 
 BLOCK_TIMEOUT: Final = 10.0
@@ -38,6 +38,15 @@ class _Refused(NamedTuple):
         """Whether the batch comes later in the same epoch. Sequence numbers wrap around."""
         ahead = (header.base_sequence - self.sequence) % _SEQUENCES
         return header.producer_epoch == self.epoch and 0 < ahead < _SEQUENCES // 2
+
+    def is_stored(self, state: ProducerState | None) -> bool:
+        """Whether the log has the refused batch. The log's own check of sequences then keeps the order."""
+        return (
+            state is not None
+            and state.epoch == self.epoch
+            and bool(state.batches)
+            and (state.last_sequence - self.sequence) % _SEQUENCES < _SEQUENCES // 2
+        )
 
 
 class RefusedBatches:
@@ -63,7 +72,8 @@ class RefusedBatches:
         refused = producers.get(header.producer_id)
         if refused is None:
             return
-        if now < refused.until and refused.precedes(header) and not _follows(header, known):
+        is_awaited = now < refused.until and not refused.is_stored(known.get(header.producer_id))
+        if is_awaited and refused.precedes(header):
             raise KafkaError(refused.code, "an earlier batch of the producer was refused")
         del producers[header.producer_id]
         self._count -= 1
@@ -99,13 +109,3 @@ def _header_of(part: ProducePartition) -> BatchHeader | None:
     except KafkaError:
         return None
     return header if header.producer_id >= 0 and header.base_sequence >= 0 else None
-
-
-def _follows(header: BatchHeader, known: ProducerStates) -> bool:
-    """Whether the batch directly follows the producer's last stored batch."""
-    state = known.get(header.producer_id)
-    return (
-        state is not None
-        and state.epoch == header.producer_epoch
-        and header.base_sequence == (state.last_sequence + 1) % _SEQUENCES
-    )
