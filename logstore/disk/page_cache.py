@@ -13,7 +13,6 @@ import errno
 import mmap
 import os
 import sys
-import threading
 from typing import Final, Protocol
 
 from logstore.disk.mappings import FileMapping, map_range
@@ -26,7 +25,7 @@ MAX_MAPPINGS: Final = 64
 PIECE: Final = 512 << 10
 """Bytes of one sequential read. The kernel's read-ahead then caches large folios, which cost less CPU."""
 BUFFER: Final = 8 << 20
-"""Bytes of a thread's buffer for sequential reads. Only the part that was used takes memory."""
+"""Bytes of a buffer for sequential reads. Only the part that was used takes memory."""
 
 _libc = ctypes.PyDLL(None, use_errno=True)  # the calls do not wait, so they keep the GIL
 _libc.mincore.argtypes = (ctypes.c_void_p, ctypes.c_size_t, ctypes.c_char_p)
@@ -66,10 +65,13 @@ class PageCache:
     def fill(self, file: CachedFile, position: int, size: int, *, is_sequential: bool) -> bytes | memoryview:
         """Read a range into the cache, more only if `is_sequential`. For a thread; raises StorageError.
 
-        The result is valid until the thread's next call.
+        The result is valid until its `release`.
         """
         del is_sequential
         return file.read_at(position, size)
+
+    def release(self, data: bytes | memoryview) -> None:
+        """Let a later `fill` reuse the memory of a result."""
 
     def drop(self, file: CachedFile, position: int, size: int) -> None:
         """Give up the clean pages of a range. For a thread."""
@@ -84,7 +86,8 @@ class SystemCache(PageCache):
     def __init__(self) -> None:
         self._mappings: dict[CachedFile, FileMapping] = {}
         """Mapping costs more than probing, so a mapping serves a file's next probes too, in any thread."""
-        self._of_thread = threading.local()
+        self._free_buffers: list[mmap.mmap] = []
+        """At most as many buffers as threads have read at the same time."""
 
     def has_name(self, path: str) -> bool:
         """See `PageCache`. Only Linux 5.12 and later can tell; elsewhere every name counts as cached."""
@@ -128,14 +131,21 @@ class SystemCache(PageCache):
         return file.read_at(position, size)
 
     def _read_in_pieces(self, file: CachedFile, position: int, size: int) -> memoryview:
-        """Read into the thread's buffer, and let waiting threads have the core after each piece."""
-        if not hasattr(self._of_thread, "buffer"):
-            self._of_thread.buffer = mmap.mmap(-1, BUFFER, access=mmap.ACCESS_COPY)
-        buffer, done = memoryview(self._of_thread.buffer)[:size], 0
+        """Read into a reused buffer, and let waiting threads have the core after each piece."""
+        try:
+            memory = self._free_buffers.pop()
+        except IndexError:
+            memory = mmap.mmap(-1, BUFFER, access=mmap.ACCESS_COPY)
+        buffer, done = memoryview(memory)[:size], 0
         while count := os.preadv(file.fileno(), [buffer[done : done + PIECE]], position + done):
             done += count
             _yield_core()
         return buffer[:done]
+
+    def release(self, data: bytes | memoryview) -> None:
+        """See `PageCache`."""
+        if isinstance(data, memoryview) and isinstance(data.obj, mmap.mmap):
+            self._free_buffers.append(data.obj)
 
     def drop(self, file: CachedFile, position: int, size: int) -> None:
         """See `PageCache`."""

@@ -227,4 +227,6 @@ def _load(cache: PageCache, source: _Source, wanted: _Range, trail: _Trail | Non
     is_whole = len(data) == size
     keeps = keeps or not is_whole or not cache.has(file, start, size)
     run = verify_run(data) if is_whole and size >= SMALLEST_LOAD else None
-    return _Loaded(bytes(data) if keeps else None, is_whole, run, start + size if is_cold else 0)
+    kept = bytes(data) if keeps else None
+    cache.release(data)
+    return _Loaded(kept, is_whole, run, start + size if is_cold else 0)

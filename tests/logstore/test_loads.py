@@ -15,7 +15,7 @@ from kafkawire.errors import KafkaError
 from kafkawire.records import build_batch
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryFile, MemoryStorage
-from logstore.disk.page_cache import BUFFER, MAX_MAPPINGS, PIECE, PageCache
+from logstore.disk.page_cache import BUFFER, MAX_MAPPINGS, PIECE, PageCache, SystemCache
 from logstore.disk.storage import LocalStorage, StorageError
 from logstore.log import Log, LogSlice
 from logstore.segments import cold_ranges
@@ -228,7 +228,18 @@ def test_a_sequential_fill_reads_what_the_file_has(tmp_path: Path, position: int
         storage.cache.fill(file, position, size, is_sequential=True)
 
 
-def test_kept_bytes_outlast_the_threads_next_load(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_fill_reuses_only_released_memory(tmp_path: Path) -> None:
+    cache, file = SystemCache(), LocalStorage().open(f"{tmp_path}/file", create=True)
+    file.write_at(0, b"abc")
+    first, second = (cache.fill(file, position, 1, is_sequential=True) for position in (0, 1))
+    assert (first, second) == (b"a", b"b")
+    cache.release(first)
+    third = cache.fill(file, 2, 1, is_sequential=True)
+    assert (second, third, third.obj is first.obj) == (b"b", b"c", True)
+    file.close()
+
+
+def test_kept_bytes_outlast_the_next_load(monkeypatch: pytest.MonkeyPatch) -> None:
     cold, buffer = ColdLog(monkeypatch), bytearray(1 << 20)
 
     class OneBuffer(ForgetfulCache):
