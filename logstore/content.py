@@ -2,6 +2,7 @@
 
 Segments, leader epochs, producer state and snapshots must agree. Each operation changes them in an order that
 is recoverable after a crash at any point. An operation leaves the rest from its first sync on to `owed`.
+If an operation must begin with a sync, its `announce_` method owes that sync, and the caller comes again.
 """
 
 from __future__ import annotations
@@ -46,6 +47,7 @@ class LogContent:
     """
 
     __slots__ = (
+        "_announced_epochs",
         "_batches_since_snapshot",
         "_has_manifest",
         "_is_manifest_queued",
@@ -105,6 +107,7 @@ class LogContent:
         self.epochs = loaded.epochs
         self.epochs_unsaved = loaded.epochs_unsaved
         """Whether the epoch checkpoint is out of date. The next sync writes the checkpoint."""
+        self._announced_epochs: Sequence[EpochStart] = ()
         self.producers = loaded.producers
         self.durability = LogSyncState(storage, directory, min(recovery_point, self.end_offset))
         self.durability.unsynced.extend(loaded.unsynced)
@@ -249,12 +252,11 @@ class LogContent:
         if self.start_offset or self.segments.active.base_offset or self.purges.end is not None:
             self._has_manifest = self._storage.exists(f"{self.directory}/{MANIFEST}")
 
-    def save_manifest(self, *, durable: bool = False) -> None:
+    def save_manifest(self) -> None:
         """Record the log's present parts at once. Raises StorageError."""
         self.settle()
         if self._has_manifest or self.config.keeps_manifest:
-            listing = Listing.of(self.start_offset, self.segments.all, self.purges.end, self.whole_start)
-            self._record(listing, durable=durable)
+            self._record(Listing.of(self.start_offset, self.segments.all, self.purges.end, self.whole_start))
 
     def _update_manifest(self) -> None:
         """Record a change behind which the manifest may lag. Raises StorageError."""
@@ -276,21 +278,35 @@ class LogContent:
     def _record_durably(self) -> SyncedChange:
         """Record the log's parts and its requested start. Only then does that start count."""
         self._is_manifest_queued = False
-        start = self.requested_start
-        local_start = max(start, self.start_offset, self._requested_local_start)
-        listing = Listing.of(local_start, self.segments.all, self.purges.end, start)
-        if self._begin_record(listing):
-            is_written = yield from replace_manifest(self._storage, self.directory, listing)
-            self._end_record(listing, is_written)
+        start, listing = self.requested_start, self._requested_listing()
+        yield from self._replace_manifest(listing)
+        self._take_starts(start, listing.start)
+        self.configure(self.config)  # tiering may have ended meanwhile
+
+    def _requested_listing(self) -> Listing:
+        local_start = max(self.start_offset, self._requested_local_start)
+        return Listing.of(local_start, self.segments.all, self.purges.end, self.requested_start)
+
+    def _take_starts(self, start: int, local_start: int) -> None:
         self.start_offset = max(local_start, self.start_offset)
         if start > self.whole_start:
             self.whole_start = start
-            self._forget_early_epochs()
-        self.configure(self.config)  # tiering may have ended meanwhile
+            if self.epochs.truncate_start(start):
+                self._save_epochs_if_room()
 
-    def _record(self, listing: Listing, *, durable: bool = False) -> None:
+    def _replace_manifest(self, listing: Listing) -> SyncedChange:
         if self._begin_record(listing):
-            durable |= self._must_stay_readable(listing.start)
+            is_written = yield from replace_manifest(self._storage, self.directory, listing)
+            self._end_record(listing, is_written)
+
+    def _announce(self, listing: Listing) -> None:
+        """Owe the manifest of a coming change, if writing the manifest takes a sync."""
+        if self._has_manifest and listing != self._listing and self.config.flush_messages == 1:
+            self.owed.owe(self._replace_manifest(listing))
+
+    def _record(self, listing: Listing) -> None:
+        if self._begin_record(listing):
+            durable = self._must_stay_readable(listing.start)
             self._end_record(listing, write_manifest(self._storage, self.directory, listing, durable=durable))
 
     def _begin_record(self, listing: Listing) -> bool:
@@ -365,8 +381,9 @@ class LogContent:
             )
         try:
             for batch in run:
-                if batch.header.partition_leader_epoch > self.epochs.latest:
-                    self._begin_copied_epoch(batch.header, end, starts)
+                if (epoch := batch.header.partition_leader_epoch) > self.epochs.latest:
+                    self.epochs.assign_copied(epoch, end, batch.header.base_offset, starts)
+                    self.epochs_unsaved = self.durability.epochs_changed = True
                 end = batch.next_offset
             if self.must_roll(first.size, first):
                 self.roll()
@@ -381,34 +398,44 @@ class LogContent:
                 self.note_producer(batch.header, batch.control, batch.header.base_offset)
         self.end_offset, self.last_written = segment.next_offset, last.header
 
-    def _begin_copied_epoch(self, header: BatchHeader, end: int, starts: Sequence[EpochStart]) -> None:
-        """Start the epoch of a copied batch, whose predecessor ends at `end`. Raises StorageError.
+    def announce_epochs(self, batches: Sequence[StampedBatch], starts: Sequence[EpochStart]) -> None:
+        """Owe the checkpoint of the epochs that begin in the gaps before copied batches.
 
-        Compaction keeps the last batch of each epoch, so the next epoch begins at `end`. Releases before
-        0.6.0 have removed such batches. Only the leader's `starts` show that, so they are stored at once.
+        A recovery could not rebuild those epochs from the batches. Raises StorageError.
         """
-        in_gap = [each for each in starts if end <= each.start_offset <= header.base_offset]
-        if in_gap and in_gap[-1].epoch == header.partition_leader_epoch and in_gap[-1].start_offset > end:
-            for epoch, start_offset in in_gap:
-                if self.epochs.latest < epoch <= header.partition_leader_epoch:
-                    self.assign_epoch(epoch, start_offset)
-            self._save_epochs_if_room(durable=True)
-        else:
-            self.assign_epoch(header.partition_leader_epoch, end)
+        epochs, end = EpochCache(self.epochs.entries), self.end_offset
+        wanted: list[EpochStart] = []
+        for batch in batches:
+            epoch, base_offset = batch.header.partition_leader_epoch, batch.header.base_offset
+            if epoch > epochs.latest and epochs.assign_copied(epoch, end, base_offset, starts):
+                wanted = epochs.entries
+            end = batch.next_offset
+        if wanted != list(self._announced_epochs[: len(wanted)]):
+            self.owed.owe(self._store_epochs_ahead(wanted))
+
+    def _store_epochs_ahead(self, entries: list[EpochStart]) -> SyncedChange:
+        with contextlib.suppress(StorageFullError):
+            yield from replace_file(self._storage, self.directory, LEADER_EPOCHS, encode_entries(entries))
+        self._announced_epochs = entries
+
+    def announce_inner_start(self, base_offset: int) -> None:
+        """Owe the syncs that must precede `begin_inside_batch`. Raises StorageError."""
+        if self.epochs.latest != NO_EPOCH or self.segments.size:  # a power cut could bring these back
+            self.reset(self.start_offset, keeps_purges=True)  # they belong to the batches that follow
+        self._announce(Listing(self.start_offset, (), base_offset, self.purges.end))
 
     def begin_inside_batch(self, base_offset: int) -> None:
-        """Let an empty log's first segment start below the log start.
+        """Let the segment of a blank log start below the log start.
 
         This is needed when the leader's log starts inside a batch, which must be copied whole. Raises
         StorageError.
         """
-        start, is_blank = self.start_offset, self.epochs.latest == NO_EPOCH and not self.segments.size
         with self.all_or_failed():
-            self._empty(base_offset, keeps_purges=True)  # they belong to the batches that follow
-            if not is_blank:  # otherwise a power cut has nothing to bring back
-                sync_here(self._sync_emptied())
-        self.start_offset = self.whole_start = start
-        self.save_manifest()  # before the batch, or a crash would bring its deleted records back
+            self._begin_truncation(base_offset)
+            # First, or a crash would bring the batch's deleted records back.
+            self._record(Listing(self.start_offset, (), base_offset, self.purges.end))
+            self._begin_at(base_offset)
+            self.end_offset = self.cleaned_to = base_offset
 
     def note_producer(self, header: BatchHeader, control: ControlRecord | None, first_offset: int) -> None:
         """Update the producer state for a batch written at `first_offset`."""
@@ -474,25 +501,23 @@ class LogContent:
 
     def save_epochs(self, *, durable: bool) -> None:
         """Write the epochs' checkpoint; raises StorageError."""
-        self.durability.epochs_changed = True
+        self.durability.epochs_changed, self._announced_epochs = True, ()
         write_epochs(self._storage, self.directory, self.epochs.entries, durable=durable)
         self.epochs_unsaved = False
         self.durability.epochs_changed = not durable
         if not durable:
             self.durability.names_changed = True  # the file was replaced, so its directory needs a sync too
 
-    def _save_epochs_if_room(self, *, durable: bool = False) -> None:
+    def _save_epochs_if_room(self) -> None:
         """Like `save_epochs`. On a full disk the checkpoint is removed, and a later sync writes it.
 
         Recovery rebuilds a missing checkpoint from the batches.
         """
         try:
-            self.save_epochs(durable=durable)
+            self.save_epochs(durable=False)
         except StorageFullError:
             self._storage.remove(f"{self.directory}/{LEADER_EPOCHS}")
             self.epochs_unsaved = self.durability.names_changed = True
-            if durable:
-                self.sync_names()
 
     # Shrinking.
 
@@ -514,6 +539,15 @@ class LogContent:
             elif self.epochs.truncate_end(self.end_offset):
                 self._save_epochs_if_room()
 
+    def announce_truncation(self, offset: int) -> None:
+        """Owe the sync that must precede `truncate`, if there is one. Raises StorageError."""
+        if self._must_stay_readable(self.start_offset) and self.segments.first_offset <= offset:
+            self._announce(self._listing_up_to(offset))
+
+    def _listing_up_to(self, offset: int) -> Listing:
+        kept = self.segments.all[: self.segments.holding(offset) + 1]
+        return Listing.of(self.start_offset, kept, self.purges.end, self.whole_start)
+
     def _begin_truncation(self, offset: int) -> None:
         self.settle()
         self.truncations += 1
@@ -522,16 +556,15 @@ class LogContent:
 
     def _drop_batches(self, offset: int) -> None:
         self._begin_truncation(offset)
-        kept = self.segments.all[: self.segments.holding(offset) + 1]
-        deletes_segments = len(kept) < len(self.segments.all)
-        self._record(Listing.of(min(self.start_offset, offset), kept, self.purges.end, self.whole_start))
+        deletes_segments = offset < self.segments.active.base_offset
+        self._record(self._listing_up_to(offset))
         self.segments.truncate(offset)
         end = self.end_offset = self.segments.active.next_offset
         self.durability.lower(end)
         self.cleaned_to = min(self.cleaned_to, end)
         self.start_offset = min(self.start_offset, end)
         self.whole_start = min(self.whole_start, end)
-        self.save_manifest()
+        self._update_manifest()
         self.snapshots.remove_after(end)
         if self.producers.depends_on(end):
             self.producers = restore_producers(self.snapshots, self.segments.all, end, self.now_ms)
@@ -547,35 +580,36 @@ class LogContent:
         if has_cut_epochs:  # not earlier: returning batches would contradict the checkpoint
             self._save_epochs_if_room()
 
-    def reset(self, offset: int) -> None:
+    def reset(self, offset: int, *, keeps_purges: bool = False) -> None:
         """Drop everything and start empty at `offset`; raises StorageError."""
         with self.all_or_failed():
-            self._empty(offset, keeps_purges=False)
+            self._begin_truncation(offset)
+            self._record(NEW_LOG)
+            self._begin_at(offset)
+            self.whole_start = self.start_offset = self.end_offset = self.cleaned_to = offset
+            if self.purges.end and not keeps_purges:
+                self.purges.store(0)
+            self.save_manifest()
+            self.epochs.truncate_end(0)
+            self._save_epochs_if_room()
             self.owed.owe(self._sync_emptied())
 
-    def _empty(self, offset: int, *, keeps_purges: bool) -> None:
-        self._begin_truncation(offset)
-        self._record(NEW_LOG)
+    def _begin_at(self, offset: int) -> None:
+        """Replace the segments by an empty one, and forget the producers."""
         first = self.segments.first_offset
         self._mark_first(first, max(first, offset))
         self.segments.reset(offset, self.config, self.now_ms)
         self._mark_first(max(first, offset), offset)
         self.snapshots.remove_after(-1)
         self.producers = ProducerStates()
-        self.whole_start = self.start_offset = self.end_offset = self.cleaned_to = offset
-        if self.purges.end and not keeps_purges:
-            self.purges.store(0)
-        self.save_manifest()
         self.durability.names_changed = True
-        self.epochs.truncate_end(0)
-        self._save_epochs_if_room()
 
     def _sync_emptied(self) -> SyncedChange:
         yield FileSync(self._storage, f"{self.directory}/{LEADER_EPOCHS}")
         yield DirectoryNames(self._storage, self.directory)
 
     def take_head(self, remote: RemoteLog, producers: ProducerStates) -> SyncedChange:
-        """See `Log.take_head`. The new segment comes last, since it makes the other files count."""
+        """See `Log.begin_at_remote_end`. The new segment comes last, since it makes the other files count."""
         start, end = remote.start_offset, remote.end_offset
         epochs = EpochCache(remote.epochs)
         epochs.truncate_start(start)
@@ -613,41 +647,26 @@ class LogContent:
             with contextlib.suppress(StorageFullError):
                 self.durability.unsynced.append(self.snapshots.save_head(end, producers, durable=False))
 
-    def advance_start(self, offset: int) -> None:
-        """Advance the log start offset, durably if the log promises syncs. Raises StorageError."""
-        if offset > self.whole_start:
-            with self.all_or_failed():
-                self.whole_start, self.start_offset = offset, max(offset, self.start_offset)
-                self.save_manifest(durable=self.config.flush_messages == 1)
-                self._forget_early_epochs()
-
     @property
     def requested_start(self) -> int:
         """The log start offset after the owed syncs."""
         return max(self.whole_start, self._requested_start)
 
-    def request_start(self, offset: int) -> None:
-        """As `advance_start`. If that would take a sync, the start rises with the owed syncs."""
-        if self.config.flush_messages != 1 and not self.owed.changes:
-            self.advance_start(offset)
-        elif offset > self.requested_start:
-            with self.all_or_failed():
-                self._requested_start = offset
-                self._owe_manifest()
+    def request_start(self, offset: int, *, is_local: bool = False) -> None:
+        """Raise the log start offset: with the owed syncs, if the log promises syncs. Raises StorageError.
 
-    def request_local_start(self, offset: int) -> None:
-        """As `request_start`, but the records below `offset` stay in the log, as its remote head."""
+        With `is_local`, the records below `offset` stay in the log, as its remote head.
+        """
+        if not is_local and offset <= self.requested_start:
+            return
         with self.all_or_failed():
-            if self.config.flush_messages != 1 and not self.owed.changes:
-                self.start_offset = offset
-                self.save_manifest()
-            else:
-                self._requested_local_start = max(offset, self._requested_local_start)
+            self._requested_local_start = max(offset, self._requested_local_start)
+            self._requested_start = self._requested_start if is_local else offset
+            if self.config.flush_messages == 1 or self.owed.changes:
                 self._owe_manifest()
-
-    def _forget_early_epochs(self) -> None:
-        if self.epochs.truncate_start(self.whole_start):
-            self._save_epochs_if_room()
+            else:
+                self._record(self._requested_listing())
+                self._take_starts(self.requested_start, self._requested_local_start)
 
     def remove_segments(self, count: int, high_watermark: int, *, offloads: bool = False) -> int:
         """Delete the oldest segments, which must be closed, and return their number. Raises StorageError.
@@ -664,12 +683,10 @@ class LogContent:
                 high_watermark=high_watermark,
             )
         first = self.segments.all[count].base_offset
-        if first > self.start_offset and offloads:
-            self.request_local_start(first)
-        elif first > self.start_offset:
-            if self.whole_start < self.start_offset:
+        if first > self.start_offset:
+            if self.whole_start < self.start_offset and not offloads:
                 violated("a remote head expires before the local segments", log=self.directory, first=first)
-            self.request_start(first)  # records the removal
+            self.request_start(first, is_local=offloads)  # records the removal
         count = min(count, self.segments.holding(self.start_offset))
         self._mark_first(self.segments.first_offset, self.segments.all[count].base_offset)
         self.segments.remove_first(count)

@@ -76,9 +76,9 @@ class LogSyncState:
         del self._syncs[number], self._bounds[number]
 
     def relocate(self, directory: str) -> None:
-        """See `Log.relocate`. The files in `directory` are synced."""
+        """See `Log.relocate`."""
+        self.unsynced = [directory + path.removeprefix(self._directory) for path in self.unsynced]
         self._directory = directory
-        self.unsynced.clear()
 
     def lower(self, offset: int) -> None:
         """Lower the recovery point, and the reach of running syncs, to `offset`."""

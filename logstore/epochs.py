@@ -8,7 +8,7 @@ leader returns the largest earlier epoch, and the follower asks again (KIP-279).
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 NO_EPOCH = -1
@@ -63,6 +63,21 @@ class EpochCache:
         self._epochs.append(epoch)
         self._starts.append(start_offset)
         self.latest = epoch
+        return True
+
+    def assign_copied(self, epoch: int, end: int, base_offset: int, starts: Sequence[EpochStart]) -> bool:
+        """Start the newer epoch of a copied batch at `base_offset`, whose predecessor ends at `end`.
+
+        Compaction keeps the last batch of each epoch, so the next epoch begins at `end`. Releases before
+        0.6.0 have removed such batches. Only the leader's `starts` show that, and the result is then True.
+        """
+        in_gap = [each for each in starts if end <= each.start_offset <= base_offset]
+        if not (in_gap and in_gap[-1].epoch == epoch and in_gap[-1].start_offset > end):
+            self.assign(epoch, end)
+            return False
+        for each in in_gap:
+            if self.latest < each.epoch <= epoch:
+                self.assign(each.epoch, each.start_offset)
         return True
 
     def end_offset_for(self, epoch: int, log_end: int) -> EpochEnd:

@@ -27,15 +27,15 @@ from kafkawire.records import (
 from logstore.compaction.compaction import Compaction
 from logstore.config import LOG_APPEND_TIME, LogConfig
 from logstore.content import AppendObserver, LogContent
-from logstore.disk.storage import Storage, StorageError, StorageFullError, Syncable
+from logstore.disk.storage import Storage, StorageError, Syncable
 from logstore.epochs import EpochEnd, EpochStart
 from logstore.invariants import violated
 from logstore.manifest import read_manifest
 from logstore.moving import LogCopy
-from logstore.owed_syncs import SyncedChange, sync_here
+from logstore.owed_syncs import SyncedChange
 from logstore.preparation import LongPreparation, prepare_at_once
 from logstore.producers.producers import NO_EPOCH, ProducerState, ProducerStates, RememberedBatch
-from logstore.producers.replay import control_of
+from logstore.producers.replay import control_of, restore_producers
 from logstore.producers.snapshots import decode_snapshot
 from logstore.recovery.integrity import MAX_VERIFIED_BYTES, Integrity
 from logstore.recovery.recovery import LoadedLog, LogLoader
@@ -357,17 +357,22 @@ class Log:
         The batches must continue the log. `gaps` allows missing offsets, since the topic may once have been
         compacted. `epoch_starts` are the leader's, and count where an epoch begins in a gap. Raises
         OffsetsOutOfOrder or KafkaError(CORRUPT_MESSAGE, INVALID_RECORD) before any write. After a
-        StorageError, the batches before the failed batch may be in the log.
+        StorageError, the batches before the failed batch may be in the log. Nothing is written if the batches
+        leave the log with `owed` syncs that bar appends: pass the batches again after those.
         """
         content = self._content
         content.prepare_change()
         end = content.end_offset
         empty = end == content.whole_start
         batches = check_leader_batches(records, end, gaps=gaps, inside_first=empty, newest_epoch=newest_epoch)
-        if not batches:
-            return LogAppendInfo(end, end - 1, -1, content.whole_start, False)
-        first_offset = batches[0].header.base_offset
+        first_offset = batches[0].header.base_offset if batches else end
         if first_offset < end:  # only in an empty log, whose start lies inside the leader's batch
+            content.announce_inner_start(first_offset)
+        if epoch_starts:
+            content.announce_epochs(batches, epoch_starts)
+        if not batches or (self.owed.changes and self.owed.bars_appends):
+            return LogAppendInfo(end, end - 1, -1, content.whole_start, False)
+        if first_offset < end:
             content.begin_inside_batch(first_offset)
         view = memoryview(records)
         # A run is the batches that go into one segment, with one write. Usually all batches form one run.
@@ -469,6 +474,12 @@ class Log:
         """First offset of the earliest open transaction, None without one."""
         return self.producers.first_undecided()
 
+    def first_undecided_at(self, offset: int) -> int | None:
+        """The `first_undecided` after a truncation at `offset`. Raises StorageError."""
+        content = self._content
+        states = restore_producers(content.snapshots, content.segments.all, offset, content.now_ms)
+        return states.first_undecided()
+
     def last_stable_offset(self, high_watermark: int) -> int:
         """The offset below which every transaction has a replicated marker."""
         unstable = self.producers.first_unstable(high_watermark)
@@ -512,6 +523,10 @@ class Log:
 
     # Truncation and retention.
 
+    def announce_truncation(self, offset: int) -> None:
+        """Owe the sync for which `truncate_to` would wait, if there is one. Raises StorageError."""
+        self._content.announce_truncation(offset)
+
     def truncate_to(self, offset: int) -> None:
         """Truncate the log, epochs and producer state from `offset` on.
 
@@ -536,30 +551,20 @@ class Log:
         self._content.reset(offset)
         self.integrity.forget_truncated()
 
-    def begin_at_remote_end(self, remote: RemoteLog, producers: bytes | None) -> None:
-        """Drop everything, and take all of `remote` as the remote head. `producers` is its snapshot.
+    def begin_at_remote_end(self, remote: RemoteLog, producers: bytes | None) -> SyncedChange:
+        """Drop everything. The returned change takes all of `remote` as the remote head.
 
-        The change is synced. A crash leaves the result, a prefix of the old log, or an empty log that ends
-        earlier. Raises CorruptSnapshotError before any change; StorageError. A full disk leaves it empty.
+        `producers` is the snapshot of `remote`. A crash leaves the result, a prefix of the old log, or an
+        empty log that ends earlier. Raises CorruptSnapshotError before any change; StorageError. A full disk
+        leaves the log empty.
         """
         states = ProducerStates(decode_snapshot(producers) if producers else ())
         self.reset_to(remote.start_offset)
-        self.make_at_once(self.take_head(remote, states))
+        return self._take_head(remote, states)
 
-    def take_head(self, remote: RemoteLog, producers: ProducerStates) -> SyncedChange:
-        """The end of `begin_at_remote_end`, for a log that was reset to the start of `remote`."""
+    def _take_head(self, remote: RemoteLog, producers: ProducerStates) -> SyncedChange:
         yield from self._content.take_head(remote, producers)
         self.integrity.forget_truncated()
-
-    def make_at_once(self, change: SyncedChange) -> None:
-        """Do the owed syncs, and then a change with its syncs, in this thread. Raises StorageError."""
-        self._content.settle()
-        try:
-            sync_here(change)
-        except StorageError as error:
-            if not isinstance(error, StorageFullError):
-                self.fail(str(error))
-            raise
 
     def advance_start(self, offset: int) -> None:
         """Raise the log start offset to `offset`; a lower offset is ignored. Retention frees the space.
@@ -625,7 +630,7 @@ class Log:
         return LogCopy(self._content, directory)
 
     def relocate(self, directory: str, remains: str) -> None:
-        """Go on in `directory`, which holds an exact and synced copy. Raises StorageError.
+        """Go on in `directory`, which holds an exact copy (see `LogCopy`). Raises StorageError.
 
         `remains` is the new name of the present directory. Readers find deleted segments there.
         """

@@ -1,8 +1,8 @@
 """Copies the files of an open log into another directory, while the log stays in use.
 
-The copy goes in rounds. Each round brings the copy up to date, and syncs the copy. A round that runs without
-a pause therefore leaves the same bytes in both directories, and the log can go on in the copy
-(`Log.relocate`). The log's state in memory stays as it is.
+The copy goes in rounds. Each round brings the copy up to date, and syncs the copy. `catch_up` then adds the
+rest without a pause, so both directories have the same bytes, and the log can go on in the copy
+(`Log.relocate`).
 
 Batches are copied once. A segment is copied again if it was truncated, replaced or corrected meanwhile.
 """
@@ -20,10 +20,10 @@ import msgspec
 from logstore.checkpoints import LEADER_EPOCHS
 from logstore.content import LogContent
 from logstore.disk.files import LOG, path_of, read_whole, write_whole
-from logstore.disk.storage import File, Storage, StorageError, write_paced
+from logstore.disk.storage import Storage, StorageError, write_paced
 from logstore.manifest import MANIFEST
 from logstore.segments.segment import Segment
-from logstore.steps import LogSteps, in_thread
+from logstore.steps import LogSteps, in_thread, run
 
 CHUNK: Final = 1 << 20
 """Bytes that one step copies."""
@@ -58,6 +58,8 @@ class LogCopy:
         self._segments: dict[int, _Copied] = {}
         self._synced_files: set[str] = set()
         """The small files that this object has written and synced."""
+        self._synced_end = 0
+        """The log end offset at the beginning of the last finished round."""
 
     @property
     def size(self) -> int:
@@ -85,6 +87,14 @@ class LogCopy:
         """Whether the log's files are at rest. A cleaning or a repair has files that are not copied."""
         return not self._content.rewriting and not self._content.owed.changes
 
+    @property
+    def history(self) -> tuple[int | None, ...]:
+        """A value that stays the same while the log only grows."""
+        content, segments = self._content, self._content.segments
+        edits = sum(each.file.edits for each in segments.all)
+        starts = content.whole_start, content.start_offset, segments.first_offset
+        return *self._changes(), *starts, content.purges.end, edits
+
     def _size_of(self, segment: Segment) -> int:
         known = self._segments.get(segment.base_offset)
         return known.size if known is not None and self._is_current(known) else 0
@@ -108,13 +118,28 @@ class LogCopy:
 
         Raises StorageError, ShortSegmentError, and FileNotFoundError if the directory is gone.
         """
+        end = self._content.end_offset
+        yield from self._round(chunk, durable=True)
+        yield from in_thread(partial(self._storage.sync_directory, self.directory))
+        self._synced_end = end
+
+    def catch_up(self) -> None:
+        """Do a round at once, and leave its syncs to the log's next sync. Raises as `steps` does.
+
+        `history` must be as before the last round. A power cut then takes only what this round adds.
+        """
+        durability = self._content.durability
+        durability.lower(self._synced_end)
+        durability.names_changed = True
+        run(self._round(CHUNK, durable=False))
+
+    def _round(self, chunk: int, *, durable: bool) -> LogSteps[None]:
         self._forget_lost_files()
         for segment in tuple(self._content.segments.all):
-            yield from self._copy_batches(segment, chunk)
+            yield from self._copy_batches(segment, chunk, durable=durable)
             yield None
-        yield from self._copy_small_files()
+        yield from self._copy_small_files(durable=durable)
         yield from self._remove_others()
-        yield from in_thread(partial(self._storage.sync_directory, self.directory))
 
     def _forget_lost_files(self) -> None:
         """Have those files copied again that are missing or short since an earlier round."""
@@ -124,7 +149,7 @@ class LogCopy:
             if stamp is None or stamp[1] < copied.size:
                 del self._segments[base_offset]
 
-    def _copy_batches(self, segment: Segment, chunk: int) -> LogSteps[None]:
+    def _copy_batches(self, segment: Segment, chunk: int, *, durable: bool) -> LogSteps[None]:
         copied = self._segments.get(segment.base_offset)
         if copied is None or not self._is_current(copied):
             copied = self._segments[segment.base_offset] = _Copied(segment, segment.file.edits)
@@ -135,18 +160,20 @@ class LogCopy:
         with contextlib.closing(self._storage.open(path, create=True)) as target:
             yield from in_thread(partial(target.truncate, copied.size))
             yield from segment.at_hand(lambda: self._is_current(copied) and segment.file.open_at_hand())
+            write = partial(write_paced, target) if durable else target.write_at
             while copied.size < end and self._is_current(copied):
                 size = min(chunk, end - copied.size)
-                work = partial(_copy_range, segment.file.reader(), target, copied.size, size)
+                work = partial(_copy_range, segment.file.reader(), write, copied.size, size)
                 if (yield from in_thread(work, size)) == size:
                     copied.size += size
                 elif self._is_current(copied):
                     segment.file.report_damage()
                     raise ShortSegmentError(f"{segment.file.path} is shorter than {end} bytes")
-            yield from in_thread(target.sync)
-        copied.is_synced = True
+            if durable:
+                yield from in_thread(target.sync)
+        copied.is_synced = durable
 
-    def _copy_small_files(self) -> LogSteps[None]:
+    def _copy_small_files(self, *, durable: bool) -> LogSteps[None]:
         content, changes = self._content, self._changes()
         closed = [self._segments.get(each.base_offset) for each in content.segments.all[:-1]]
         names = [
@@ -157,11 +184,14 @@ class LogCopy:
         for name in names:
             is_synced = name in self._synced_files
             self._synced_files.discard(name)
-            paths = f"{content.directory}/{name}", f"{self.directory}/{name}"
-            yield from in_thread(partial(_copy_file, self._storage, *paths, is_synced=is_synced))
-            self._synced_files.add(name)
+            source, target = f"{content.directory}/{name}", f"{self.directory}/{name}"
+            copy = partial(_copy_file, self._storage, source, target, is_synced=is_synced, durable=durable)
+            if (yield from in_thread(copy)):
+                self._synced_files.add(name)
+            else:
+                content.durability.unsynced.append(source)
         for copied in filter(None, closed):
-            copied.settled_at = changes
+            copied.settled_at = changes if durable else None
 
     def _remove_others(self) -> LogSteps[None]:
         """Remove the files that the log has no more."""
@@ -182,13 +212,20 @@ def _log_files(storage: Storage, directory: str) -> dict[str, int]:
     return found | {name: -1 for name in (LEADER_EPOCHS, MANIFEST) if name in names}
 
 
-def _copy_range(read_at: Callable[[int, int], bytes], target: File, position: int, size: int) -> int:
+def _copy_range(
+    read_at: Callable[[int, int], bytes], write_at: Callable[[int, bytes], None], position: int, size: int
+) -> int:
     data = read_at(position, size)
-    write_paced(target, position, data)
+    write_at(position, data)
     return len(data)
 
 
-def _copy_file(storage: Storage, source: str, target: str, *, is_synced: bool) -> None:
+def _copy_file(storage: Storage, source: str, target: str, *, is_synced: bool, durable: bool) -> bool:
+    """Returns whether the copy is synced."""
     data = read_whole(storage, source)
-    if data is not None and not (is_synced and data == read_whole(storage, target)):
-        write_whole(storage, target, data, durable=True)
+    if data is None or (is_synced and data == read_whole(storage, target)):
+        return True
+    if not durable:  # a new name keeps its place among the directory's changes, unlike new bytes
+        storage.remove(target)
+    write_whole(storage, target, data, durable=durable)
+    return durable

@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 from logstore.disk.files import write_whole
 from logstore.disk.storage import DirectoryNames, Storage, StorageError, Syncable
 from logstore.segments.segment_files import FileSync
+from logstore.steps import LogSteps, in_thread
 
 SyncedChange = Iterator[Syncable]
 
@@ -22,6 +23,12 @@ def sync_here(change: SyncedChange) -> None:
     """Make a change, and wait for its syncs in this thread. Raises StorageError."""
     for file in change:
         file.sync()
+
+
+def sync_in_steps(change: SyncedChange) -> LogSteps[None]:
+    """Make a change, with a step in a thread for each sync. Raises StorageError."""
+    for file in change:
+        yield from in_thread(file.sync)
 
 
 def replace_file(storage: Storage, directory: str, name: str, text: str) -> SyncedChange:

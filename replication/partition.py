@@ -13,13 +13,12 @@ from msgspec.structs import replace
 from mypy_extensions import mypyc_attr
 
 from kafkawire.errors import ErrorCode, KafkaError
+from logstore.disk.storage import StorageFullError
 from logstore.epochs import EpochStart
 from logstore.invariants import violated
 from logstore.log import EMPTY_SLICE, EpochEnd, Log, LogAppendInfo, LogSlice, Origin
 from logstore.owed_syncs import SyncedChange
 from logstore.preparation import LongPreparation
-from logstore.producers.producers import ProducerStates
-from logstore.producers.snapshots import decode_snapshot
 from logstore.remote.remote_log import RemoteLog
 from metadata.image import PartitionImage
 from replication.activity import PartitionActivity
@@ -94,8 +93,10 @@ class LocalReplica:
         self._follows_unclean_election = False
         self._kept: tuple[int, int] | None = None
         """The range of offsets that was set aside for the next truncation."""
-        self.postponed_election: PartitionImage | None = None
-        """The image that has elected this replica, while its log owes a sync that bars appends."""
+        self.postponed_image: PartitionImage | None = None
+        """The image whose role the replica takes after the syncs that its log owes."""
+        self.withholds_acknowledgements = False
+        """Whether the log has a second copy that may count after a power cut, and lacks new records."""
         self.outbox = outbox
         self.role: ReplicaRole = OfflineRole(-1)
         self.high_watermark = min(max(high_watermark, log.local_start_offset), log.end_offset)
@@ -180,11 +181,9 @@ class LocalReplica:
         """Take the role that the metadata gives this replica. A stale image changes nothing."""
         if image.partition_epoch < self.partition_epoch or image.leader_epoch < self.role.epoch:
             return
-        if (cut := due_cut(self.settings.mirrored, self.index, self.log, image.leader_epoch)) is not None:
-            self._cut_for_mirror(cut)
-        leads = isinstance(self.role, LeaderRole) and self.role.epoch == image.leader_epoch
-        waits = image.leader == self.local_id and not leads and self.log.owed.bars_appends
-        self.postponed_election = image if waits else None
+        cut = due_cut(self.settings.mirrored, self.index, self.log, image.leader_epoch)
+        waits = (cut is not None and not self._cut_for_mirror(cut)) or self._must_wait_to_lead(image)
+        self.postponed_image = image if waits else None
         if image.leader == self.local_id and not waits:
             self._lead(image, broker_epochs, now)
         elif image.leader < 0 or waits:
@@ -199,6 +198,12 @@ class LocalReplica:
         self._follows_unclean_election = image.recovering
         self._is_new_copy = self.local_id in image.adding and not self.is_in_isr
         self.configure(self._configured)
+
+    def _must_wait_to_lead(self, image: PartitionImage) -> bool:
+        """Whether the replica is elected, and an owed sync bars appends or raises the log start."""
+        log, leads = self.log, isinstance(self.role, LeaderRole) and self.role.epoch == image.leader_epoch
+        is_elected = image.leader == self.local_id and not leads
+        return is_elected and (log.owed.bars_appends or log.requested_start > log.start_offset)
 
     def configure(self, settings: ReplicationSettings) -> None:
         """Apply new settings.
@@ -420,20 +425,22 @@ class LocalReplica:
                 self._advance_high_watermark(leader, now)
                 self.notify_watchers()
 
-    def _cut_for_mirror(self, offset: int) -> None:
-        """Truncate between two leader epochs. A log that would be incomplete afterwards is emptied."""
-        log = self.log
+    def _cut_for_mirror(self, offset: int) -> bool:
+        """Truncate between two leader epochs. A log that would be incomplete afterwards is emptied.
+
+        False while the log owes syncs that come first.
+        """
+        log, compacted_to = self.log, self.log.compaction.compacted_to
         self._step_down(OfflineRole(self.role.epoch))
-        if log.local_start_offset < log.end_offset:
-            self.outbox.keep_cut(self, max(offset, log.local_start_offset))
-        compacted_to = log.compaction.compacted_to
+        if not self.keep_cut(offset):
+            return False
         if offset > log.start_offset and offset >= max(compacted_to, log.local_start_offset):
-            log.truncate_to(offset)
             # Compaction has relied on the outcome of each transaction, so a cut marker counts too.
-            if (reopened := log.first_undecided()) is None or reopened >= compacted_to:
-                self._after_truncation()
-                return
+            reopened = log.first_undecided_at(offset) if compacted_to else None
+            if reopened is None or reopened >= compacted_to:
+                return self._truncate(offset)
         self._empty(0)
+        return True
 
     # -- full disks --------------------------------------------------------------------------------
 
@@ -575,7 +582,7 @@ class LocalReplica:
             return
         settings = self.settings
         end = leader.committed_end(self.durable_end(), now, settings.replica_lag_time_max, settings.join_wait)
-        if end <= self.high_watermark:
+        if end <= self.high_watermark or self.withholds_acknowledgements:
             return
         if (held := self.outbox.held_commits) is not None:
             held[self] = None
@@ -595,7 +602,7 @@ class LocalReplica:
             self.notify_watchers()
 
     def resume_commits(self, now: float) -> None:
-        """Raise the high watermark after a hold (see `PendingWork.held_commits`)."""
+        """Raise the high watermark after `PendingWork.held_commits` or `withholds_acknowledgements`."""
         if isinstance(self.role, LeaderRole):
             self._advance_high_watermark(self.role, now)
 
@@ -751,8 +758,7 @@ class LocalReplica:
         if diverging == COPY_ANEW or (was_compacted and not self.is_electable):
             self._empty(0)
         else:
-            log.truncate_to(end)
-            self._after_truncation()
+            self._truncate(end)
 
     def restart_at(self, offset: int) -> None:
         """Empty the log and copy from `offset` on."""
@@ -761,33 +767,57 @@ class LocalReplica:
         if self._keep_committed(offset):
             self._empty(offset)
 
-    def restart_behind(self, remote: RemoteLog, producers: bytes) -> SyncedChange:
-        """Empty the log. The returned change makes it go on from the end of `remote`; see `Log.take_head`."""
+    def restart_behind(self, remote: RemoteLog, producers: bytes) -> None:
+        """Empty the log, which goes on from the end of `remote` after its owed syncs, if the disk has room.
+
+        Raises as `Log.begin_at_remote_end`.
+        """
         if isinstance(self.role, LeaderRole):
             violated("a leader never empties its log", replica=self, offset=remote.end_offset)
-        states = ProducerStates(decode_snapshot(producers) if producers else ())
-        self._empty(remote.start_offset)  # lowers the checkpoints first
+        taking_head = self.log.begin_at_remote_end(remote, producers)
+        self._set_high_watermark(remote.start_offset)
+        self._after_truncation()  # lowers the checkpoints first
+        self.log.owed.owe(self._commit_after(taking_head, remote.end_offset))
 
-        def change() -> SyncedChange:
-            yield from self.log.take_head(remote, states)
-            self._set_high_watermark(remote.end_offset)
+    def _commit_after(self, change: SyncedChange, offset: int) -> SyncedChange:
+        try:
+            yield from change
+        except StorageFullError:
+            if self.log.failed is not None:
+                raise
+        else:
+            self._set_high_watermark(offset)
 
-        return change()
+    def delete_before(self, offset: int) -> None:
+        """Raise the log start to an offset that an earlier leader has committed; see `Log.request_start`."""
+        self._set_high_watermark(max(offset, self.high_watermark))
+        self.log.request_start(offset)
 
     def _keep_committed(self, offset: int) -> bool:
-        """Have the records from `offset` on set aside, if any may have been committed.
+        """As `keep_cut`, if any of the records may have been committed.
 
         The high watermark lags, above all after a kill. So after an unclean election all records count.
-        False while the log owes the copy's syncs. The reply to the next fetch then truncates the log.
         """
+        committed_end = self.log.end_offset if self._follows_unclean_election else self.high_watermark
+        return max(offset, self.log.local_start_offset) >= committed_end or self.keep_cut(offset)
+
+    def keep_cut(self, offset: int) -> bool:
+        """Have the records from `offset` on set aside. False while the log owes syncs: call again then."""
         log = self.log
         offset = max(offset, log.local_start_offset)
-        committed_end = log.end_offset if self._follows_unclean_election else self.high_watermark
-        if offset >= committed_end or self._kept == (offset, log.end_offset):
-            return True
-        self.outbox.keep_cut(self, offset)
-        self._kept = offset, log.end_offset
+        if offset < log.end_offset and self._kept != (offset, log.end_offset):
+            self.outbox.keep_cut(self, offset)
+            self._kept = offset, log.end_offset
         return not log.owed.changes
+
+    def _truncate(self, offset: int) -> bool:
+        """False while the log owes syncs that come first. A follower's next fetch then asks again."""
+        self.log.announce_truncation(offset)
+        if self.log.owed.changes:
+            return False
+        self.log.truncate_to(offset)
+        self._after_truncation()
+        return True
 
     def _empty(self, offset: int) -> None:
         self.log.reset_to(offset)

@@ -479,19 +479,21 @@ class Replicas:
 
     def let_lead(self, candidate: LocalReplica) -> None:
         """End the wait of one of the `candidates`, which has no pending change. Raises StorageError."""
-        self._lead_late(candidate, self.candidates.pop(candidate).image)
+        candidate.update(self.candidates.pop(candidate).image, self.broker_epoch_if_eligible, self._now)
+        self._report_late_role()
 
     def resume_after_syncs(self, partition: LocalReplica) -> None:
         """Go on with whatever has waited for the syncs that a log owed. Raises StorageError."""
         if self.up_to_date(partition.key) is not partition or partition.log.failed is not None:
             return
-        if partition.postponed_election is not None:
-            self._lead_late(partition, partition.postponed_election)
+        if (image := partition.postponed_image) is not None:
+            candidacy = self.candidates.get(partition)
+            self._give_role(partition, image if candidacy is None else candidacy.image, self._now)
+            self._report_late_role()
         partition.notify_watchers()  # the log start may have risen
         self.fetch_again(partition)
 
-    def _lead_late(self, partition: LocalReplica, image: PartitionImage) -> None:
-        partition.update(image, self.broker_epoch_if_eligible, self._now)
+    def _report_late_role(self) -> None:
         for observer in self.on_late_leader:
             observer()
 

@@ -18,6 +18,7 @@ from logstore.disk.files import sync_file
 from logstore.disk.storage import Storage, StorageFullError
 from logstore.epochs import EpochCache
 from logstore.log import Log
+from logstore.owed_syncs import sync_here
 from logstore.producers.producers import RESET_PRODUCER_ID, ProducerState, ProducerStates
 from logstore.producers.snapshots import decode_snapshot
 from logstore.recovery.recovery import LogLoader
@@ -55,7 +56,7 @@ class LogBuilder:
 
     def begin_at_end(self, producers: bytes) -> None:
         """Leave all records of a tiered log in the bucket. `producers` is the remote log's snapshot."""
-        self._log.begin_at_remote_end(self._remote, producers)
+        sync_here(self._log.begin_at_remote_end(self._remote, producers))
 
     def begin(self, producers: bytes) -> None:
         """Begin at the first remote segment, with the producers' state that no batch from there on shows."""
@@ -120,7 +121,7 @@ class LogBuilder:
         self._fill(remote.end_offset)
         if committed is not None:
             self._end_transactions(committed)
-        content.advance_start(remote.start_offset)
+        content.request_start(remote.start_offset)
         if remote.compacted_to:
             content.store_purge(min(remote.purged_to, remote.end_offset))
             if content.segments.active.size:  # a recovery takes a gap before the last batch for damage

@@ -69,7 +69,7 @@ class ReplicaFetcher:
     A session consists either of calls (`next_request`), with one call in flight, or of the fetches of one
     stream (`next_on_stream`). No request may be built while a reply is half applied.
 
-    A log that owes syncs does not fetch. The shell calls `follow` after those syncs.
+    A replica that owes syncs or withholds acknowledgements does not fetch. The shell calls `follow` later.
     """
 
     def __init__(
@@ -212,7 +212,7 @@ class ReplicaFetcher:
             partition = self.partitions.get(key)
             if partition is None:
                 continue
-            if partition.log.owed.changes:
+            if partition.log.owed.changes or partition.withholds_acknowledgements:
                 self._give_up(key)
             elif partition.needs_comparison:  # once after a restart
                 self._to_compare[key] = None

@@ -33,9 +33,9 @@ def is_candidate(replica: LocalReplica, image: PartitionImage) -> bool:
     """
     if image.leader != replica.local_id or isinstance(replica.role, LeaderRole) or not image.partition_epoch:
         return False
-    elected = replica.postponed_election
-    if elected is not None and elected.leader_epoch == image.leader_epoch:  # only a sync delays that election
-        return False
+    earlier = replica.postponed_image
+    if earlier is not None and (earlier.leader, earlier.leader_epoch) == (image.leader, image.leader_epoch):
+        return False  # only a sync delays that election
     return image.recovering or (isinstance(replica.role, OfflineRole) and len(image.isr) == 1)
 
 
@@ -61,10 +61,18 @@ def needs_store(replica: LocalReplica, image: PartitionImage, remote: RemoteLog 
     return image.recovering and replica.log.start_offset == replica.log.end_offset
 
 
-def take_remote_log(replica: LocalReplica, remote: RemoteLog, producers: bytes) -> None:
-    """Replace a candidate's log, and set diverged records aside. Raises as `Log.begin_at_remote_end`."""
-    log = replica.log
-    diverged_at = max(log.agreed_end(remote), log.local_start_offset, remote.start_offset)
-    if diverged_at < log.end_offset:
-        replica.outbox.keep_cut(replica, diverged_at)
-    log.make_at_once(replica.restart_behind(remote, producers))
+def take_remote_log(replica: LocalReplica, remote: RemoteLog, producers: bytes) -> bool:
+    """Set a candidate's diverged records aside, and replace its log; see `LocalReplica.restart_behind`.
+
+    False while the log owes syncs that come first.
+    """
+    if not replica.keep_cut(max(replica.log.agreed_end(remote), remote.start_offset)):
+        return False
+    replica.restart_behind(remote, producers)
+    return True
+
+
+def take_remote_start(replica: LocalReplica, remote: RemoteLog) -> None:
+    """Let a candidate delete the records that the bucket has deleted, before any consumer can read them."""
+    replica.log.remote = remote
+    replica.delete_before(min(remote.start_offset, replica.log.agreed_end(remote), replica.log.end_offset))

@@ -15,10 +15,8 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from kafkawire.errors import ErrorCode, KafkaError
-from logstore.disk.storage import StorageFullError
 from logstore.epochs import EpochStart
 from logstore.log import Log
-from logstore.owed_syncs import SyncedChange
 from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import load_producers, replay_range
 from logstore.producers.snapshots import encode_snapshot
@@ -98,17 +96,8 @@ def skip_head(follower: LocalReplica, role: FollowerRole, head: Head) -> bool:
         compacted_to=head.compacted_to,
         purged_to=head.purged_to,
     )
-    follower.log.owed.owe(_unless_full(follower.log, follower.restart_behind(remote, head.producers)))
+    follower.restart_behind(remote, head.producers)  # after a full disk, the next fetch leads to step 1 again
     return True
-
-
-def _unless_full(log: Log, change: SyncedChange) -> SyncedChange:
-    """A full disk leaves the log empty. The leader then refuses the next fetch, and step 2 follows again."""
-    try:
-        yield from change
-    except StorageFullError:
-        if log.failed is not None:
-            raise
 
 
 def adopt_start(replica: LocalReplica, remote: RemoteLog) -> None:

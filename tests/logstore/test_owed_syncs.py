@@ -3,17 +3,31 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 
 import pytest
+from msgspec.structs import replace
 
 from kafkawire.records import build_batch, stamp
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError
+from logstore.epochs import EpochStart
 from logstore.log import Log
 
 CONFIG = LogConfig(segment_bytes=400, flush_messages=1, keeps_manifest=True, retention_ms=0)
+
+
+class CountingStorage(MemoryStorage):
+    syncs = 0
+
+    def sync(self, path, inode) -> None:
+        self.syncs += 1
+        super().sync(path, inode)
+
+    def sync_directory(self, directory: str) -> None:
+        self.syncs += 1
 
 
 class Deferring:
@@ -21,7 +35,7 @@ class Deferring:
 
     def __init__(self, seed: int) -> None:
         self.rng = random.Random(seed)
-        self.storage = MemoryStorage(self.rng)
+        self.storage = CountingStorage(self.rng)
         self.log = Log.open(self.storage, "t-0", CONFIG, now_ms=0)
         self.log.owed.observers = (lambda: None,)
         for epoch in range(10):
@@ -45,6 +59,15 @@ class Deferring:
     def let_thread_run(self) -> None:
         for _ in range(self.rng.randrange(6)):
             next(self._thread)
+
+    def attempt(self, change: Callable[[], object], is_done: Callable[[], bool]) -> None:
+        """Try a change as a follower does, until it is done or the time has run out. It must not sync."""
+        for _ in range(self.rng.randrange(16)):
+            if not self.log.owed.changes and not is_done():
+                before = self.storage.syncs
+                change()
+                assert self.storage.syncs == before
+            self.let_thread_run()
 
     def after_power_cut(self, recovery_point: int) -> Log:
         self.storage.crash()
@@ -108,13 +131,62 @@ def test_a_failed_sync_fails_the_log_before_the_append() -> None:
     assert site.log.end_offset == 4
 
 
-def test_a_start_inside_the_first_copied_batch_survives() -> None:
-    site = Deferring(0)
-    batch = bytearray(build_batch([(1, None, b"deleted"), (1, None, b"kept")]))
-    stamp(batch, 0, 20, 10)
-    site.log.reset_to(21)
-    site.log.append_as_follower(batch)
-    for file in site.log.files_to_sync():
-        file.sync()
-    found = site.after_power_cut(0)
-    assert (found.start_offset, found.end_offset) == (21, 22)
+def copied_batch(base_offset: int, epoch: int) -> bytearray:
+    batch = bytearray(build_batch([(1, None, b"first"), (1, None, b"second")]))
+    stamp(batch, 0, base_offset, epoch)
+    return batch
+
+
+def has_end(log: Log, end: int) -> bool:
+    return log.end_offset == end
+
+
+@pytest.mark.parametrize("is_blank", [True, False])
+def test_a_start_inside_the_first_copied_batch_survives(is_blank: bool) -> None:
+    ends = set()
+    for seed in range(80):
+        site = Deferring(seed)
+        site.log.reset_to(21) if is_blank else site.log.advance_start(10)
+        start = site.log.start_offset
+        append = partial(site.log.append_as_follower, copied_batch(start - 1, 10))
+        site.attempt(append, partial(has_end, site.log, start + 1))
+        is_synced = site.log.end_offset > start and seed % 2
+        for file in site.log.files_to_sync() if is_synced else ():
+            file.sync()
+        found = site.after_power_cut(0)
+        assert found.end_offset == start + 1 or not is_synced
+        assert found.start_offset == start or found.end_offset <= start
+        assert not found.integrity.damaged
+        ends.add(found.end_offset - start)
+    assert ends >= {0, 1}
+
+
+def test_a_truncation_keeps_a_start_inside_a_segment() -> None:
+    def truncate(log: Log) -> None:
+        log.announce_truncation(3)
+        if not log.owed.changes:
+            log.truncate_to(3)
+
+    ends = set()
+    for seed in range(60):
+        site = Deferring(seed)
+        site.log.advance_start(1)
+        site.attempt(partial(truncate, site.log), partial(has_end, site.log, 3))
+        found = site.after_power_cut(0)
+        assert (found.start_offset, found.recovered, found.integrity.damaged) == (1, None, {})
+        ends.add(found.end_offset)
+    assert ends >= {3, 10}
+
+
+def test_epochs_in_a_gap_survive_with_the_batch_after_the_gap() -> None:
+    starts, ends = [EpochStart(11, 12), EpochStart(12, 14)], set()
+    for seed in range(60):
+        site = Deferring(seed)
+        site.log.config = config = replace(CONFIG, cleanup_policy="compact", segment_bytes=1000)
+        append = partial(site.log.append_as_follower, copied_batch(15, 12), epoch_starts=starts)
+        site.attempt(append, partial(has_end, site.log, 17))
+        site.storage.crash()
+        found = Log.open(site.storage, "t-0", config, now_ms=0, recovery_point=10)
+        assert found.epoch_starts(10, 20, 9) == (starts if found.end_offset == 17 else [])
+        ends.add(found.end_offset)
+    assert ends == {10, 17}

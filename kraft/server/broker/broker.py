@@ -187,7 +187,7 @@ def _maintenance(
         base.directories,
         base.clock,
         lambda: CleanerSettings.of(configuration, base.metadata.image),
-        durability.sync,
+        durability.syncs.sync,
         base.on_failure,
     )
     scrubber = LogScrubber(
@@ -204,7 +204,7 @@ def _maintenance(
     )
 
 
-def _stall_detector(session_timeout: float, stalled: Callable[[float], None]) -> StallDetector:
+def _stall_detector(session_timeout: float, stalled: Callable[[float, str], None]) -> StallDetector:
     threshold = min(STALL_THRESHOLD, STALL_SHARE * session_timeout)
     return StallDetector(threshold, STALL_COOLDOWN, stalled, time.thread_time, running_jobs)
 
@@ -346,7 +346,7 @@ def _shares(
         groups=coordination.groups,
         internal_topics=coordination.internal_topics,
         peer=base.broker_links.peer,
-        sync=durability.sync,
+        sync=durability.syncs.sync,
         on_failure=base.on_failure,
         is_isolated=coordination.lease.has_lapsed,
     )
@@ -363,7 +363,7 @@ def _context(
     registry = Registry(
         RegistryContext(base, access, topics, coordination.lease.has_lapsed, network.run_schema_job)
     )
-    bucket = Bucket(base, network.open_store)
+    bucket = Bucket(base, maintenance.durability.syncs, network.open_store)
     maintenance.durability.after_retention.append(bucket.retain)
     return BrokerContext(
         node_id=base.identity.node_id,
@@ -663,9 +663,8 @@ class BrokerServer:
     def _fetcher_changed(self, fetcher: ReplicaFetcher) -> None:
         self._replication.followers.changed(fetcher)
 
-    def _stalled(self, seconds: float) -> None:
-        directory = self._base.stalls.directory or "unknown"
-        Events("broker").warning("disk.stalled", seconds=round(seconds, 2), directory=directory)
+    def _stalled(self, seconds: float, directory: str) -> None:
+        Events("broker").warning("disk.stalled", seconds=round(seconds, 2), directory=directory or "unknown")
         self.lifecycle.heartbeat_now()
 
     def _tick(self) -> None:

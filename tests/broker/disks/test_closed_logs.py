@@ -76,7 +76,7 @@ class Broker(list[LocalReplica]):
         return self
 
     async def stop(self, *, summarizes: bool = True) -> None:
-        stalls = StallDetector(1000.0, 1000.0, lambda _: None, lambda: 0.0)
+        stalls = StallDetector(1000.0, 1000.0, lambda *_: None, lambda: 0.0)
         syncs = LogSyncs(self, self.directories, SystemClock(), stalls, print, print)
         if summarizes:
             self.directories.prepare_summaries(self)

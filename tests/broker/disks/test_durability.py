@@ -137,7 +137,7 @@ class Broker:
         self.deleted.may_remove = threading.Event()
         self.hosted = Hosted(self.directories)
         self.failures: list[BaseException] = []
-        self.stalls = StallDetector(STALL, NEVER, lambda _: None, lambda: 0.0)
+        self.stalls = StallDetector(STALL, NEVER, lambda *_: None, lambda: 0.0)
         self.spared = SparedRecords({})
         self.durability = Durability(
             self.hosted,  # type: ignore[arg-type]
@@ -225,7 +225,7 @@ async def test_a_log_that_was_removed_while_its_sync_waited_is_not_synced() -> N
     here, gone = broker.host("here", 1), broker.host("gone", 2)
     async with running(broker):
         await broker.deleted.removing.wait()
-        syncing = asyncio.create_task(broker.durability.sync([here, gone]))
+        syncing = asyncio.create_task(broker.durability.syncs.sync([here, gone]))
         await asyncio.wait({syncing}, timeout=0)
         broker.hosted.leave(gone)
         broker.deleted.may_remove.set()
@@ -245,7 +245,7 @@ async def test_a_sync_that_fails_while_the_broker_stops_is_a_failure_all_the_sam
     storage.may_sync.clear()
     storage.fail_syncs()
     async with asyncio.timeout(TIMEOUT):
-        syncing = asyncio.create_task(broker.durability.sync([partition]))
+        syncing = asyncio.create_task(broker.durability.syncs.sync([partition]))
         await asked.wait()
         syncing.cancel()
         await asyncio.wait({syncing}, timeout=0)
@@ -265,9 +265,9 @@ async def test_a_log_whose_acknowledgements_wait_does_not_queue_behind_others() 
     others = [broker.host(f"idle{number}", number) for number in range(2 * LOGS_PER_SYNC)]
     awaited = broker.host("awaited", 1000, awaited=True)
     async with asyncio.timeout(TIMEOUT):
-        syncing = asyncio.create_task(broker.durability.sync(others))
+        syncing = asyncio.create_task(broker.durability.syncs.sync(others))
         await asked.wait()
-        await broker.durability.sync([awaited])
+        await broker.durability.syncs.sync([awaited])
         assert awaited.log.recovery_point == awaited.log.end_offset
         assert all(each.log.recovery_point == 0 for each in others)
         storage.may_sync.set()
@@ -283,10 +283,10 @@ async def test_a_log_is_synced_by_one_thread_at_a_time() -> None:
     broker = Broker(storage)
     partition = broker.host("t", 1)
     async with asyncio.timeout(TIMEOUT):
-        first = asyncio.create_task(broker.durability.sync([partition]))
+        first = asyncio.create_task(broker.durability.syncs.sync([partition]))
         await asked.wait()
         partition.configure(ReplicationSettings(sync_before_acknowledging=True))
-        second = asyncio.create_task(broker.durability.sync([partition]))
+        second = asyncio.create_task(broker.durability.syncs.sync([partition]))
         await asyncio.wait({second}, timeout=0)
         assert len(partition.log._content.durability._syncs) == 1
         storage.may_sync.set()
@@ -299,7 +299,7 @@ async def test_syncs_do_not_wait_for_the_threads_that_resolve_names() -> None:
     partition = broker.host("here", 1, awaited=True)
     loop.set_default_executor(ThreadPoolExecutor(1))
     lookup = loop.run_in_executor(None, resolved.wait, TIMEOUT)
-    await broker.durability.sync([partition])
+    await broker.durability.syncs.sync([partition])
     resolved.set()
     assert await lookup, "the lookup timed out before the sync ran"
     assert partition.log.recovery_point == 9
@@ -320,7 +320,7 @@ async def test_the_loop_goes_on_while_a_checkpoint_is_synced() -> None:
 async def test_a_truncation_overrides_a_checkpoint_in_progress(steps_before: int) -> None:
     broker = Broker()
     partition = broker.host("here", 1)
-    await broker.durability.sync([partition])
+    await broker.durability.syncs.sync([partition])
     steps = broker.directories.checkpoints.recovery_point_steps([partition])
     for step in islice(steps, steps_before):
         step()
@@ -334,7 +334,7 @@ async def test_a_truncation_overrides_a_checkpoint_in_progress(steps_before: int
 async def test_a_checkpoint_that_is_collected_in_steps_vouches_for_no_later_records(change: str) -> None:
     broker = Broker()
     partition = broker.host("here", 1)
-    await broker.durability.sync([partition])
+    await broker.durability.syncs.sync([partition])
     steps = broker.directories.checkpoints.recovery_point_steps([partition] * 3000)
     assert next(steps) is None
     if change == "truncated":
@@ -366,7 +366,7 @@ async def test_many_syncs_that_take_long_together_are_no_stall() -> None:
 
     storage = OneSecondEach(random.Random(1))
     broker = Broker(storage)
-    await broker.durability.sync([broker.host("here", 1)])
+    await broker.durability.syncs.sync([broker.host("here", 1)])
     assert storage.now > 2 * STALL
     assert not broker.stalls.in_cooldown(storage.now)
 
@@ -406,7 +406,7 @@ async def test_a_sync_does_not_count_if_a_write_back_has_taken_its_error() -> No
             raise StorageError(file.path, "Input/output error")
 
     broker = Broker(Storage(random.Random(1)))
-    partition, syncs = broker.host("here", 1), broker.durability._syncs
+    partition, syncs = broker.host("here", 1), broker.durability.syncs
     is_synced.clear()
     writing = asyncio.create_task(
         syncs.write_back([DirtyRange(partition.log.read(8, 1, up_to=9).file, 0, 1)])
@@ -425,7 +425,7 @@ async def test_a_sync_that_awaits_a_slow_write_back_does_not_count_as_hanging() 
             goes_on.wait()
 
     broker = Broker(Storage(random.Random(1)))
-    partition, syncs = broker.host("here", 1), broker.durability._syncs
+    partition, syncs = broker.host("here", 1), broker.durability.syncs
     ranges = [DirtyRange(partition.log.read(8, 1, up_to=9).file, 0, 1)]
     both = asyncio.gather(syncs.write_back(ranges), syncs.sync([partition]))
     try:

@@ -300,3 +300,13 @@ async def test_a_replica_outside_the_isr_moves_to_a_new_disk() -> None:
     machine.start((FIRST, SECOND))
     (member,) = machine.cluster.partition().former_isr
     assert not set(member.log_dirs) <= set(machine.ids.values())  # the copy counts as lost
+
+
+async def test_a_swap_without_room_for_the_last_name_keeps_the_only_log() -> None:
+    machine = filled()
+    machine.moves.request(machine.replica(), SECOND)
+    machine.storage.no_room_for = ("/t-0",)
+    await machine.finish_moves()
+    machine.storage.no_room_for = ()
+    machine.start()
+    assert (machine.home(), machine.offsets()) == (SECOND, KEPT)

@@ -32,8 +32,11 @@ class Watched:
         self.now = 100.0
         self.computed = 0.0
         self.stalls: list[float] = []
-        self.detector = StallDetector(THRESHOLD, COOLDOWN, self.stalls.append, lambda: self.computed)
+        self.detector = StallDetector(THRESHOLD, COOLDOWN, self.note, lambda: self.computed)
         self.detector.tick(self.now)
+
+    def note(self, seconds: float, directory: str) -> None:
+        self.stalls.append(seconds)
 
     @property
     def in_cooldown(self) -> bool:
@@ -114,9 +117,9 @@ def test_a_long_write_on_the_event_loop_is_a_stall_but_computation_is_not() -> N
 
 
 async def test_a_load_that_hangs_is_a_stall_until_it_ends() -> None:
-    stalls: list[float] = []
+    stalls: list[str] = []
     detector, is_free, is_over = (
-        StallDetector(2.0, 3.0, stalls.append, float),
+        StallDetector(2.0, 3.0, lambda _, directory: stalls.append(directory), float),
         threading.Event(),
         asyncio.Event(),
     )
@@ -129,14 +132,14 @@ async def test_a_load_that_hangs_is_a_stall_until_it_ends() -> None:
     await is_over.wait()
     for now in range(4, 10):
         detector.tick(now)
-    assert (len(stalls), detector.directory, detector.in_cooldown(9)) == (1, "data", False)
+    assert (stalls, detector.in_cooldown(9)) == (["data"], False)
 
 
 @pytest.mark.skipif(not hasattr(time, "pthread_getcpuclockid"), reason="needs the clocks of threads")
 @pytest.mark.parametrize("kind", [BlockingCall, BlockingRead])
 async def test_a_long_step_is_a_stall_only_while_its_thread_hangs(kind: type[BlockingCall[None]]) -> None:
     watched, loop, operated = Watched(), asyncio.get_running_loop(), asyncio.Semaphore(0)
-    watched.detector = StallDetector(THRESHOLD, COOLDOWN, watched.stalls.append, float, running_jobs)
+    watched.detector = StallDetector(THRESHOLD, COOLDOWN, watched.note, float, running_jobs)
     disk: SimpleQueue[bool] = SimpleQueue()
 
     def work() -> None:

@@ -15,6 +15,7 @@ from logstore.checkpoints import LEADER_EPOCHS
 from logstore.disk.storage import StorageFullError
 from logstore.log import Log, Origin
 from logstore.manifest import MANIFEST
+from logstore.owed_syncs import sync_here
 from logstore.producers.snapshots import encode_snapshot
 from logstore.remote.offloading import close_due_segments, offload
 from logstore.remote.remote_log import RemoteLog
@@ -108,7 +109,11 @@ def test_a_power_cut_while_offloading_keeps_epochs_and_producers():
 
 def begin_behind_open_transaction(log):
     source = with_open_transaction().log
-    log.begin_at_remote_end(RemoteLog(START, 28, epochs=epochs_of(source)), encode_snapshot(source.producers))
+    sync_here(
+        log.begin_at_remote_end(
+            RemoteLog(START, 28, epochs=epochs_of(source)), encode_snapshot(source.producers)
+        )
+    )
 
 
 @pytest.mark.parametrize("prepare", [uploaded, lambda storage: Replica(TIERED, storage)], ids=["old", "new"])
@@ -227,7 +232,7 @@ def test_a_transaction_that_began_in_the_bucket_survives_the_loss_of_all_snapsho
     if way == "lost before":
         log.integrity.content.snapshots.remove(27)
     if way == "skipped":
-        log.begin_at_remote_end(log.remote, encode_snapshot(log.producers))
+        sync_here(log.begin_at_remote_end(log.remote, encode_snapshot(log.producers)))
     offload_to(log, 27)
     log = restarted(replica, "cut", (".snapshot",))
     assert (log.local_start_offset, log.last_stable_offset(27)) == (27, 26)

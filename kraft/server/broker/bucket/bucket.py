@@ -42,9 +42,10 @@ PEER_CALLS: Final[tuple[str, ...]] = (
 class Bucket(Part):
     """Passes the broker's events to the service's parts. `loaded` is None until `service` is first used."""
 
-    def __init__(self, base: BrokerBase, open_store: OpenStore | None) -> None:
+    def __init__(self, base: BrokerBase, syncs: LogSyncs, open_store: OpenStore | None) -> None:
         self.loaded: BucketService | None = None
         self._base = base
+        self._syncs = syncs
         self._open_store = open_store
         self._image = EMPTY_IMAGE
         self._parts: tuple[Part, ...] = ()
@@ -57,7 +58,7 @@ class Bucket(Part):
     def _load(self) -> BucketService:
         from kraft.server.broker.bucket.service import BucketService
 
-        service = self.loaded = BucketService(self._base, self._open_store)
+        service = self.loaded = BucketService(self._base, self._syncs, self._open_store)
         self._parts = service.parts
         if self._image is not EMPTY_IMAGE:
             self.metadata_received(self._image)
@@ -138,10 +139,10 @@ class Bucket(Part):
         for part in self._parts:
             part.roles_changed()
 
-    async def retain(self, spared: SparedRecords, syncs: LogSyncs) -> None:
+    async def retain(self, spared: SparedRecords) -> None:
         """Do the tiered topics' share of a round of retention. Raises StorageError."""
         if self.loaded is not None:
-            await self.loaded.retain(spared, syncs)
+            await self.loaded.retain(spared)
 
     async def close(self) -> None:
         """See `Part`."""

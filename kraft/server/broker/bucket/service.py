@@ -31,7 +31,8 @@ from kraft.server.object_store.store import OpenStore
 class BucketService:
     """The one list of these parts. `Bucket` calls them in its order, as the broker calls its own parts."""
 
-    def __init__(self, base: BrokerBase, open_store: OpenStore | None) -> None:
+    def __init__(self, base: BrokerBase, syncs: LogSyncs, open_store: OpenStore | None) -> None:
+        self._syncs = syncs
         access = self.access = BucketAccess(base, open_store)
         self.inspector = Inspector(access)
         calls = Calls(base)
@@ -49,7 +50,7 @@ class BucketService:
             Upkeep(access, calls),
             self._log_starts,
             FollowerStarts(base),
-            Candidates(access, calls),
+            Candidates(access, calls, syncs),
             LogBuilds(access),
             BuildReports(base),
         )
@@ -60,10 +61,10 @@ class BucketService:
             for part in self.parts:
                 group.create_task(self._run(part))
 
-    async def retain(self, spared: SparedRecords, syncs: LogSyncs) -> None:
+    async def retain(self, spared: SparedRecords) -> None:
         """See `Bucket`."""
         self._log_starts.expire(spared)
-        await offload_segments(self.access, syncs)
+        await offload_segments(self.access, self._syncs)
 
     async def _run(self, part: Part) -> None:
         base = self.access.base

@@ -92,14 +92,14 @@ class Durability(Part):
         self._clock = clock
         self._settings = settings
         self._on_failure = on_failure
-        self._syncs = syncs
+        self.syncs = syncs
         # Both are keyed by whether acknowledgements wait for the sync.
         self._wakes = {True: asyncio.Event(), False: asyncio.Event()}
         self._unsynced: dict[bool, dict[LocalReplica, None]] = {True: {}, False: {}}
         self._events = Events("log")
         self._find_spared = find_spared
         """Asked before each round of retention."""
-        self.after_retention: list[Callable[[SparedRecords, LogSyncs], Awaitable[None]]] = []
+        self.after_retention: list[Callable[[SparedRecords], Awaitable[None]]] = []
         """Further work of each round of retention."""
 
     @property
@@ -115,7 +115,7 @@ class Durability(Part):
         """Run until cancelled, or until a disk fails that the broker cannot do without."""
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self._syncs.run())
+                group.create_task(self.syncs.run())
                 group.create_task(self._sync_on_demand(awaited=True))
                 group.create_task(self._sync_on_demand(awaited=False))
                 group.create_task(self._often(self._settings.high_watermarks, self._checkpoint_watermarks))
@@ -135,7 +135,7 @@ class Durability(Part):
             self._sort_unsynced()
             while wanted := self._unsynced[awaited]:
                 self._unsynced[awaited] = {}
-                await self.sync(wanted)
+                await self.syncs.sync(wanted)
                 self._sort_unsynced()
 
     def _sort_unsynced(self) -> None:
@@ -144,13 +144,9 @@ class Durability(Part):
             self._unsynced[partition.settings.sync_before_acknowledging][partition] = None
         unsynced.clear()
 
-    async def sync(self, partitions: Iterable[LocalReplica]) -> None:
-        """See `LogSyncs`."""
-        await self._syncs.sync(partitions)
-
     async def sync_for_stop(self) -> None:
         """See `LogSyncs`."""
-        await self._syncs.sync_for_stop()
+        await self.syncs.sync_for_stop()
 
     def _exists(self, partition: LocalReplica) -> bool:
         """Whether the replica still exists. After a deletion, another log may have its directory."""
@@ -176,7 +172,7 @@ class Durability(Part):
         """Sync closed segments, so that a restart need not recover them."""
         stale = [partition for partition in self._replicas if partition.log.has_unsynced_closed_segments]
         if stale:
-            await self.sync(stale)
+            await self.syncs.sync(stale)
         await spread(self._directories.checkpoints.recovery_point_steps(self._replicas), self._clock)
 
     async def _expire_producers(self) -> None:
@@ -233,21 +229,6 @@ class Durability(Part):
         delete = partial(self._delete_some, partition, spared, now_ms)
         return partition.log.loads.attempt("retention", delete) if self._exists(partition) else 0
 
-    async def _delete_expired(self, partition: LocalReplica, spared: SparedRecords, now_ms: int) -> int:
-        """Segments that are written meanwhile wait for the next check, or other logs might wait for ever."""
-        log, delete = partition.log, partial(self._delete_at_hand, partition, spared, now_ms)
-        deleted, present = 0, log.segment_count
-        while deleted < present:
-            count = await when_at_hand(delete)
-            if not count and log.owed.changes:  # segments go after the record of their removal
-                await self._syncs.sync_owed(partition)
-                count = await when_at_hand(delete)
-            if not count:
-                break
-            deleted += count
-            await asyncio.sleep(0)
-        return deleted
-
     async def _retain(self) -> None:
         spared = await self._find_spared()
         now_ms = self._directories.expiry.now_ms()
@@ -255,7 +236,8 @@ class Durability(Part):
             if not self._exists(partition):
                 continue
             partition.log.producers.forget_replicated(partition.high_watermark)
-            deleted = await self._delete_expired(partition, spared, now_ms)
+            delete = partial(self._delete_at_hand, partition, spared, now_ms)
+            deleted = await remove_segments(partition, delete, self.syncs)
             if deleted and partition.settings.has_bucket:
                 partition.notify_watchers()  # a follower cannot expire what the next catalog lacks
             if deleted:
@@ -269,10 +251,10 @@ class Durability(Part):
             await asyncio.sleep(0)
         await self._remove_logs(self._directories.deleted.take())
         for work in self.after_retention:
-            await work(spared, self._syncs)
+            await work(spared)
 
     async def _remove_logs(self, gone: list[Deleted]) -> None:
-        await self._syncs.settled()  # an earlier sync may still use the files
+        await self.syncs.settled()  # an earlier sync may still use the files
         await in_disk_thread(partial(self._directories.deleted.remove, gone))
 
     async def _remove_expired_files(self) -> None:
@@ -284,10 +266,30 @@ class Durability(Part):
             if number % LOGS_PER_STEP == 0:
                 await asyncio.sleep(0)
         if expired:
-            await self._syncs.settled()
+            await self.syncs.settled()
             await in_disk_thread(partial(_remove_all, expired))
         if gone := self._directories.deleted.take(self._clock.monotonic()):
             await self._remove_logs(gone)
+
+
+async def remove_segments(
+    replica: LocalReplica, remove_some: Callable[[], int | Load], syncs: LogSyncs
+) -> int:
+    """Call `remove_some` until it removes no segment, and return the sum. Raises StorageError.
+
+    Segments that are written meanwhile wait for the next round, or other logs might wait for ever.
+    """
+    removed, present = 0, replica.log.segment_count
+    while removed < present:
+        count = await when_at_hand(remove_some)
+        if not count and replica.log.owed.changes:  # segments go after the record of their removal
+            await syncs.sync_owed(replica)
+            count = await when_at_hand(remove_some)
+        if not count:
+            break
+        removed += count
+        await asyncio.sleep(0)
+    return removed
 
 
 def _remove_all(files: Iterable[ExpiredFile]) -> None:

@@ -8,13 +8,16 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Collection, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from kraft.server.broker.disks.directory_states import AmbiguousLogError
 from kraft.server.broker.disks.partition_metadata import TopicIds
 from logstore.disk.files import LOG, path_of
 from logstore.disk.storage import Storage
 from logstore.recovery.summary import LogSummary
+
+MOVED_IN: Final = "moved-in"
+"""An empty file in a log that has moved to this directory, until its old copy is durably deleted."""
 
 
 class FoundLog(NamedTuple):
@@ -29,6 +32,8 @@ def choose_log(storage: Storage, name: str, logs: Sequence[FoundLog], tied: Coll
     """The log that counts, or any log if none does. Raises StorageError if several with records count."""
     counting = [each for each in logs if each.parent in tied]
     used = [each for each in counting or logs if not _is_unused(storage, f"{each.parent}/{name}")]
+    if len(used) > 1:
+        used = [each for each in used if storage.exists(f"{each.parent}/{name}/{MOVED_IN}")] or used
     if counting and len(used) > 1:
         raise ambiguous(name, used[0].parent, used[1].parent)
     return (used or counting or logs)[0]

@@ -1,39 +1,39 @@
 """Keeps the directories of future logs, and swaps a finished future log for its replica's log.
 
-A stop at any point of a swap leaves one complete log that the next start resumes:
+A stop at any point of a swap leaves a log with all acknowledged records, which the next start resumes:
 
-1. The future log becomes a stray log, which returns only if its replica has no other log.
-2. The old log is deleted.
-3. The stray log gets the replica's name.
+1. The replica stops acknowledging records, and a last round is copied and synced. Appends go on.
+2. The future log becomes a stray log, which returns only if its replica has no other log.
+3. Without a pause: the stray log gets the newest records, the old log is deleted, and the stray log gets the
+   replica's name. A power cut may keep only one of the two renames. If both logs remain, `MOVED_IN` decides.
+4. Both log directories are synced, and the replica acknowledges records again.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Final
 from uuid import UUID
 
 from kafkawire.aliases import PartitionName, TopicIdPartition
 from kraft.server.broker.disks.deleted_logs import DeletedLogs
 from kraft.server.broker.disks.directory_states import DirectoryStates
+from kraft.server.broker.disks.found_logs import MOVED_IN
 from kraft.server.broker.disks.log_names import deleted_name, parent_of, stem_of
 from kraft.server.broker.disks.offset_checkpoints import OffsetCheckpoints
 from kraft.server.broker.disks.partition_metadata import has_topic_id, read_topic_ids, write_topic_id
 from kraft.server.broker.disks.placement import Placement
 from kraft.server.broker.disks.stray_logs import STRAY, move_directory
 from logstore.checkpoints import LOG_STARTS, write_offsets
-from logstore.disk.storage import Storage, StorageError, StorageFullError
-from logstore.moving import LogCopy
+from logstore.disk.storage import DirectoryNames, Storage, StorageError, StorageFullError
+from logstore.moving import LogCopy, ShortSegmentError
 from logstore.steps import LogSteps, in_thread
 from replication.partition import LocalReplica
 
 FUTURE: Final = "-future"
 _NAME: Final = re.compile(r".*-([0-9]+)\.([0-9a-f]{32})" + FUTURE)
-
-
-class NoRoomForSwapError(StorageFullError):
-    """A directory had no room for a new name. The log and its future log are as before."""
 
 
 class FutureLogs:
@@ -46,7 +46,7 @@ class FutureLogs:
         checkpoints: OffsetCheckpoints,
         placement: Placement,
         deleted: DeletedLogs,
-        on_failed_swap: Callable[[PartitionName, str], None],
+        on_failed_swap: Callable[[LocalReplica, str], None],
     ) -> None:
         self._storage = storage
         self._states = states
@@ -84,7 +84,7 @@ class FutureLogs:
     def discard(self, directory: str) -> None:
         """Delete a directory that holds no replica's log. Its files are removed in the background."""
         if parent_of(directory) in self._states.online and self._storage.exists(directory):
-            renamed = deleted_name(self._storage, directory.removesuffix(FUTURE))
+            renamed = deleted_name(self._storage, directory.removesuffix(FUTURE).removesuffix(STRAY))
             try:
                 move_directory(self._storage, directory, renamed)
             except StorageFullError:
@@ -92,73 +92,96 @@ class FutureLogs:
             else:
                 self._deleted.add(None, renamed)
 
-    def enter(self, replica: LocalReplica, future: str) -> bool:
-        """Let a replica go on in its future log, an exact and synced copy. False if the name is taken.
+    def has_other_log(self, replica: LocalReplica, target: str) -> bool:
+        """Whether a log in `target` has the replica's name."""
+        return has_topic_id(self._storage, _directory(replica, target))
 
-        A failed swap may leave two copies that count. The replica then goes offline, so that both stay equal.
-        """
-        log, key = replica.log, (replica.topic, replica.index)
-        old, target = log.directory, parent_of(future)
-        directory = f"{target}/{key[0]}-{key[1]}"
-        if has_topic_id(self._storage, directory):
-            return False
-        self.discard(directory)  # left from an interrupted creation
-        self._checkpoints.enter(target, key, log)
-        self._prepare_swap(replica, future)
-        try:
-            remains = self._swap(replica, future)
-        except NoRoomForSwapError:
-            raise
-        except StorageError as error:
-            self._note_failed_swap(replica, parent_of(old), target)
-            self._on_failed_swap(key, str(error))
-            raise
-        self._deleted.add(None, remains, log.config.file_delete_delay_ms)
-        self._placement.remove(old)
-        self._placement.add(target)
-        return True
-
-    def _prepare_swap(self, replica: LocalReplica, future: str) -> None:
-        """Store the log start in the future log, as a stray log carries its checkpoints."""
-        log = replica.log
-        if log.start_offset != log.first_segment_offset:
-            write_offsets(
-                self._storage, future, LOG_STARTS, {(replica.topic, replica.index): log.start_offset}
-            )
+    def preparation_steps(self, replica: LocalReplica, future: str) -> LogSteps[None]:
+        """Store what a start needs to resume the future log. Also raises FileNotFoundError."""
+        storage, log, key = self._storage, replica.log, (replica.topic, replica.index)
+        self.discard(_directory(replica, parent_of(future)))  # left from an interrupted creation
+        storage.open(f"{future}/{MOVED_IN}", create=True).close()
+        if log.start_offset != log.first_segment_offset:  # a stray log carries its checkpoints
+            yield from in_thread(partial(write_offsets, storage, future, LOG_STARTS, {key: log.start_offset}))
         else:
-            self._storage.remove(f"{future}/{LOG_STARTS}")
+            storage.remove(f"{future}/{LOG_STARTS}")
+        yield from self._checkpoints.entry_steps(parent_of(future), key, log)
 
-    def _swap(self, replica: LocalReplica, future: str) -> str:
-        """Let the replica's log go on in `future`; returns the new name of the old directory."""
-        storage, log = self._storage, replica.log
-        source, target = parent_of(log.directory), parent_of(future)
-        stray, directory = f"{_stem(replica, target)}{STRAY}", f"{target}/{replica.topic}-{replica.index}"
-        remains = deleted_name(storage, _stem(replica, source))
+    def swap_steps(
+        self, replica: LocalReplica, copy: LogCopy, may_swap: Callable[[], bool]
+    ) -> LogSteps[None]:
+        """Do steps 2 to 4, or undo step 2 unless `may_swap`. All steps must be taken.
+
+        A failed swap may leave two copies that count. The replica then goes offline, so that both have all
+        acknowledged records. Also raises as `LogCopy.steps` does, with the log in its old directory.
+        """
+        future, source = copy.directory, parent_of(replica.log.directory)
         try:
-            self._rename(future, stray)
-            self._rename(log.directory, remains)
-        except StorageFullError as error:
-            if storage.exists(remains):  # on overlayfs, some files have moved
+            obstacle = yield from self._swap(replica, copy, may_swap)
+            if parent_of(replica.log.directory) == source:
+                yield from self._withdraw(copy, future)
+        except StorageError as error:
+            copy.directory = future  # the stray log may be the only log, and must not be discarded
+            self._note_failed_swap(replica, source, parent_of(future))
+            self._on_failed_swap(replica, str(error))
+            raise
+        if obstacle is not None:
+            raise obstacle
+
+    def _swap(
+        self, replica: LocalReplica, copy: LogCopy, may_swap: Callable[[], bool]
+    ) -> LogSteps[Exception | None]:
+        """Returns the error that has prevented the swap without a disk's failure."""
+        storage, log = self._storage, replica.log
+        old, target = log.directory, parent_of(copy.directory)
+        stray, remains = f"{_stem(replica, target)}{STRAY}", ""
+        try:
+            move_directory(storage, copy.directory, stray)
+            copy.directory = stray
+            yield from in_thread(partial(storage.sync_directory, target))
+            if not may_swap():
+                return None
+            copy.catch_up()
+            move_directory(storage, old, remains := deleted_name(storage, _stem(replica, parent_of(old))))
+        except (StorageFullError, ShortSegmentError, FileNotFoundError) as obstacle:
+            if remains and storage.exists(remains):  # on overlayfs, some files have moved
                 raise
-            if not storage.exists(future):
-                self._rename(stray, future)
-            raise NoRoomForSwapError(error.path, error.reason) from error
-        self._rename(stray, directory)
+            return obstacle
+        directory = _directory(replica, target)
+        move_directory(storage, stray, directory)
         storage.remove(f"{directory}/{LOG_STARTS}")
         log.relocate(directory, remains)
-        return remains
+        self._placement.remove(old)
+        self._placement.add(target)
+        log.owed.owe(iter([DirectoryNames(storage, target)]), bars_appends=False)  # before a new log start
+        yield from in_thread(partial(self._confirm, parent_of(old), directory))
+        if parent_of(old) in self._states.online:
+            self._deleted.add(None, remains, log.config.file_delete_delay_ms)
+        return None
 
-    def _rename(self, old: str, new: str) -> None:
-        move_directory(self._storage, old, new)
-        self._storage.sync_directory(parent_of(new))
+    def _confirm(self, source: str, directory: str) -> None:
+        """Step 4. Runs in a thread."""
+        self._storage.sync_directory(parent_of(directory))
+        self._storage.sync_directory(source)
+        self._storage.remove(f"{directory}/{MOVED_IN}")
+
+    def _withdraw(self, copy: LogCopy, future: str) -> LogSteps[None]:
+        """Undo step 2, unless the stray log was discarded meanwhile."""
+        target = parent_of(future)
+        if target in self._states.offline:
+            raise StorageError(target, self._states.offline[target])
+        if copy.directory != future and self._storage.exists(copy.directory):
+            move_directory(self._storage, copy.directory, future)
+            copy.directory = future
+        yield from in_thread(partial(self._storage.sync_directory, target))
 
     def _note_failed_swap(self, replica: LocalReplica, source: str, target: str) -> None:
         """Remember where a failed swap between two log directories may have left the replica's log."""
-        name, stem = f"{replica.topic}-{replica.index}", _stem(replica, target)
+        stem = _stem(replica, target)
         self._leftovers[replica.topic, replica.index] = [
-            (f"{source}/{name}", _stem(replica, source)),
+            (_directory(replica, source), _stem(replica, source)),
             (f"{stem}{STRAY}", stem),
-            (f"{target}/{name}", stem),
+            (_directory(replica, target), stem),
         ]
 
     def take_leftovers(self, key: PartitionName) -> Iterator[tuple[str, str]]:
@@ -166,6 +189,10 @@ class FutureLogs:
         while leftovers := self._leftovers.get(key):
             yield leftovers.pop()
         self._leftovers.pop(key, None)
+
+
+def _directory(replica: LocalReplica, parent: str) -> str:
+    return f"{parent}/{replica.topic}-{replica.index}"
 
 
 def _stem(replica: LocalReplica, parent: str) -> str:

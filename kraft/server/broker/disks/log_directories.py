@@ -33,7 +33,7 @@ from kraft.server.broker.disks.deleted_logs import Deleted, DeletedLogs
 from kraft.server.broker.disks.directory_states import DirectoryStates
 from kraft.server.broker.disks.dirty_ranges import REPORTED_BYTES, DirtyRanges
 from kraft.server.broker.disks.disk_waits import DiskWaits
-from kraft.server.broker.disks.found_logs import FoundLog, ambiguous, choose_log
+from kraft.server.broker.disks.found_logs import MOVED_IN, FoundLog, ambiguous, choose_log
 from kraft.server.broker.disks.future_logs import FUTURE, FutureLogs
 from kraft.server.broker.disks.log_names import DELETED, deleted_name, parent_of, stem_of
 from kraft.server.broker.disks.offset_checkpoints import CHECKPOINTS, OffsetCheckpoints
@@ -72,6 +72,8 @@ from replication.partition import LocalReplica
 from replication.replicas import NoRoomForLogError, OfflineLogError
 
 _Opened = TypeVar("_Opened", bound=Log | None)
+_Resumed = tuple[str, dict[str, int], bool]
+"""A log to resume: its log directory, its checkpoints, and whether it was closed cleanly."""
 
 
 class _LiveLog(NamedTuple):
@@ -227,8 +229,12 @@ class LogDirectories:
         self, topic_id: UUID, key: tuple[str, int], config: LogConfig, is_counted_on: bool
     ) -> LogSteps[tuple[Log, int]]:
         name, index = "{}-{}".format(*key), key[1]
-        self._outdate_leftovers(key)
-        resumed = self._find_log(topic_id, key, is_counted_on) or (yield from self._take_built(topic_id, key))
+        yield from self._outdate_leftovers(key)
+        replaced = self._set_others_aside(topic_id, key)
+        resumed = self._take_found(topic_id, key)
+        if resumed is None and is_counted_on:
+            resumed = yield from self._take_stray(topic_id, key)
+        resumed = resumed or (yield from self._take_built(topic_id, key))
         for outdated in self._strays.outdate(topic_id, index):
             self._events.warning("log.outdated", directory=outdated)
         if resumed is None:
@@ -242,10 +248,9 @@ class LogDirectories:
                 self.placement.sync_later(f"{parent}/{name}")
         self._opening.add(name)
         try:
-            restored = yield from self._restore(name, topic_id, config, known)
-            log = restored or (
-                yield from self._open_files(f"{parent}/{name}", topic_id, config, known, clean, not resumed)
-            )
+            for path in replaced:
+                yield from in_thread(partial(self._storage.sync_directory, path))
+            log = yield from self._open_in(parent, topic_id, key, config, known, clean, is_new=not resumed)
         except NoRoomForLogError:
             self.placement.remove(f"{parent}/{name}")
             raise
@@ -259,14 +264,32 @@ class LogDirectories:
         log.loads.observers = self.load_observers
         log.observe_appends(self._note_append, REPORTED_BYTES)
         self._recovery.advance(len(self._found))
-        self._report_truncation(log, known[RECOVERY_POINTS])
-        if restored is None:  # a log with a mark gets no summary
-            self.shortened.note(topic_id, index, log, known[RECOVERY_POINTS])
-        log.compaction.cleaned_to = min(known[CLEANED_OFFSETS], log.end_offset)
-        self.checkpoints.lower(parent, key, log)
-        if known[LOG_STARTS] > self.checkpoints.offsets(parent, LOG_STARTS).get(key, 0):
-            self.checkpoints.enter(parent, key, log)  # a returned stray log has brought its start along
         return log, known[HIGH_WATERMARKS]
+
+    def _open_in(
+        self,
+        parent: str,
+        topic_id: UUID,
+        key: tuple[str, int],
+        config: LogConfig,
+        known: dict[str, int],
+        clean: bool,
+        *,
+        is_new: bool,
+    ) -> LogSteps[Log]:
+        """Open a log in a log directory, and bring the directory's checkpoints in line with the log."""
+        name = "{}-{}".format(*key)
+        log = yield from self._restore(name, topic_id, config, known)
+        if log is None:  # a log with a mark has no summary
+            log = yield from self._open_files(f"{parent}/{name}", topic_id, config, known, clean, is_new)
+            if parent in self.states.online:
+                self.shortened.note(topic_id, key[1], log, known[RECOVERY_POINTS])
+        self._report_truncation(log, known[RECOVERY_POINTS])
+        log.compaction.cleaned_to = min(known[CLEANED_OFFSETS], log.end_offset)
+        yield from self.checkpoints.lowering_steps(parent, key, log)
+        if known[LOG_STARTS] > self.checkpoints.offsets(parent, LOG_STARTS).get(key, 0):
+            yield from self.checkpoints.entry_steps(parent, key, log)  # a stray log brings its start along
+        return log
 
     def _note_append(self, file: SegmentFile, start: int, end: int) -> None:
         self.dirty[parent_of(parent_of(file.path))].add(file, start, end)  # a log may move
@@ -320,42 +343,47 @@ class LogDirectories:
         key = topic, int(index)
         return LOG_STARTS in self.checkpoints.left_for(parent, key, are_current=self._closed_together)
 
-    def _outdate_leftovers(self, key: tuple[str, int]) -> None:
+    def _outdate_leftovers(self, key: tuple[str, int]) -> LogSteps[None]:
         """Set aside what a failed swap has left: a new log of that name would begin with those records."""
         for directory, stem in self.futures.take_leftovers(key):
             if parent_of(directory) in self.states.online and has_topic_id(self._storage, directory):
                 outdated = self._strays.set_aside_for_good(directory, stem)
-                self._storage.sync_directory(parent_of(directory))
+                yield from in_thread(partial(self._storage.sync_directory, parent_of(directory)))
                 self._events.warning("log.outdated", directory=outdated)
 
-    def _find_log(
-        self, topic_id: UUID, key: tuple[str, int], is_counted_on: bool
-    ) -> tuple[str, dict[str, int], bool] | None:
-        """The log to resume: its log directory, its checkpoints, and whether it was closed cleanly."""
+    def _set_others_aside(self, topic_id: UUID, key: tuple[str, int]) -> list[str]:
+        """Leave at most the replica's log among the found logs of its name. Returns the paths to sync."""
         name = "{}-{}".format(*key)
         found = self._choose_found(name, topic_id) if name in self._found else None
-        for other in [each for each in self._found.get(name, ()) if each is not found]:
+        others = [each for each in self._found.get(name, ()) if each is not found]
+        for other in others:
             if found is None:
                 self._recreated.add(key[0])
             self._set_aside(name, other, is_replaced=found is not None)
-        if found is not None:
-            if found.ids.written != topic_id:
-                self._events.warning("log.topic_id_repaired", directory=f"{found.parent}/{name}")
-            known = self.checkpoints.left_for(found.parent, key, are_current=self._closed_together)
-            return found.parent, {**dict.fromkeys(CHECKPOINTS, 0), **known}, self._clean
-        returned = self._strays.restore(topic_id, key, CHECKPOINTS) if is_counted_on else None
-        if returned is None:
+        return [] if found is None else [each.parent for each in others]
+
+    def _take_found(self, topic_id: UUID, key: tuple[str, int]) -> _Resumed | None:
+        name = "{}-{}".format(*key)
+        if name not in self._found:
+            return None
+        (found,) = self._found[name]
+        if found.ids.written != topic_id:
+            self._events.warning("log.topic_id_repaired", directory=f"{found.parent}/{name}")
+        known = self.checkpoints.left_for(found.parent, key, are_current=self._closed_together)
+        return found.parent, {**dict.fromkeys(CHECKPOINTS, 0), **known}, self._clean
+
+    def _take_stray(self, topic_id: UUID, key: tuple[str, int]) -> LogSteps[_Resumed | None]:
+        if (topic_id, key[1]) in self._strays:
+            self._forget_checkpoints(key)
+            yield from self.checkpoints.correction_steps()
+        if (returned := self._strays.restore(topic_id, key, CHECKPOINTS)) is None:
             return None
         self.placement.add(returned.parent)
-        self._forget_checkpoints(key)
-        run(self.checkpoints.correction_steps())
-        self._events.warning("log.returned", directory=f"{returned.parent}/{name}")
+        self._events.warning("log.returned", directory=f"{returned.parent}/{key[0]}-{key[1]}")
         return returned.parent, {**dict.fromkeys(CHECKPOINTS, 0), **returned.checkpoints}, False
 
-    def _take_built(
-        self, topic_id: UUID, key: tuple[str, int]
-    ) -> LogSteps[tuple[str, dict[str, int], bool] | None]:
-        """As `_find_log`, for a log from a backup. The log's name is synced before it counts."""
+    def _take_built(self, topic_id: UUID, key: tuple[str, int]) -> LogSteps[_Resumed | None]:
+        """Resume a log from a backup. The log's name is synced before it counts."""
         if (topic_id, key[1]) in self.built:
             self._forget_checkpoints(key)
             yield from self.checkpoints.correction_steps()
@@ -406,6 +434,7 @@ class LogDirectories:
 
     def _resume(self, directory: str, topic_id: UUID, open_log: Callable[..., Log], *, synced: int) -> Log:
         write_topic_id(self._storage, directory, topic_id, read_topic_ids(self._storage, directory))
+        self._storage.remove(f"{directory}/{MOVED_IN}")
         log = open_log()
         self.shortened.mark(log, synced)
         return log
@@ -472,7 +501,6 @@ class LogDirectories:
         stray = self._strays.set_aside(f"{parent}/{name}", stem, key, checkpoints)
         reason = "not assigned to this broker" if ids.readable else "its topic id is unreadable"
         if is_replaced:
-            self._storage.sync_directory(parent)
             reason = "the replica's log is in another log directory"
         self._events.warning("log.stray", directory=f"{parent}/{name}", now=stray, reason=reason)
         self.placement.remove(f"{parent}/{name}")
@@ -519,9 +547,11 @@ class LogDirectories:
         self.placement.take_unsynced_directories([log])  # never to be synced
         self.deleted.add(log, None)  # only to close its files
 
-    def _swap_failed(self, key: tuple[str, int], reason: str) -> None:
-        self._take_offline(key, reason)
-        self._report_offline_logs()
+    def _swap_failed(self, replica: LocalReplica, reason: str) -> None:
+        key = replica.topic, replica.index
+        if key in self._live and self._live[key].log is replica.log:
+            self._take_offline(key, reason)
+            self._report_offline_logs()
 
     # -- checkpoints and the stop -----------------------------------------------------------------
 

@@ -3,7 +3,7 @@
 1. A request creates the future log, the directory `topic-partition.<topic id>-future` in the target.
 2. The files of one log at a time are copied in rounds (`logstore.moving`). The replica serves meanwhile, and
    may change its role. Only its compaction pauses.
-3. When little is left, the last round and the change of directories run without a pause.
+3. When little is left, the future log takes the place of the log (`future_logs`).
 
 A future log never counts as a copy of its partition. After a restart its move begins again.
 """
@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
+from math import inf
 from typing import Final, NamedTuple
 from uuid import UUID
 
@@ -26,15 +27,18 @@ from kraft.server.broker.disks.log_names import parent_of
 from kraft.server.stepping.spread import spread
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.moving import LogCopy, ShortSegmentError
-from logstore.steps import run
+from logstore.steps import LogSteps, run
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
 LAST_ROUND_BYTES: Final = 256 * 1024
-"""The most bytes of the last round, which holds the event loop. Each round that leaves more doubles this."""
+"""The most bytes of the last round, which delays acknowledgements. A round that leaves more doubles this."""
 MAX_LAST_ROUND_BYTES: Final = 16 * 1024 * 1024
+"""Also the most bytes that the swap copies on the event loop."""
 RETRY_AFTER: Final = 0.1
 """Seconds before the next move's turn, after a move that cannot end yet."""
+_OBSTACLES: Final = (FileNotFoundError, ShortSegmentError, StorageFullError)
+"""The errors that end a move, and no disk."""
 
 
 class FutureLog(NamedTuple):
@@ -124,14 +128,18 @@ class LogMoves:
             move = next(iter(self._moves.values()))
             try:
                 await self._advance(move)
-            except (_GivenUpError, ShortSegmentError, StorageFullError) as reason:
-                self._give_up(move, str(reason))
             except FileNotFoundError:
                 self._give_up(move, "the future log is gone")
+            except (_GivenUpError, *_OBSTACLES) as reason:
+                self._give_up(move, str(reason))
             except StorageError as error:
                 if not self._states.survives(error):
                     raise
                 self._give_up(move, str(error))
+            except asyncio.CancelledError:
+                self._acknowledge_again(move.replica)
+                raise
+            self._acknowledge_again(move.replica)
             await asyncio.sleep(0)
 
     async def _advance(self, move: _Move) -> None:
@@ -140,37 +148,70 @@ class LogMoves:
         self._check(move)
         if self._may_count_in(replica, move.target):
             replica.log.is_moving = True
-            with contextlib.closing(self._directories.futures.copy_steps(replica, copy)) as steps:
-                await spread(steps, self._clock, self._bytes_per_second, lambda: self._check(move))
-            self._check(move)
+            steps = self._directories.futures.copy_steps(replica, copy)
+            await self._take(steps, move, self._bytes_per_second)
         replica.log.is_moving = self._may_count_in(replica, move.target)
         if replica.log.is_moving and copy.can_be_exact:
-            if copy.work_left <= move.last_round_bytes:
-                self._end(move)
-            else:
+            if copy.work_left > move.last_round_bytes:
                 move.last_round_bytes = min(2 * move.last_round_bytes, MAX_LAST_ROUND_BYTES)
-            return
+                return
+            if await self._end(move):
+                return
+            self._check(move)
         self._moves[replica.key] = self._moves.pop(replica.key)
         await asyncio.sleep(RETRY_AFTER)
+
+    async def _take(
+        self, steps: LogSteps[None], move: _Move, rate: Callable[[], float] = lambda: inf
+    ) -> None:
+        with contextlib.closing(steps):
+            await spread(steps, self._clock, rate, lambda: self._check(move))
+        self._check(move)
 
     def _may_count_in(self, replica: LocalReplica, target: str) -> bool:
         """Whether the replica's log would count in `target`. If not, the replica must join the ISR first."""
         tied = self._states.tied_to(UUID(bytes=replica.key[0]), replica.index)
         return tied is None or target in tied
 
-    def _end(self, move: _Move) -> None:
-        replica, source = move.replica, parent_of(move.replica.log.directory)
-        run(move.copy.steps())
+    async def _end(self, move: _Move) -> bool:
+        """Swap the logs. False if the log has changed too much meanwhile."""
+        futures, replica, copy = self._directories.futures, move.replica, move.copy
+        source, history = parent_of(replica.log.directory), copy.history
+        if futures.has_other_log(replica, move.target):
+            raise _GivenUpError("the target has another log of this partition")
+
+        def may_swap() -> bool:
+            is_wanted = not self._why_impossible(move) and self._may_count_in(replica, move.target)
+            has_only_grown = copy.can_be_exact and copy.history == history
+            return is_wanted and has_only_grown and copy.work_left <= MAX_LAST_ROUND_BYTES
+
+        await self._take(futures.preparation_steps(replica, copy.directory), move)
+        replica.withholds_acknowledgements = True
+        await self._take(copy.steps(), move)
+        swap = futures.swap_steps(replica, copy, may_swap)
         try:
-            if not self._directories.futures.enter(replica, move.copy.directory):
-                raise _GivenUpError("the target has another log of this partition")
-        except StorageError:
-            self._replicas.up_to_date(replica.key)  # the errors of a failed log would blame a healthy disk
+            await spread(swap, self._clock)
+        except asyncio.CancelledError:  # the broker stops
+            with self._states.tolerating(), contextlib.suppress(*_OBSTACLES):
+                run(swap)
             raise
-        self._forget(move)
+        self._acknowledge_again(replica)
+        if parent_of(replica.log.directory) == source:
+            return False
+        if self._moves.get(replica.key) is move:
+            self._forget(move)
         self._events.info(
             "log.moved", **_name(replica), source=source, to=move.target, bytes=replica.log.size
         )
+        return True
+
+    def _acknowledge_again(self, replica: LocalReplica) -> None:
+        self._replicas.up_to_date(replica.key)  # the errors of a failed log would blame a healthy disk
+        if replica.withholds_acknowledgements and replica.log.failed is None:
+            replica.withholds_acknowledgements = False
+            replica.sync_if_required()
+            replica.resume_commits(self._clock.monotonic())
+            self._replicas.resume_after_syncs(replica)
 
     def _forget(self, move: _Move) -> None:
         del self._moves[move.replica.key]

@@ -30,7 +30,7 @@ from logstore.checkpoints import (
 from logstore.disk.files import write_whole
 from logstore.disk.storage import DirectoryNames, Storage, StorageError, StorageFullError, Syncable
 from logstore.log import Log
-from logstore.owed_syncs import ChangeQueue, SyncedChange, replace_file, sync_here
+from logstore.owed_syncs import ChangeQueue, SyncedChange, replace_file, sync_in_steps
 from logstore.steps import LogSteps, in_thread, run
 from replication.partition import LocalReplica
 
@@ -57,7 +57,7 @@ class OffsetCheckpoints:
         self._replacing: set[tuple[str, str]] = set()
         """Files whose replacement has begun and not ended."""
         self._corrections = {path: ChangeQueue() for path in states.paths}
-        """The unfinished work of `lower`, `enter` and `forget`."""
+        """The unfinished changes of single entries, and the work of `forget`."""
         self._log_changes = 0
         """Counts the log changes that invalidate offsets already collected."""
         self.at_start: dict[str, dict[PartitionName, int]] = {name: {} for name in CHECKPOINTS}
@@ -108,7 +108,9 @@ class OffsetCheckpoints:
         """
         if not partition.log.size:
             Events("log").info("log.copied_anew", topic=partition.topic, partition=partition.index)
-        self.lower(parent_of(partition.log.directory), (partition.topic, partition.index), partition.log)
+        log = partition.log
+        for change in self._lowerings(parent_of(log.directory), (partition.topic, partition.index), log):
+            log.owed.owe(change)
 
     def _checkpoint(
         self, name: str, partitions: Iterable[LocalReplica], offset_of: Callable[[LocalReplica], int | None]
@@ -122,15 +124,18 @@ class OffsetCheckpoints:
                 continue
             written = self.offsets(path, name) if self._unopened else {}
             unopened = (each for each in written.items() if "{}-{}".format(*each[0]) in self._unopened)
-            here = (each for each in partitions if parent_of(each.log.directory) == path)
+            here = (
+                each for each in partitions if parent_of(each.log.directory) == path or each.log.is_moving
+            )
             opened = (self._entry(path, name, each, offset_of(each)) for each in here)
             with self._states.tolerating():
                 yield from self.replace(path, name, chain(unopened, opened))
 
     def _entry(self, path: str, name: str, partition: LocalReplica, offset: int | None) -> OffsetEntry:
-        """A log keeps its entry while a crash may undo its truncation."""
-        key = partition.topic, partition.index
-        return key, self._written[path, name].get(key) if partition.log.owed.bars_appends else offset
+        """A log keeps its entry while a crash may undo its truncation, and in the target of its move."""
+        key, log = (partition.topic, partition.index), partition.log
+        is_kept = log.owed.bars_appends or (log.is_moving and parent_of(log.directory) != path)
+        return key, self._written[path, name].get(key) if is_kept else offset
 
     def replace(self, path: str, name: str, entries: Iterable[OffsetEntry]) -> LogSteps[None]:
         """Replace a file. A log that is opened or truncated meanwhile may defer this to the next call."""
@@ -157,7 +162,7 @@ class OffsetCheckpoints:
     def _replace_durably(
         self, path: str, name: str, data: bytes, offsets: dict[PartitionName, int]
     ) -> LogSteps[None]:
-        """Write and sync in a thread, unless `lower` or `forget` rewrites the file meanwhile."""
+        """Write and sync in a thread, unless a correction rewrites the file meanwhile."""
         file, staged = (path, name), f"{path}/{name}.next"
         self._replacing.add(file)
         try:
@@ -172,20 +177,26 @@ class OffsetCheckpoints:
             self._replacing.remove(file)
             self._written[file] = offsets
 
-    def lower(self, path: str, key: PartitionName, log: Log) -> None:
-        """Lower every offset of a partition that is above the log's own, as one of the log's owed syncs."""
-        self._log_changes += 1
-        for name, offset in _offsets_of(log):
-            if self._written[path, name].get(key, 0) > offset:
-                log.owed.owe(self._set(path, name, key, offset))
+    def lowering_steps(self, path: str, key: PartitionName, log: Log) -> LogSteps[None]:
+        """Lower every offset of a partition that is above the log's own."""
+        for change in self._lowerings(path, key, log):
+            yield from sync_in_steps(change)
 
-    def enter(self, path: str, key: PartitionName, log: Log) -> None:
+    def _lowerings(self, path: str, key: PartitionName, log: Log) -> list[SyncedChange]:
+        self._log_changes += 1
+        return [
+            self._set(path, name, key, offset)
+            for name, offset in _offsets_of(log)
+            if self._written[path, name].get(key, 0) > offset
+        ]
+
+    def entry_steps(self, path: str, key: PartitionName, log: Log) -> LogSteps[None]:
         """Store the offsets of a log that is new in `path`, in place of any earlier offsets."""
         self._log_changes += 1
-        sync_here(self._corrections[path].syncs())
+        yield from self._correct(path)
         for name, offset in (*_offsets_of(log), (HIGH_WATERMARKS, 0)):
             if offset or key in self._written[path, name]:
-                sync_here(self._set(path, name, key, offset))
+                yield from sync_in_steps(self._set(path, name, key, offset))
 
     def forget(self, key: PartitionName, exists: Callable[[PartitionName], bool]) -> None:
         """If any file lists `key`, drop all deleted partitions, so one write covers a whole topic.

@@ -47,7 +47,7 @@ class DiskWork:
 
 
 class StallDetector(Part):
-    """Calls `stalled` once per stall.
+    """Calls `stalled` once per stall, with its seconds and its log directory, if that is known.
 
     `threshold` and `cooldown` are seconds. `processor_time` returns the CPU seconds of the event loop's
     thread. `jobs` returns the threads' work that does not go through `begin`.
@@ -57,7 +57,7 @@ class StallDetector(Part):
         self,
         threshold: float,
         cooldown: float,
-        stalled: Callable[[float], None],
+        stalled: Callable[[float, str], None],
         processor_time: Callable[[], float],
         jobs: Callable[[], Iterable[ThreadJob]] = tuple,
     ) -> None:
@@ -68,8 +68,6 @@ class StallDetector(Part):
         self._stalled = stalled
         self._processor_time = processor_time
         self._until = float("-inf")
-        self.directory = ""
-        """The log directory of the latest stall, if it is known."""
         self._in_flight: dict[DiskWork, None] = {}
         self._checked_at = float("-inf")
         self._computed = processor_time()
@@ -109,8 +107,7 @@ class StallDetector(Part):
         fresh = now >= self._until
         self._until = now + self._cooldown
         if fresh:
-            self.directory = directory
-            self._stalled(seconds)
+            self._stalled(seconds, directory)
 
     def in_cooldown(self, now: float) -> bool:
         """Whether the broker should leave its leaderships to other brokers for now."""

@@ -11,6 +11,7 @@ from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.calls import Calls
 from kraft.server.broker.bucket.rounds.takeover import adopt_newer_catalog
+from kraft.server.broker.disks.log_syncs import LogSyncs
 from kraft.server.broker.part import Part
 from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.pace import in_turns
@@ -33,7 +34,8 @@ _SUBJECT: Final = "election"
 class Candidates(Part):
     """Lets each candidate lead: after the comparison, or at the end of its patience."""
 
-    def __init__(self, access: BucketAccess, calls: Calls) -> None:
+    def __init__(self, access: BucketAccess, calls: Calls, syncs: LogSyncs) -> None:
+        self._syncs = syncs
         self._access = access
         self._base = access.base
         self._calls = calls
@@ -85,25 +87,38 @@ class Candidates(Part):
         return None
 
     async def _compare(self, replica: LocalReplica) -> None:
+        await self._finish_owed(replica)
         if (remote := self._remote_log(replica)) is None or self._candidacy(replica) is None:
             return
         if (epoch := best_copy.last_epoch(remote)) >= replica.leader_epoch:
             await self._calls.command(RaiseLeaderEpoch(UUID(bytes=replica.key[0]), replica.index, epoch))
             return
-        if best_copy.is_ahead(remote, replica):
-            candidacy, end = self._waiting[replica], replica.log.end_offset
-            producers = await self._producers(replica, remote)
-            if self._candidacy(replica) is not candidacy or self._remote_log(replica) != remote:
-                return
-            best_copy.take_remote_log(replica, remote, producers)
-            name = {"topic": replica.topic, "partition": replica.index}
-            self._events.warning("log.taken_from_bucket", **name, local_end=end, end=remote.end_offset)
-        if replica.log.owed.bars_appends:  # it could not lead yet, and must take the start as it begins
+        if best_copy.is_ahead(remote, replica) and not await self._take_remote_log(replica, remote):
             return
-        replica.log.remote = remote
+        best_copy.take_remote_start(replica, remote)
         self._base.replicas.let_lead(replica)
         adopt_start(replica, remote)
-        replica.log.advance_start(replica.log.requested_start)  # before the first fetch
+
+    async def _take_remote_log(self, replica: LocalReplica, remote: RemoteLog) -> bool:
+        """False if the candidacy or the catalog has changed meanwhile."""
+        candidacy, end, is_taken = self._waiting[replica], replica.log.end_offset, False
+        producers = await self._producers(replica, remote)
+        while self._candidacy(replica) is candidacy and self._remote_log(replica) == remote:
+            if is_taken and replica.log.end_offset < remote.end_offset:
+                raise StorageFullError(replica.log.directory, "No space left on device")
+            if is_taken:
+                return True
+            is_taken = best_copy.take_remote_log(replica, remote, producers)
+            await self._finish_owed(replica)
+            if is_taken and replica.log.end_offset == remote.end_offset:
+                name = {"topic": replica.topic, "partition": replica.index}
+                self._events.warning("log.taken_from_bucket", **name, local_end=end, end=remote.end_offset)
+        return False
+
+    async def _finish_owed(self, replica: LocalReplica) -> None:
+        while replica.log.owed.changes:
+            await self._syncs.sync_owed(replica)
+            self._base.replicas.resume_after_syncs(replica)  # a mirror's cut may follow
 
     async def _producers(self, replica: LocalReplica, remote: RemoteLog) -> bytes:
         try:

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 from functools import partial
 
 from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
-from kraft.server.broker.disks.durability import SEGMENTS_AT_ONCE
+from kraft.server.broker.disks.durability import SEGMENTS_AT_ONCE, remove_segments
 from kraft.server.broker.disks.log_syncs import LogSyncs
 from kraft.server.stepping.loading import when_at_hand
 from kraft.server.stepping.pace import in_turns
@@ -26,28 +25,20 @@ async def offload_segments(access: BucketAccess, syncs: LogSyncs) -> None:
             due[replica] = found
     await syncs.sync(due)
     for replica, segments in due.items():
-        log, removed = replica.log, 0
-        while count := await _offload_some(access, syncs, replica, segments):
-            removed += count
-            await asyncio.sleep(0)
-        if removed:
+        if removed := await remove_segments(
+            replica, partial(_offload_some, access, replica, segments), syncs
+        ):
             Events("log").info(
                 "log.offloaded",
                 topic=replica.topic,
                 partition=replica.index,
                 segments=removed,
-                local_start=log.local_start_offset,
+                local_start=replica.log.local_start_offset,
             )
 
 
-async def _offload_some(
-    access: BucketAccess, syncs: LogSyncs, replica: LocalReplica, due: DueSegments
-) -> int:
-    count = offload(replica.log, due, _limit(access, replica), SEGMENTS_AT_ONCE)
-    if not count and replica.log.owed.changes:
-        await syncs.sync_owed(replica)
-        count = offload(replica.log, due, _limit(access, replica), SEGMENTS_AT_ONCE)
-    return count
+def _offload_some(access: BucketAccess, replica: LocalReplica, due: DueSegments) -> int:
+    return offload(replica.log, due, _limit(access, replica), SEGMENTS_AT_ONCE)
 
 
 def _limit(access: BucketAccess, replica: LocalReplica) -> int:
