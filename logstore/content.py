@@ -94,10 +94,11 @@ class LogContent:
         now_ms: int,
     ) -> None:
         self._storage, self.directory = storage, directory
-        self.snapshots = SnapshotFiles(storage, directory)
+        self.owed = OwedSyncs()
+        loaded.files.sync_soon = self.owed.sync_soon
+        self.snapshots = SnapshotFiles(storage, directory, loaded.files.sync_soon)
         self._batches_since_snapshot = self._unreported = 0
         self._requested_start = self._requested_local_start = 0
-        self.owed = OwedSyncs()
         self.on_appended: tuple[AppendObserver, ...] = ()
         self.reported_bytes = 1 << 20
         """Appended bytes that are collected for one call of `on_appended`."""
@@ -645,7 +646,7 @@ class LogContent:
             self.purges.store(min(remote.purged_to, end))
         if start < end and len(producers):
             with contextlib.suppress(StorageFullError):
-                self.durability.unsynced.append(self.snapshots.save_head(end, producers, durable=False))
+                self.durability.unsynced.append(self.snapshots.save_head(end, producers))
 
     @property
     def requested_start(self) -> int:
@@ -763,7 +764,7 @@ class LogContent:
         """See `Log.relocate`."""
         with self.all_or_failed():
             self.directory = directory
-            self.snapshots = SnapshotFiles(self._storage, directory)
+            self.snapshots = SnapshotFiles(self._storage, directory, self.owed.sync_soon)
             self.purges.relocate(directory)
             self.durability.relocate(directory)
             self.segments.relocate(directory, remains)

@@ -9,7 +9,7 @@ once, even while a thread is at work.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 
 from logstore.disk.files import write_whole
 from logstore.disk.storage import DirectoryNames, Storage, StorageError, Syncable
@@ -110,6 +110,10 @@ class OwedSyncs(ChangeQueue):
             self._barrier = change
         for observer in self.observers:
             observer()
+
+    def sync_soon(self, storage: Storage, paths: Sequence[str]) -> None:
+        """See `SyncSoon`. Appends go on meanwhile. Raises StorageError."""
+        self.owe((FileSync(storage, path) for path in paths), bars_appends=False)
 
     def abandon(self) -> None:
         """See `ChangeQueue`. Also ends the reference cycles through the observers."""

@@ -8,6 +8,7 @@ A log is a directory. Its segments are named after their first offset in twenty 
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Callable, Sequence
 
 from kafkawire.aliases import Buffer
 from logstore.disk.storage import Storage
@@ -43,6 +44,9 @@ LEFTOVERS = (DELETED, ".tmp")
 
 _DIGITS = 20
 
+SyncSoon = Callable[[Storage, Sequence[str]], None]
+"""Syncs files at once, as `sync_files` does, or leaves that to a thread."""
+
 
 def path_of(directory: str, offset: int, suffix: str) -> str:
     """`directory/<offset in twenty digits><suffix>`."""
@@ -71,6 +75,12 @@ def sync_file(storage: Storage, path: str) -> None:
     """Make a file's content durable; raises StorageError, FileNotFoundError."""
     with contextlib.closing(storage.open(path)) as file:
         file.sync()
+
+
+def sync_files(storage: Storage, paths: Sequence[str]) -> None:
+    """See `sync_file`."""
+    for path in paths:
+        sync_file(storage, path)
 
 
 def write_whole(storage: Storage, path: str, data: Buffer, *, durable: bool = False) -> None:

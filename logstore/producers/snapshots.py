@@ -10,7 +10,8 @@ If a snapshot is unreadable, the state is rebuilt from an earlier snapshot or fr
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from itertools import pairwise
 from struct import Struct
 from typing import Final
@@ -21,10 +22,12 @@ from logstore.disk.files import (
     HEAD_SNAPSHOT,
     INCOMPLETE_SNAPSHOTS,
     PRODUCER_SNAPSHOT,
+    SyncSoon,
     offset_in_name,
     path_of,
     read_whole,
     sync_file,
+    sync_files,
     write_whole,
 )
 from logstore.disk.storage import Storage
@@ -95,10 +98,11 @@ def _state(fields: tuple[int, ...]) -> ProducerState:
 class SnapshotFiles:
     """The snapshots in the directory of one log."""
 
-    __slots__ = ("_directory", "_storage", "rewrites")
+    __slots__ = ("_directory", "_storage", "_sync_soon", "rewrites")
 
-    def __init__(self, storage: Storage, directory: str) -> None:
+    def __init__(self, storage: Storage, directory: str, sync_soon: SyncSoon = sync_files) -> None:
         self._storage = storage
+        self._sync_soon = sync_soon
         self._directory = directory
         self.rewrites = 0
         """Counts the calls of `rewrite`."""
@@ -124,10 +128,10 @@ class SnapshotFiles:
         found = ((offset_in_name(name, suffix), suffix) for name in names for suffix in suffixes)
         return sorted((offset, suffix) for offset, suffix in found if offset is not None)
 
-    def save_head(self, offset: int, states: ProducerStates, *, durable: bool) -> str:
+    def save_head(self, offset: int, states: ProducerStates) -> str:
         """Write the second copy of the state at `offset`, and return its path. Raises StorageError."""
         path = path_of(self._directory, offset, HEAD_SNAPSHOT)
-        write_whole(self._storage, path, encode_snapshot(states), durable=durable)
+        write_whole(self._storage, path, encode_snapshot(states))
         return path
 
     def remove_heads_before(self, offset: int) -> None:
@@ -142,6 +146,12 @@ class SnapshotFiles:
         self.rewrites += 1
         path = self.save(offset, states)
         yield from in_thread(lambda: sync_file(self._storage, path))
+
+    def stage_empty(self, offset: int) -> LogSteps[Callable[[], None]]:
+        """As `rewrite` without producers. The returned call puts the snapshot in place, without a sync."""
+        path, data = path_of(self._directory, offset, PRODUCER_SNAPSHOT), encode_snapshot(())
+        yield from in_thread(partial(write_whole, self._storage, f"{path}.tmp", data, durable=True))
+        return partial(self._storage.rename, f"{path}.tmp", path)
 
     def load(self, at_most: int) -> tuple[int | None, ProducerStates]:
         """The latest readable snapshot at or before an offset, with its offset.
@@ -162,8 +172,11 @@ class SnapshotFiles:
         return None, ProducerStates()
 
     def _mark(self, offset: int, gap: ReplayGap) -> None:
+        """A power cut before the sync leaves a mark without a range, and never the old range."""
         path = path_of(self._directory, offset, INCOMPLETE_SNAPSHOTS)
-        write_whole(self._storage, path, _GAP.pack(*gap), durable=True)
+        write_whole(self._storage, f"{path}.tmp", _GAP.pack(*gap))
+        self._storage.rename(f"{path}.tmp", path)
+        self._sync_soon(self._storage, [path])
 
     def _gap_at(self, offset: int) -> ReplayGap | None:
         """The gap of the snapshot at `offset`. A mark without a range stands for all earlier offsets."""
@@ -171,7 +184,7 @@ class SnapshotFiles:
         if mark is None:
             return None
         data = read_whole(self._storage, path_of(self._directory, mark, INCOMPLETE_SNAPSHOTS)) or b""
-        return ReplayGap(*_GAP.unpack(data)) if len(data) == _GAP.size else ReplayGap(0, mark)
+        return ReplayGap(*_GAP.unpack(data)) if len(data) == _GAP.size and any(data) else ReplayGap(0, mark)
 
     def remove_stale_marks(self, first_offset: int) -> None:
         """Remove the marks of deleted gaps, unless a snapshot has a transaction that a gap left open."""

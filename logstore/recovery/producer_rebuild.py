@@ -7,17 +7,19 @@ repair starts the replay again.
 from __future__ import annotations
 
 import math
+from functools import partial
 
 from kafkawire.aliases import Buffer
 from kafkawire.errors import KafkaError
 from kafkawire.records import BatchHeader
 from logstore.compaction.cleaned_segment import BatchReader
 from logstore.content import LogContent
+from logstore.disk.files import sync_files
 from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import control_of, load_producers, note_batch, replay_range, replay_segment
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.segment import Segment
-from logstore.steps import LogSteps
+from logstore.steps import LogSteps, in_thread
 
 
 class ProducerRebuild:
@@ -68,8 +70,15 @@ class ProducerRebuild:
                 self._keep_old_gap()
                 if not states.incomplete and list(aborted) != list(segment.aborted):
                     segment.aborted = aborted
-                    segment.save_aborted()
+                    yield from self._save_aborted(segment)
             start = later[-1].base_offset + 1
+
+    def _save_aborted(self, segment: Segment) -> LogSteps[None]:
+        """The active segment takes no step, so no append is missed. A recovery would rebuild its index."""
+        files = self._content.segments.files
+        paths = segment.aborted.save(files.storage, files.directory, segment.base_offset, durable=False)
+        if segment is not self._content.segments.active:
+            yield from in_thread(partial(sync_files, files.storage, paths))
 
     def _keep_old_gap(self) -> None:
         """Add the log's gap to an incomplete state, which cannot correct the transaction indexes."""

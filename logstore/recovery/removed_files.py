@@ -37,9 +37,10 @@ def restore_file(content: LogContent, segment: Segment) -> LogSteps[None]:
                 yield from in_thread(partial(copy, copied))
                 copied += _CHUNK
             if is_unchanged():
-                copy(copied)  # without a pause, so that no append is missed
+                target.write_at(copied, read_at(copied, _CHUNK))  # without a pause: no append is missed
                 storage.rename(temporary, path)
                 file.reopen()
-                content.sync_names()
+                yield from in_thread(target.sync)
+                yield from in_thread(content.sync_names)
     finally:
         storage.remove(temporary)

@@ -21,13 +21,12 @@ from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, headers, p
 from logstore.compaction.cleaned_segment import BatchReader, CleanedSegment
 from logstore.content import LogContent
 from logstore.epochs import NO_EPOCH, EpochCache
-from logstore.producers.producers import ProducerStates
 from logstore.recovery.integrity import Integrity
 from logstore.recovery.producer_rebuild import ProducerRebuild
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.scan import MAX_SPAN
 from logstore.segments.segment import Segment
-from logstore.steps import LogSteps, guarded, in_thread, run
+from logstore.steps import LogSteps, guarded, in_thread
 
 _BASE_OFFSET = attrgetter("base_offset")
 
@@ -199,12 +198,15 @@ class Repair:
             self._content.note_purge(self.up_to)  # the source may have purged anything in the range
         yield from self._cleaned.finish()
         self.check()
+        clear_snapshot = None
+        if self._starts_log:
+            clear_snapshot = yield from self._content.snapshots.stage_empty(self._old[0].base_offset)
+            self.check()
         if rebuild is not None:
             yield from guarded(rebuild.replay_later(self._chunk), self.check)
             rebuild.install()
-        if self._starts_log:
-            # The rebuilt state, this snapshot and the segment must change in one step.
-            run(self._content.snapshots.rewrite(self._old[0].base_offset, ProducerStates()))
+        if clear_snapshot is not None:  # in one step with the rebuilt state and the segment
+            clear_snapshot()
         self._content.swap(self._old)
         self._integrity.forget(self._old)
         if earlier := self._forgotten.entries:

@@ -77,10 +77,12 @@ def _keep_producers(log: Log, offset: int) -> bool:
     if is_lost := found != offset:
         states = restore_producers(content.snapshots, content.segments.all, offset, content.now_ms)
     try:
-        if len(states):
-            content.durability.unsynced.append(content.snapshots.save_head(offset, states, durable=is_lost))
+        paths = [content.snapshots.save_head(offset, states)] if len(states) else []
     except StorageFullError:
         return not is_lost or states.first_undecided() is None
+    content.durability.unsynced += paths
+    if is_lost:  # the removal waits for the owed syncs
+        content.owed.sync_soon(content.segments.files.storage, paths)
     return True
 
 

@@ -340,7 +340,7 @@ class Segment:
             raise
         self.may_have_index = True
         with contextlib.suppress(StorageError):  # the disk may be full; the indexes also work from memory
-            self._indexes.save(self._storage, self._directory, self.base_offset, durable=True)
+            self.file.sync_beside(self._indexes.save(self._storage, self._directory, self.base_offset))
         return self._indexes
 
     # Looking up.

@@ -12,11 +12,12 @@ a short read. Every reader then meets them as it meets a corrupt batch. A failed
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Hashable, Iterator
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from functools import partial
 
 from kafkawire.aliases import Buffer
 from logstore.disk.failures import is_disk_failure
+from logstore.disk.files import SyncSoon, sync_files
 from logstore.disk.mappings import FileMapping, pin
 from logstore.disk.storage import (
     File,
@@ -145,6 +146,10 @@ class SegmentFile:
             with contextlib.suppress(FileNotFoundError):  # the directory is gone too
                 return storage.open(self.path, create=True)
         raise StorageError(self.path, "No such file or directory")
+
+    def sync_beside(self, paths: Sequence[str]) -> None:
+        """Have other files of the segment synced soon. Raises StorageError."""
+        self._files.sync_soon(self._files.storage, paths)
 
     def report_damage(self) -> None:
         """Have the file verified, because a read or a checksum has failed. Any thread may call."""
@@ -341,12 +346,14 @@ class SegmentFiles:
         "must_read",
         "storage",
         "suspects",
+        "sync_soon",
     )
 
     def __init__(self, storage: Storage, directory: str) -> None:
         self.storage = storage
         self.directory = directory
         self.loads = Loads()
+        self.sync_soon: SyncSoon = sync_files
         self.is_retired = False
         """Whether the paths may belong to another log by now."""
         self.is_repairable = False

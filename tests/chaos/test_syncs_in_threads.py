@@ -12,8 +12,9 @@ import pytest
 from chaos.cluster.clients.clients import SimulatedClient
 from chaos.cluster.machines.cuts import NodeCut, cut_off
 from chaos.cluster.plan import Plan
+from chaos.cluster.scenarios import MOVING_LOGS
 from chaos.cluster.simulation import ClusterHistory
-from chaos.simulation.scenario import Scenario
+from chaos.simulation.scenario import RANDOM, Scenario
 from kafkawire.apis import ApiKey
 from kafkawire.protocol.records.delete_records import DeleteRecordsRequest
 from kafkawire.records import build_batch
@@ -23,7 +24,7 @@ from logstore.log import Log
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 from tests.chaos.children import in_a_child
-from tests.chaos.watched_storage import WatchedStorage
+from tests.chaos.watched_storage import WatchedStorage, syncs_while_serving
 
 pytestmark = pytest.mark.cluster
 
@@ -156,6 +157,15 @@ def live_through_a_topics_life() -> None:
 
 def test_failovers_deletions_and_a_new_topic_sync_in_threads() -> None:
     in_a_child(live_through_a_topics_life)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("layer", "seed", "scenario"),
+    [("cluster", 3, MOVING_LOGS), ("mirrors", 1, RANDOM), ("damage", 1, RANDOM), ("damage", 5, RANDOM)],
+)
+def test_moves_cuts_and_repairs_sync_in_threads(layer: str, seed: int, scenario: Scenario) -> None:
+    assert in_a_child(syncs_while_serving, layer, seed, scenario) == []
 
 
 def elect_a_replica_that_owes_a_sync() -> None:

@@ -5,7 +5,18 @@ from __future__ import annotations
 import traceback
 from typing import Any
 
+from chaos.cluster.machines.failing_disks import FailingStorage
 from chaos.simulation.disk import CuttableStorage, SimulatedDisk
+from chaos.simulation.layers import LAYERS
+from chaos.simulation.scenario import Scenario
+from logstore.disk.memory import MemoryStorage
+
+_STARTS_AND_STOPS = {
+    "NodeProcess._start",
+    "ClusterMemory.record",
+    "LogDirectories._clear_clean_shutdown",
+    "NodeProcess._leave",
+}
 
 
 class WatchedStorage(CuttableStorage):
@@ -31,6 +42,26 @@ class WatchedStorage(CuttableStorage):
     def _note(self, path: str) -> None:
         if callers := _callers_on_loop():
             self.on_loop += (f"{path}: {callers[:8]}",)
+
+
+def syncs_while_serving(layer: str, seed: int, scenario: Scenario) -> list[str]:
+    """Run a history, and return the callers of each sync on a running node's loop. For a child process."""
+    found = []
+
+    def watched(sync):
+        def note_and_sync(*arguments):
+            callers = _callers_on_loop()
+            if callers and _STARTS_AND_STOPS.isdisjoint(callers):
+                found.append(" < ".join(callers[2:10]))
+            return sync(*arguments)
+
+        return note_and_sync
+
+    MemoryStorage.sync = watched(MemoryStorage.sync)
+    for storage in (MemoryStorage, FailingStorage):
+        storage.sync_directory = watched(storage.sync_directory)
+    assert LAYERS[layer].run(seed, scenario).problem is None
+    return found
 
 
 def _callers_on_loop() -> list[str]:
