@@ -18,7 +18,7 @@ import msgspec
 from crc32c import crc32c
 
 from kafkawire.aliases import PartitionName
-from logstore.disk.storage import Storage
+from logstore.disk.storage import Storage, StorageFullError
 from logstore.epochs import EpochStart
 from logstore.steps import LogSteps, run
 
@@ -140,6 +140,19 @@ def write_epochs(storage: Storage, directory: str, entries: Iterable[EpochStart]
     if durable or not _extend(storage, path, text.encode()):
         storage.write_text_atomically(path, text, durable=durable)
     return path
+
+
+def write_epochs_if_room(storage: Storage, directory: str, entries: Iterable[EpochStart]) -> bool:
+    """As `write_epochs` without a sync. On a full disk the checkpoint is removed, and the result is False.
+
+    Recovery rebuilds a missing checkpoint from the batches.
+    """
+    try:
+        write_epochs(storage, directory, entries, durable=False)
+    except StorageFullError:
+        storage.remove(f"{directory}/{LEADER_EPOCHS}")
+        return False
+    return True
 
 
 def _extend(storage: Storage, path: str, data: bytes) -> bool:

@@ -1,28 +1,31 @@
 """The parts of a log, and the operations that change them together.
 
 Segments, leader epochs, producer state and snapshots must agree. Each operation changes them in an order that
-is recoverable after a crash at any point. An operation leaves the rest from its first sync on to `owed`.
-If an operation must begin with a sync, its `announce_` method owes that sync, and the caller comes again.
+is recoverable after a crash at any point. An operation leaves its waiting for the disk to `owed`. If the
+waiting must come first, an `announce_` method owes that part, and the caller comes again afterwards.
 """
 
 from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from itertools import takewhile
 
 from kafkawire.aliases import Buffer
 from kafkawire.errors import KafkaError
 from kafkawire.records import BatchHeader, ControlRecord
-from logstore.checkpoints import LEADER_EPOCHS, encode_entries, write_epochs
+from logstore.checkpoints import LEADER_EPOCHS, encode_entries, write_epochs, write_epochs_if_room
 from logstore.compaction import swap
 from logstore.compaction.cleaned_segment import CleanedSegment
 from logstore.compaction.purges import Purges
 from logstore.config import LogConfig
+from logstore.disk.files import LOG, path_of, write_whole
 from logstore.disk.storage import DirectoryNames, Storage, StorageError, StorageFullError, Syncable
 from logstore.durability import LogSyncState
 from logstore.epochs import NO_EPOCH, EpochCache, EpochStart
 from logstore.invariants import violated
-from logstore.manifest import MANIFEST, NEW_LOG, Listing, mark_first, replace_manifest, write_manifest
+from logstore.manifest import MANIFEST, NEW_LOG, Listing, mark_first, write_manifest
 from logstore.owed_syncs import OwedSyncs, SyncedChange, replace_file, sync_here
 from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import note_batch, restore_producers
@@ -50,6 +53,7 @@ class LogContent:
         "_announced_epochs",
         "_batches_since_snapshot",
         "_has_manifest",
+        "_has_roll_failed",
         "_is_manifest_queued",
         "_listing",
         "_requested_local_start",
@@ -98,6 +102,7 @@ class LogContent:
         loaded.files.sync_soon = self.owed.sync_soon
         self.snapshots = SnapshotFiles(storage, directory, loaded.files.sync_soon)
         self._batches_since_snapshot = self._unreported = 0
+        self._has_roll_failed = False
         self._requested_start = self._requested_local_start = 0
         self.on_appended: tuple[AppendObserver, ...] = ()
         self.reported_bytes = 1 << 20
@@ -260,75 +265,56 @@ class LogContent:
             self._record(Listing.of(self.start_offset, self.segments.all, self.purges.end, self.whole_start))
 
     def _update_manifest(self) -> None:
-        """Record a change behind which the manifest may lag. Raises StorageError."""
-        if self.owed.changes or self._must_stay_readable(self.start_offset):
-            self._owe_manifest()
-        else:
-            self.save_manifest()
-
-    def _must_stay_readable(self, start: int) -> bool:
-        """Whether the manifest has a start that must survive a power cut, and that no file name shows."""
-        is_unnamed = start > self.segments.first_offset or self.whole_start < start
-        return is_unnamed and self.config.flush_messages == 1
-
-    def _owe_manifest(self) -> None:
+        """Owe the record of the log's parts and of its requested start. Raises StorageError."""
         if not self._is_manifest_queued:
             self._is_manifest_queued = True
-            self.owed.owe(self._record_durably(), bars_appends=False)
+            self.owed.owe(self._record_requested(), bars_appends=False)
 
-    def _record_durably(self) -> SyncedChange:
-        """Record the log's parts and its requested start. Only then does that start count."""
+    def _record_requested(self) -> SyncedChange:
+        """The requested start counts only after its record."""
         self._is_manifest_queued = False
         start, listing = self.requested_start, self._requested_listing()
-        yield from self._replace_manifest(listing)
-        self._take_starts(start, listing.start)
+        yield from self._recording(listing, durable=self.config.flush_messages == 1)
+        self.start_offset = max(listing.start, self.start_offset)
+        self.whole_start, has_risen = max(start, self.whole_start), start > self.whole_start
         self.configure(self.config)  # tiering may have ended meanwhile
+        if has_risen and self.epochs.truncate_start(start):
+            yield from self._saving_epochs()
 
     def _requested_listing(self) -> Listing:
         local_start = max(self.start_offset, self._requested_local_start)
         return Listing.of(local_start, self.segments.all, self.purges.end, self.requested_start)
 
-    def _take_starts(self, start: int, local_start: int) -> None:
-        self.start_offset = max(local_start, self.start_offset)
-        if start > self.whole_start:
-            self.whole_start = start
-            if self.epochs.truncate_start(start):
-                self._save_epochs_if_room()
-
-    def _replace_manifest(self, listing: Listing) -> SyncedChange:
-        if self._begin_record(listing):
-            is_written = yield from replace_manifest(self._storage, self.directory, listing)
-            self._end_record(listing, is_written)
-
     def _announce(self, listing: Listing) -> None:
-        """Owe the manifest of a coming change, if writing the manifest takes a sync."""
-        if self._has_manifest and listing != self._listing and self.config.flush_messages == 1:
-            self.owed.owe(self._replace_manifest(listing))
+        """Owe the manifest of a coming change."""
+        if self._has_manifest and listing != self._listing:
+            self.owed.owe(self._recording(listing, durable=self.config.flush_messages == 1))
 
     def _record(self, listing: Listing) -> None:
-        if self._begin_record(listing):
-            durable = self._must_stay_readable(listing.start)
-            self._end_record(listing, write_manifest(self._storage, self.directory, listing, durable=durable))
+        """A start that no file name shows must survive a power cut, if the log promises syncs."""
+        is_unnamed = listing.start > self.segments.first_offset or self.whole_start < listing.start
+        sync_here(self._recording(listing, durable=is_unnamed and self.config.flush_messages == 1))
 
-    def _begin_record(self, listing: Listing) -> bool:
-        """Returns whether the manifest must be written."""
-        if not self._has_manifest and (listing == NEW_LOG or not self.config.keeps_manifest):
-            return False
-        if not self._has_manifest:  # the first segments may have gone before the log had a mark
-            mark_first(self._storage, self.directory, self.segments.first_offset, self.segments.first_offset)
-        return listing != self._listing
+    def _recording(self, listing: Listing, *, durable: bool) -> SyncedChange:
+        storage, directory, first = self._storage, self.directory, self.segments.first_offset
+        is_first = not self._has_manifest
+        if listing == self._listing or (is_first and (listing == NEW_LOG or not self.config.keeps_manifest)):
+            return
 
-    def _end_record(self, listing: Listing, is_written: bool) -> None:
-        self._has_manifest = is_written and listing != NEW_LOG
+        def write() -> bool:
+            if is_first:  # the first segments may have gone before the log had a mark
+                mark_first(storage, directory, first, first)
+            return write_manifest(storage, directory, listing, durable=durable)
+
+        self._has_manifest = (yield from self.owed.in_thread(write)) and listing != NEW_LOG
         self._listing = listing if self._has_manifest else None
         self.durability.names_changed = True
-        if self._has_manifest and (path := f"{self.directory}/{MANIFEST}") not in self.durability.unsynced:
+        if self._has_manifest and (path := f"{directory}/{MANIFEST}") not in self.durability.unsynced:
             self.durability.unsynced.append(path)
 
     def _mark_first(self, old: int, new: int) -> None:
         if old != new and (self._has_manifest or self.config.keeps_manifest):
             mark_first(self._storage, self.directory, old, new)
-            self.durability.names_changed = True
 
     # Growing.
 
@@ -368,9 +354,12 @@ class LogContent:
         )
 
     def write_run(
-        self, records: memoryview, run: Sequence[StampedBatch], starts: Sequence[EpochStart]
-    ) -> None:
-        """Append batches that lie next to each other in `records` and go into one segment, with one write."""
+        self, records: memoryview, run: Sequence[StampedBatch], starts: Sequence[EpochStart], may_wait: bool
+    ) -> bool:
+        """Append batches that lie next to each other in `records` and go into one segment, with one write.
+
+        With `may_wait`, the result is False if the log owes a roll first.
+        """
         first, last = run[0], run[-1]
         end = self.end_offset
         if first.header.base_offset < end:
@@ -380,14 +369,17 @@ class LogContent:
                 offset=first.header.base_offset,
                 end=end,
             )
+        if self.must_roll(first.size, first):
+            if not may_wait:
+                self.roll()
+            elif not self.announce_roll():
+                return False
         try:
             for batch in run:
                 if (epoch := batch.header.partition_leader_epoch) > self.epochs.latest:
                     self.epochs.assign_copied(epoch, end, batch.header.base_offset, starts)
                     self.epochs_unsaved = self.durability.epochs_changed = True
                 end = batch.next_offset
-            if self.must_roll(first.size, first):
-                self.roll()
             segment = self.write(records[first.position : last.position + last.size], len(run))
         except StorageError:
             # The next fetch must not name an epoch of which the log has no batch.
@@ -398,6 +390,7 @@ class LogContent:
             if batch.header.producer_id >= 0:
                 self.note_producer(batch.header, batch.control, batch.header.base_offset)
         self.end_offset, self.last_written = segment.next_offset, last.header
+        return True
 
     def announce_epochs(self, batches: Sequence[StampedBatch], starts: Sequence[EpochStart]) -> None:
         """Owe the checkpoint of the epochs that begin in the gaps before copied batches.
@@ -445,19 +438,56 @@ class LogContent:
             self.segments.active.aborted.append(aborted)
 
     def _save_snapshot(self) -> None:
-        """Write a producer snapshot, so that a truncation need not replay the whole segment."""
-        if self._batches_since_snapshot >= len(self.producers):  # a large snapshot takes longer
+        """Owe a producer snapshot, so that a truncation need not replay the whole segment."""
+        is_due = self._batches_since_snapshot >= len(self.producers)  # a large snapshot takes longer
+        if is_due and not self.owed.changes:
             self._batches_since_snapshot = 0
-            with contextlib.suppress(StorageError):  # then a truncation takes longer
-                self.snapshots.save(self.end_offset, self.producers)
-                self.snapshots.prune(each.base_offset for each in self.segments.all)
+            self.owed.owe(self._saving_snapshot(), bars_appends=False)
+
+    def _saving_snapshot(self) -> SyncedChange:
+        with contextlib.suppress(StorageError):  # then a truncation takes longer
+            yield from self.owed.in_thread(self.snapshots.saving(self.end_offset, self.producers))
+            bases = [each.base_offset for each in self.segments.all]
+            yield from self.owed.in_thread(partial(self.snapshots.prune, bases))
 
     def roll(self) -> None:
-        """Start a new segment. After a StorageError the old segment stays active."""
-        self.prepare_change()
-        snapshot = self.snapshots.save(self.end_offset, self.producers)
-        indexes = self.segments.roll(self.end_offset, self.config, self.now_ms)
-        self.durability.unsynced.extend((snapshot, *indexes))
+        """Start a new segment at once. After a StorageError the old segment stays active."""
+        self.check_usable()
+        self.settle()
+        sync_here(self._rolling())
+
+    def announce_roll(self) -> bool:
+        """As `roll`, as an owed change if the log has a thread for that. Returns whether the roll is done."""
+        if self._has_roll_failed or not self.owed.observers:  # the caller must get the error
+            self._has_roll_failed = False
+            self.roll()
+            return True
+        self.owed.owe(self._rolling_if_room())
+        return False
+
+    def _rolling_if_room(self) -> SyncedChange:
+        try:
+            yield from self._rolling()
+        except StorageFullError:
+            self._has_roll_failed = True
+
+    def _rolling(self) -> SyncedChange:
+        storage, path = self._storage, path_of(self.directory, self.end_offset, LOG)
+        save_snapshot = self.snapshots.saving(self.end_offset, self.producers)
+        save_segment = self.segments.active.saving()
+
+        def write() -> list[str]:
+            unsynced = [save_snapshot(), *save_segment()]
+            write_whole(storage, path, b"")
+            return unsynced
+
+        try:
+            unsynced = yield from self.owed.in_thread(write)
+            self.segments.roll(self.end_offset, self.config, self.now_ms)
+        except StorageError:
+            storage.remove(path)  # a recovery would cut the old segment there
+            raise
+        self.durability.unsynced += unsynced
         self.durability.names_changed = True
         with contextlib.suppress(StorageError):  # a manifest may lag behind a new segment
             self._update_manifest()
@@ -490,35 +520,27 @@ class LogContent:
         if lost and lost[-1].epoch <= first.epoch and remote.end_offset >= first.start_offset:
             self.replace_epochs(EpochCache(lost + known))
 
+    def announce_sync(self) -> bool:
+        """See `Log.announce_sync`."""
+        is_due = self.failure is None and (self.epochs_unsaved or self.lacks_manifest)
+        if is_due and self.epochs_unsaved:
+            self.owed.owe(self._saving_epochs(), bars_appends=False)
+        if is_due and self.lacks_manifest:
+            self._update_manifest()
+        return is_due
+
     def files_to_sync(self) -> list[Syncable]:
         """See `Log.files_to_sync`."""
-        if self.owed.bars_appends:
+        if (self.announce_sync() and self.epochs_unsaved) or self.owed.bars_appends:
             self.settle()
-        if self.epochs_unsaved:
-            self._save_epochs_if_room()
-        if self.lacks_manifest:
-            self._update_manifest()
         return self.durability.files(self.segments, self.end_offset)
 
-    def save_epochs(self, *, durable: bool) -> None:
-        """Write the epochs' checkpoint; raises StorageError."""
-        self.durability.epochs_changed, self._announced_epochs = True, ()
-        write_epochs(self._storage, self.directory, self.epochs.entries, durable=durable)
-        self.epochs_unsaved = False
-        self.durability.epochs_changed = not durable
-        if not durable:
-            self.durability.names_changed = True  # the file was replaced, so its directory needs a sync too
-
-    def _save_epochs_if_room(self) -> None:
-        """Like `save_epochs`. On a full disk the checkpoint is removed, and a later sync writes it.
-
-        Recovery rebuilds a missing checkpoint from the batches.
-        """
-        try:
-            self.save_epochs(durable=False)
-        except StorageFullError:
-            self._storage.remove(f"{self.directory}/{LEADER_EPOCHS}")
-            self.epochs_unsaved = self.durability.names_changed = True
+    def _saving_epochs(self) -> SyncedChange:
+        """Write the epochs' checkpoint, without a sync. After a full disk, a later sync writes it."""
+        entries, self._announced_epochs = self.epochs.entries, ()
+        write = partial(write_epochs_if_room, self._storage, self.directory, entries)
+        self.epochs_unsaved = not (yield from self.owed.in_thread(write)) or self.epochs.entries != entries
+        self.durability.epochs_changed = self.durability.names_changed = True
 
     # Shrinking.
 
@@ -538,11 +560,11 @@ class LogContent:
             if offset < self.end_offset:
                 self._drop_batches(offset)
             elif self.epochs.truncate_end(self.end_offset):
-                self._save_epochs_if_room()
+                self.owed.owe(self._saving_epochs())
 
     def announce_truncation(self, offset: int) -> None:
-        """Owe the sync that must precede `truncate`, if there is one. Raises StorageError."""
-        if self._must_stay_readable(self.start_offset) and self.segments.first_offset <= offset:
+        """Owe the record that must precede `truncate`, if there is one. Raises StorageError."""
+        if self.segments.first_offset <= offset:
             self._announce(self._listing_up_to(offset))
 
     def _listing_up_to(self, offset: int) -> Listing:
@@ -579,7 +601,7 @@ class LogContent:
         self.segments.active.cut_file()
         yield self.segments.active.file.for_write_back()  # so that no power cut mixes old and new bytes
         if has_cut_epochs:  # not earlier: returning batches would contradict the checkpoint
-            self._save_epochs_if_room()
+            yield from self._saving_epochs()
 
     def reset(self, offset: int, *, keeps_purges: bool = False) -> None:
         """Drop everything and start empty at `offset`; raises StorageError."""
@@ -592,7 +614,7 @@ class LogContent:
                 self.purges.store(0)
             self.save_manifest()
             self.epochs.truncate_end(0)
-            self._save_epochs_if_room()
+            sync_here(self._saving_epochs())
             self.owed.owe(self._sync_emptied())
 
     def _begin_at(self, offset: int) -> None:
@@ -628,7 +650,7 @@ class LogContent:
         except StorageError as error:
             self.fail(str(error))
             raise
-        yield from self._record_durably()
+        yield from self._recording(self._requested_listing(), durable=True)
         yield DirectoryNames(self._storage, self.directory)
         self.durability.recovery_point = end
 
@@ -641,6 +663,7 @@ class LogContent:
             self._mark_first(start, end)
             self.segments.reset(end, self.config, self.now_ms)
             self.start_offset = self.end_offset = end
+            self.durability.names_changed = True
         self.cleaned_to = min(remote.compacted_to, end)
         if remote.compacted_to:
             self.purges.store(min(remote.purged_to, end))
@@ -654,20 +677,20 @@ class LogContent:
         return max(self.whole_start, self._requested_start)
 
     def request_start(self, offset: int, *, is_local: bool = False) -> None:
-        """Raise the log start offset: with the owed syncs, if the log promises syncs. Raises StorageError.
+        """Raise the log start offset with the owed changes. Raises StorageError.
 
         With `is_local`, the records below `offset` stay in the log, as its remote head.
         """
         if not is_local and offset <= self.requested_start:
             return
-        with self.all_or_failed():
-            self._requested_local_start = max(offset, self._requested_local_start)
-            self._requested_start = self._requested_start if is_local else offset
-            if self.config.flush_messages == 1 or self.owed.changes:
-                self._owe_manifest()
-            else:
-                self._record(self._requested_listing())
-                self._take_starts(self.requested_start, self._requested_local_start)
+        self.check_usable()
+        self._requested_local_start = max(offset, self._requested_local_start)
+        self._requested_start = self._requested_start if is_local else offset
+        try:
+            self._update_manifest()
+        except StorageError as error:
+            self.fail(str(error))
+            raise
 
     def remove_segments(self, count: int, high_watermark: int, *, offloads: bool = False) -> int:
         """Delete the oldest segments, which must be closed, and return their number. Raises StorageError.
@@ -688,11 +711,25 @@ class LogContent:
             if self.whole_start < self.start_offset and not offloads:
                 violated("a remote head expires before the local segments", log=self.directory, first=first)
             self.request_start(first, is_local=offloads)  # records the removal
-        count = min(count, self.segments.holding(self.start_offset))
-        self._mark_first(self.segments.first_offset, self.segments.all[count].base_offset)
-        self.segments.remove_first(count)
-        self.producers.forget_deleted_gap(self.segments.first_offset)
+        if count := min(count, self.segments.holding(self.start_offset)):
+            taken = self.segments.take_first(count)
+            self.producers.forget_deleted_gap(self.segments.first_offset)
+            self.owed.owe(self._deleting(taken, self.segments.first_offset), bars_appends=False)
         return count
+
+    def _deleting(self, taken: list[Segment], first_offset: int) -> SyncedChange:
+        deleted = self.segments.deleted
+
+        def put_away() -> int:
+            self._mark_first(taken[0].base_offset, first_offset)
+            return len(list(takewhile(deleted.put_away, taken)))
+
+        count = yield from self.owed.in_thread(put_away)
+        self.durability.names_changed = True
+        for segment in taken[:count]:
+            deleted.note(segment)
+        for segment in taken[count:]:
+            deleted.add(segment)
 
     # Replacing segments.
 
@@ -779,7 +816,7 @@ class LogContent:
                 self.segments.active.save(durable=True)
                 self.snapshots.save(self.end_offset, self.producers)
                 if self.durability.epochs_changed:
-                    self.save_epochs(durable=True)
+                    write_epochs(self._storage, self.directory, self.epochs.entries, durable=True)
         finally:
             self.fail("the log is closed")
             self.segments.close()

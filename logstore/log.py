@@ -33,7 +33,7 @@ from logstore.invariants import violated
 from logstore.manifest import read_manifest
 from logstore.moving import LogCopy
 from logstore.owed_syncs import SyncedChange
-from logstore.preparation import LongPreparation, prepare_at_once
+from logstore.preparation import BarredAppend, LongPreparation, prepare_at_once
 from logstore.producers.producers import NO_EPOCH, ProducerState, ProducerStates, RememberedBatch
 from logstore.producers.replay import control_of, restore_producers
 from logstore.producers.snapshots import decode_snapshot
@@ -257,13 +257,13 @@ class Log:
         `records` is one whole batch, stamped in place if writable, else copied. A duplicate batch is not
         written: it gets the result of the original append. A client's batch that needs lengthy work is
         not written either: append the outcome of the returned LongPreparation as `Origin.PREPARED`, unless
-        the configuration has changed.
+        the configuration has changed. After a BarredAppend, append the batch again when `owed` allows that.
 
         Raises StorageError, KafkaError: CORRUPT_MESSAGE, INVALID_RECORD, MESSAGE_TOO_LARGE,
         RECORD_LIST_TOO_LARGE, INVALID_TIMESTAMP, INVALID_PRODUCER_EPOCH, UNSUPPORTED_COMPRESSION_TYPE,
         OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_TXN_STATE, TRANSACTION_COORDINATOR_FENCED.
         """
-        if self._content.failure is not None or self.owed.changes:
+        if self._content.failure is not None or origin not in _FROM_CLIENTS:
             self._content.prepare_change()
         try:
             header = read_header(records)
@@ -277,12 +277,14 @@ class Log:
         self, records: Buffer, header: BatchHeader, leader_epoch: int, now_ms: int, origin: Origin
     ) -> LogAppendInfo | LongPreparation:
         """Check a producer's batch and its sequence, decode its records if that is due, and write it."""
-        config = self._content.config
+        content, config = self._content, self._content.config
+        if self.owed.changes and self.owed.bars_appends:
+            return BarredAppend(records, header, config, now_ms)
         is_doubtful = check_client_batch(records, header, config, now_ms)
         if not check_crc(records, 0, header):
             raise KafkaError(ErrorCode.CORRUPT_MESSAGE, _WRONG_CHECKSUM)
         if header.producer_id >= 0:
-            original = self._content.producers.check(header)  # raises for a wrong epoch or sequence
+            original = content.producers.check(header)  # raises for a wrong epoch or sequence
             if original is not None:
                 return self._duplicate_result(original)
 
@@ -294,11 +296,15 @@ class Log:
                 return prepared
             records, header = prepared, read_header(prepared)  # recompression makes a new batch
 
+        is_stamped = config.message_timestamp_type == LOG_APPEND_TIME
+        timestamp = now_ms if is_stamped else header.max_timestamp
+        if self._must_roll(len(records), header, timestamp, now_ms) and not content.announce_roll():
+            return BarredAppend(records, header, config, now_ms)
         batch = writable(records)
-        if config.message_timestamp_type == LOG_APPEND_TIME:
+        if is_stamped:
             stamp_log_append_time(batch, 0, header, now_ms)
-            return self._write(batch, read_header(batch), leader_epoch, now_ms, append_time_ms=now_ms)
-        return self._write(batch, header, leader_epoch, now_ms)
+            return self._write(batch, read_header(batch), leader_epoch, append_time_ms=now_ms)
+        return self._write(batch, header, leader_epoch)
 
     def _append_for_cluster(
         self, records: Buffer, header: BatchHeader, leader_epoch: int, now_ms: int
@@ -311,14 +317,21 @@ class Log:
         marker = control_of(records, 0, header) if header.producer_id >= 0 else None
         if marker is not None:
             self._content.producers.check_marker(header, marker)
-        return self._write(writable(records), header, leader_epoch, now_ms, marker=marker)
+        if self._must_roll(len(records), header, header.max_timestamp, now_ms):
+            self._content.roll()
+        return self._write(writable(records), header, leader_epoch, marker=marker)
+
+    def _must_roll(self, size: int, header: BatchHeader, max_timestamp: int, now_ms: int) -> bool:
+        content = self._content
+        content.now_ms = now_ms
+        next_offset = content.end_offset + header.last_offset_delta + 1
+        return content.segments.must_roll(content.config, size, next_offset, max_timestamp, now_ms)
 
     def _write(
         self,
         batch: bytearray | memoryview,
         header: BatchHeader,
         leader_epoch: int,
-        now_ms: int,
         append_time_ms: int = -1,
         marker: ControlRecord | None = None,
     ) -> LogAppendInfo:
@@ -329,12 +342,8 @@ class Log:
         stamp(batch, 0, first_offset, leader_epoch)
         if leader_epoch != content.epochs.latest:
             content.assign_newer_epoch(leader_epoch, first_offset)
-        content.now_ms = now_ms
-        size, max_timestamp = len(batch), header.max_timestamp
-        if content.segments.must_roll(content.config, size, next_offset, max_timestamp, now_ms):
-            content.roll()
         segment = content.write(batch)
-        segment.note(size, next_offset, max_timestamp)  # only now do the segment's size and indexes count it
+        segment.note(len(batch), next_offset, header.max_timestamp)  # only now does the segment count it
         content.end_offset, content.last_written = next_offset, header
         if header.producer_id >= 0:
             content.note_producer(header, marker, first_offset)
@@ -351,30 +360,44 @@ class Log:
         gaps: bool = True,
         newest_epoch: int = 2**31 - 1,
         epoch_starts: Sequence[EpochStart] = (),
+        may_wait: bool = False,
     ) -> LogAppendInfo:
         """Write whole batches as the leader stamped them; a trailing partial batch is ignored.
 
         The batches must continue the log. `gaps` allows missing offsets, since the topic may once have been
         compacted. `epoch_starts` are the leader's, and count where an epoch begins in a gap. Raises
         OffsetsOutOfOrder or KafkaError(CORRUPT_MESSAGE, INVALID_RECORD) before any write. After a
-        StorageError, the batches before the failed batch may be in the log. Nothing is written if the batches
-        leave the log with `owed` syncs that bar appends: pass the batches again after those.
+        StorageError, the batches before the failed batch may be in the log. With `may_wait`, the call ends at
+        the first `owed` change that bars appends: pass the other batches again after that change.
         """
         content = self._content
-        content.prepare_change()
+        content.check_usable()
         end = content.end_offset
         empty = end == content.whole_start
         batches = check_leader_batches(records, end, gaps=gaps, inside_first=empty, newest_epoch=newest_epoch)
         first_offset = batches[0].header.base_offset if batches else end
-        if first_offset < end:  # only in an empty log, whose start lies inside the leader's batch
-            content.announce_inner_start(first_offset)
-        if epoch_starts:
-            content.announce_epochs(batches, epoch_starts)
-        if not batches or (self.owed.changes and self.owed.bars_appends):
-            return LogAppendInfo(end, end - 1, -1, content.whole_start, False)
-        if first_offset < end:
+        if batches and self._is_unbarred(may_wait):
+            if first_offset < end:  # only in an empty log, whose start lies inside the leader's batch
+                content.announce_inner_start(first_offset)
+            if epoch_starts:
+                content.announce_epochs(batches, epoch_starts)
+            if self._is_unbarred(may_wait):
+                self._write_copied(memoryview(records), batches, epoch_starts, may_wait)
+        last_offset = content.end_offset - 1
+        first_offset = first_offset if content.end_offset > end else end
+        return LogAppendInfo(first_offset, last_offset, -1, content.whole_start, False)
+
+    def _is_unbarred(self, may_wait: bool) -> bool:
+        if self.owed.changes and not may_wait:
+            self._content.prepare_change()
+        return not (self.owed.changes and self.owed.bars_appends)
+
+    def _write_copied(
+        self, records: memoryview, batches: list[StampedBatch], starts: Sequence[EpochStart], may_wait: bool
+    ) -> None:
+        content = self._content
+        if (first_offset := batches[0].header.base_offset) < content.end_offset:
             content.begin_inside_batch(first_offset)
-        view = memoryview(records)
         # A run is the batches that go into one segment, with one write. Usually all batches form one run.
         run: list[StampedBatch] = []
         run_size = 0
@@ -384,12 +407,12 @@ class Log:
                 content.segments.active.size + run_size + size > content.config.segment_bytes
                 or content.must_roll(run_size + size, batch)
             ):
-                content.write_run(view, run, epoch_starts)
+                if not content.write_run(records, run, starts, may_wait):
+                    return
                 run, run_size = [], 0
             run.append(batch)
             run_size += size
-        content.write_run(view, run, epoch_starts)
-        return LogAppendInfo(first_offset, content.end_offset - 1, -1, content.whole_start, False)
+        content.write_run(records, run, starts, may_wait)
 
     def assign_epoch(self, epoch: int) -> None:
         """Start a leader epoch at the log end offset; raises StorageError if the log has failed."""
@@ -524,7 +547,7 @@ class Log:
     # Truncation and retention.
 
     def announce_truncation(self, offset: int) -> None:
-        """Owe the sync for which `truncate_to` would wait, if there is one. Raises StorageError."""
+        """Owe the change for which `truncate_to` would wait, if there is one. Raises StorageError."""
         self._content.announce_truncation(offset)
 
     def truncate_to(self, offset: int) -> None:
@@ -576,7 +599,7 @@ class Log:
             self._content.settle()
 
     def request_start(self, offset: int) -> None:
-        """As `advance_start`, without waiting: a start that must be durable rises with the `owed` syncs."""
+        """As `advance_start`, without waiting: the start rises with the `owed` changes."""
         if offset > self._content.end_offset:
             raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE, f"{offset} is past {self._content.end_offset}")
         self._content.request_start(offset)
@@ -659,6 +682,10 @@ class Log:
         """Report the appended ranges of the segment files, each time that `at_least` bytes are new."""
         self._content.on_appended += (observer,)
         self._content.reported_bytes = at_least
+
+    def announce_sync(self) -> bool:
+        """Owe the files that `files_to_sync` would write; False if there are none. Raises StorageError."""
+        return self._content.announce_sync()
 
     def files_to_sync(self) -> list[Syncable]:
         """The files to sync so that all current records are durable; raises StorageError."""

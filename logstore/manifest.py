@@ -17,15 +17,14 @@ A release before 0.6.0 would leave the file stale. So a log begins its manifest 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Generator, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 import msgspec
 from crc32c import crc32c
 
 from logstore.disk.files import offset_in_name, path_of
-from logstore.disk.storage import Storage, StorageError, StorageFullError, Syncable
-from logstore.owed_syncs import replace_file
+from logstore.disk.storage import Storage, StorageError, StorageFullError
 from logstore.segments.segment import Segment
 
 MANIFEST: Final = "log-manifest"
@@ -103,16 +102,6 @@ def write_manifest(storage: Storage, directory: str, listing: Listing, *, durabl
         storage.remove(path)
         return False
     return True
-
-
-def replace_manifest(storage: Storage, directory: str, listing: Listing) -> Generator[Syncable, None, bool]:
-    """A durable `write_manifest` as a `SyncedChange`."""
-    if listing != NEW_LOG:
-        with contextlib.suppress(StorageFullError):
-            yield from replace_file(storage, directory, MANIFEST, _text(listing))
-            return True
-    storage.remove(f"{directory}/{MANIFEST}")
-    return False
 
 
 def marked_first(names: Iterable[str]) -> int:

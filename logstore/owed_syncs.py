@@ -1,22 +1,48 @@
-"""Lets a thread do the syncs in the middle of a change of files.
+"""Lets a thread do the waiting in a change of files: the syncs, and the work on the files' names.
 
-A `SyncedChange` is a generator that changes files, and yields each sync after which it may go on. Changes run
-one after the other, so a crash leaves the same files as if nothing had paused between the syncs.
+A `SyncedChange` is a generator that yields each sync or `FileWork` after which it may go on. Changes run one
+after the other, so a crash leaves the same files as if nothing had paused in between.
 
-Threads only sync, and a sync may be done twice. So whoever cannot wait for a thread finishes the changes at
-once, even while a thread is at work.
+A sync may be done twice, and a second caller of a `FileWork` waits for the first. So whoever cannot leave the
+changes to a thread finishes them at once, even while a thread is at work.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
+from contextlib import AbstractContextManager, nullcontext
+from typing import TypeVar
 
 from logstore.disk.files import write_whole
 from logstore.disk.storage import DirectoryNames, Storage, StorageError, Syncable
 from logstore.segments.segment_files import FileSync
-from logstore.steps import LogSteps, in_thread
+from logstore.steps import BlockingCall, LogSteps, in_thread
+
+T = TypeVar("T")
 
 SyncedChange = Iterator[Syncable]
+_NO_LOCK = nullcontext()
+
+
+class FileWork(BlockingCall[T]):
+    """Creates, writes, renames or removes files. A busy disk can hold each of those calls for seconds."""
+
+    __slots__ = ("_lock",)
+
+    def __init__(self, work: Callable[[], T], lock: AbstractContextManager[object]) -> None:
+        super().__init__(work)
+        self._lock = lock
+
+    def sync(self) -> None:
+        """Do the work, unless it is done. The change gets the errors."""
+        with self._lock:
+            if not self.is_done:
+                self()
+
+    def cancel(self) -> None:
+        """Return when the work has ended, or can no longer begin."""
+        with self._lock:
+            self.is_done = True
 
 
 def sync_here(change: SyncedChange) -> None:
@@ -87,12 +113,14 @@ class ChangeQueue:
 class OwedSyncs(ChangeQueue):
     """The unfinished changes of a log. Without `observers`, each change is made at once."""
 
-    __slots__ = ("_barrier", "observers")
+    __slots__ = ("_barrier", "lock", "observers")
 
     def __init__(self) -> None:
         super().__init__()
         self.observers: tuple[Callable[[], None], ...] = ()
         """Called for each new change. An observer sees to it that `syncs` are done."""
+        self.lock: AbstractContextManager[object] = _NO_LOCK
+        """Held during a `FileWork`. An observer with threads sets a real lock."""
         self._barrier: SyncedChange | None = None
 
     @property
@@ -111,11 +139,22 @@ class OwedSyncs(ChangeQueue):
         for observer in self.observers:
             observer()
 
+    def in_thread(self, work: Callable[[], T]) -> Generator[Syncable, None, T]:
+        """The part of a change that runs `work` as a `FileWork`. Raises StorageError."""
+        call = FileWork(work, self.lock)
+        yield call
+        try:
+            return call.result
+        except FileNotFoundError as error:
+            raise StorageError(str(error.filename or error), "the directory is gone") from error
+
     def sync_soon(self, storage: Storage, paths: Sequence[str]) -> None:
         """See `SyncSoon`. Appends go on meanwhile. Raises StorageError."""
         self.owe((FileSync(storage, path) for path in paths), bars_appends=False)
 
     def abandon(self) -> None:
         """See `ChangeQueue`. Also ends the reference cycles through the observers."""
+        if isinstance(self._due, FileWork):  # another log may get the directory's name
+            self._due.cancel()
         super().abandon()
         self.observers, self._barrier = (), None

@@ -57,7 +57,8 @@ def delete_expired_segments(
         count = min(len(segments.all), at_most)
     if count == len(segments.all):
         try:
-            content.roll()
+            if not content.announce_roll():
+                return 0
         except StorageFullError:
             count -= 1  # the closed segments make room for the next attempt
     return content.remove_segments(count, high_watermark) if count else 0

@@ -408,18 +408,24 @@ class LocalReplica:
 
     # -- mirrors -----------------------------------------------------------------------------------
 
-    def append_mirrored(self, batches: bytearray, now: float, *, uses_reserve: bool = False) -> None:
-        """Append batches that have their offsets and this leader's epoch already. Raises as `append`."""
+    def append_mirrored(
+        self, batches: bytearray, now: float, *, uses_reserve: bool = False, may_wait: bool = False
+    ) -> None:
+        """Append batches that have their offsets and this leader's epoch already. Raises as `append`.
+
+        See `Log.append_as_follower` for `may_wait`.
+        """
         leader, first_offset = self.check_append(-1), self.log.end_offset
         if self.settings.mirrored is None:
             violated("only a mirrored topic takes the batches of another cluster", replica=self)
         if leader.full:
             self._check_room(leader, now, uses_reserve=uses_reserve)
         try:
-            self.log.append_as_follower(batches)
+            self.log.append_as_follower(batches, may_wait=may_wait)
         finally:  # a full disk may have taken some of the batches
             if self.log.failed is None:
-                self.log.assign_epoch(leader.epoch)  # a failed write drops an epoch without batches
+                if self.log.latest_epoch < leader.epoch:  # a failed write drops an epoch without batches
+                    self.log.assign_epoch(leader.epoch)
                 self._note_copied()
                 leader.appended(first_offset, now)
                 self._advance_high_watermark(leader, now)
@@ -721,7 +727,9 @@ class LocalReplica:
         if isinstance(self.role, LeaderRole):
             violated("a leader never copies records", replica=self)
         if len(records):
-            self.log.append_as_follower(records, newest_epoch=self.role.epoch, epoch_starts=epoch_starts)
+            self.log.append_as_follower(
+                records, newest_epoch=self.role.epoch, epoch_starts=epoch_starts, may_wait=True
+            )
             self._note_copied()
         committed = min(leader_high_watermark, self.log.end_offset)
         if committed > self.high_watermark:

@@ -30,7 +30,7 @@ from logstore.disk.files import (
     sync_files,
     write_whole,
 )
-from logstore.disk.storage import Storage
+from logstore.disk.storage import Storage, StorageFullError
 from logstore.producers.producers import ProducerState, ProducerStates, RememberedBatch, ReplayGap
 from logstore.steps import LogSteps, in_thread
 
@@ -116,9 +116,26 @@ class SnapshotFiles:
     def save(self, offset: int, states: ProducerStates) -> str:
         """Write the snapshot at `offset` and return its path; raises StorageError."""
         path = path_of(self._directory, offset, PRODUCER_SNAPSHOT)
+        write_whole(self._storage, path, self._encode_marked(offset, states))
+        return path
+
+    def saving(self, offset: int, states: ProducerStates) -> Callable[[], str]:
+        """As `save`, as work for a thread. `load` never meets the unfinished file."""
+        path, data = path_of(self._directory, offset, PRODUCER_SNAPSHOT), self._encode_marked(offset, states)
+        return partial(self._replace, path, data)
+
+    def _encode_marked(self, offset: int, states: ProducerStates) -> bytes:
         if states.gap is not None and states.gap != self._gap_at(offset):
             self._mark(offset, states.gap)
-        write_whole(self._storage, path, encode_snapshot(states))
+        return encode_snapshot(states)
+
+    def _replace(self, path: str, data: bytes) -> str:
+        try:
+            write_whole(self._storage, f"{path}.tmp", data)
+        except StorageFullError:
+            self._storage.remove(f"{path}.tmp")
+            raise
+        self._storage.rename(f"{path}.tmp", path)
         return path
 
     def _copies(self) -> list[tuple[int, str]]:
@@ -174,9 +191,7 @@ class SnapshotFiles:
     def _mark(self, offset: int, gap: ReplayGap) -> None:
         """A power cut before the sync leaves a mark without a range, and never the old range."""
         path = path_of(self._directory, offset, INCOMPLETE_SNAPSHOTS)
-        write_whole(self._storage, f"{path}.tmp", _GAP.pack(*gap))
-        self._storage.rename(f"{path}.tmp", path)
-        self._sync_soon(self._storage, [path])
+        self._sync_soon(self._storage, [self._replace(path, _GAP.pack(*gap))])
 
     def _gap_at(self, offset: int) -> ReplayGap | None:
         """The gap of the snapshot at `offset`. A mark without a range stands for all earlier offsets."""

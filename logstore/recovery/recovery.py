@@ -306,7 +306,8 @@ class LogLoader:
         if self._segments[-1] in self._corrupt:
             self._roll_corrupt_segment(producers, epochs)
         for segment in self._segments[first:-1]:
-            self._unsynced += segment.seal()
+            self._unsynced += segment.save()
+            segment.seal()
         return producers
 
     def _roll_corrupt_segment(self, producers: ProducerStates, epochs: EpochCache) -> None:

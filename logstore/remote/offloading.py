@@ -51,9 +51,10 @@ def close_due_segments(log: Log, limit: int, now_ms: int, *, urgently: bool) -> 
     if urgently:
         count = max(count, (len(uploaded) + 1) // 2)
     # A busy active segment is never uploaded whole. Once closed, it can go after the next upload.
-    if count == len(segments.all) or (urgently and segments.active.base_offset < limit):
+    is_due = count == len(segments.all) or (urgently and segments.active.base_offset < limit)
+    if is_due and not content.owed.bars_appends:
         with contextlib.suppress(StorageFullError):  # the closed segments make room for the next attempt
-            content.roll()
+            content.announce_roll()
     return DueSegments(segments.all[count - 1].next_offset, content.truncations) if count else None
 
 

@@ -51,7 +51,13 @@ class DeletedSegments:
         The log file goes first: the other files are then orphans, which the next start removes. The producer
         snapshot is kept for a segment that replaces this segment.
         """
-        self.was_used = True
+        if not self.put_away(segment, keep_snapshot=keep_snapshot):
+            segment.file.unlink()  # a name needs space too, and deleting is the way out of a full disk
+            self._remove_small_files(segment, keep_snapshot)
+        self.note(segment)
+
+    def put_away(self, segment: Segment, *, keep_snapshot: bool = False) -> bool:
+        """The part of `add` that a thread may do; `note` must follow. False if the new name has no room."""
         # Readers open the file by its name, and an earlier segment of this offset may still have readers.
         path, number = segment.path(LOG + DELETED), 0
         while self._storage.exists(path):
@@ -59,12 +65,20 @@ class DeletedSegments:
             path = segment.path(f"{LOG}.{number}{DELETED}")
         try:
             segment.file.rename(path)
-        except StorageFullError:  # a name needs space too, and deleting is the way out of a full disk
-            segment.file.unlink()
+        except StorageFullError:
+            return False
+        self._remove_small_files(segment, keep_snapshot)
+        return True
+
+    def _remove_small_files(self, segment: Segment, keep_snapshot: bool) -> None:
         if not keep_snapshot:
             self._storage.remove(segment.path(PRODUCER_SNAPSHOT))
         for suffix in SEGMENT_INDEXES:
             self._storage.remove(segment.path(suffix))
+
+    def note(self, segment: Segment) -> None:
+        """Begin the delay of a segment that was put away."""
+        self.was_used = True
         self._waiting.append((None, segment.file))
 
     def take_expired(self, now_ms: int, delay_ms: int) -> list[ExpiredFile]:

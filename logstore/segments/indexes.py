@@ -66,11 +66,15 @@ class Indexes:
             (len(self.offsets) + 1) * OFFSET_ENTRY > limit or (len(self.times) + 2) * TIME_ENTRY > limit
         )
 
+    def finish(self) -> None:
+        """Add the entry of the largest timestamp, so that `save` changes nothing in memory."""
+        self.times.append(self.max_timestamp, self.max_timestamp_offset)
+
     def save(
         self, storage: Storage, directory: str, base_offset: int, *, durable: bool = False, suffix: str = ""
     ) -> list[str]:
         """Write both files with `suffix` added to their names; return their paths. Raises StorageError."""
-        self.times.append(self.max_timestamp, self.max_timestamp_offset)
+        self.finish()
         offsets_path = path_of(directory, base_offset, OFFSET_INDEX) + suffix
         times_path = path_of(directory, base_offset, TIME_INDEX) + suffix
         write_whole(storage, offsets_path, self.offsets.encode(), durable=durable)

@@ -163,17 +163,24 @@ class Segment:
         """Write the transaction index; raises StorageError."""
         self.aborted.save(self._storage, self._directory, self.base_offset)
 
-    def seal(self, *, is_roll: bool = False) -> list[str]:
-        """Save, and free the active segment's caches; return the paths to sync. Raises StorageError.
+    def saving(self) -> Callable[[], list[str]]:
+        """As `save` for a roll, as work for a thread. No batch may be added until the work is done.
 
         A roll syncs nothing: a start recovers the segment until the log's next sync has passed its end.
         """
         self.may_have_index = True
-        place = self._storage, self._directory, self.base_offset
-        paths = self.indexes.save(*place) + self.aborted.save(*place, durable=not is_roll)
+        indexes, aborted, place = (
+            self.indexes,
+            self.aborted,
+            (self._storage, self._directory, self.base_offset),
+        )
+        indexes.finish()
+        return lambda: indexes.save(*place) + aborted.save(*place, durable=False)
+
+    def seal(self) -> None:
+        """Free the caches of a saved segment that gets no more batches."""
         self.release()
         self._start_recent(self.next_offset)
-        return paths
 
     def truncate(self, offset: int) -> None:
         """Forget the batch containing `offset` and all later batches; raises StorageError, KafkaError."""

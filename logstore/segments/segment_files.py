@@ -2,8 +2,7 @@
 
 Open are the active segment, the last closed segment until its sync, and the closed segments that were opened
 last. With more logs than descriptors, a log opens even its active segment for each operation, and pins that
-file instead. Only the thread that owns the log opens and renames a `SegmentFile`. Other threads get a
-`Descriptor`.
+file instead. Only the thread that owns the log opens a `SegmentFile`. Other threads get a `Descriptor`.
 
 Other replicas can repair a replica's log. In such a log a missing file counts as empty, and a failed read as
 a short read. Every reader then meets them as it meets a corrupt batch. A failed write still fails the disk.
@@ -108,13 +107,15 @@ class FileSync:
 class SegmentFile:
     """A `File` that may give up its descriptor between two operations."""
 
-    __slots__ = ("_cold", "_files", "_is_closed", "_unlinked", "edits", "held", "path", "pinned")
+    __slots__ = ("_cold", "_files", "_is_closed", "_new_path", "_unlinked", "edits", "held", "path", "pinned")
 
     def __init__(self, files: SegmentFiles, path: str, descriptor: Descriptor | None) -> None:
         self._files = files
         self._cold: ColdRanges | None = None
         """None until a read meets a cold range."""
         self._is_closed = False
+        self._new_path: str | None = None
+        """The path of the latest `rename`, which a thread may be doing right now."""
         self._unlinked: Descriptor | None = None
         self.path = path
         self.edits = 0
@@ -141,6 +142,9 @@ class SegmentFile:
         storage = self._files.storage
         with contextlib.suppress(FileNotFoundError):
             return storage.open(self.path)
+        with contextlib.suppress(FileNotFoundError):
+            if (new_path := self._new_path) is not None:
+                return storage.open(new_path)
         if self._files.is_repairable:
             self.report_damage()
             with contextlib.suppress(FileNotFoundError):  # the directory is gone too
@@ -300,6 +304,7 @@ class SegmentFile:
         """Rename the file, which its readers then find under the new name. Raises StorageError."""
         if not self._files.storage.exists(self.path):
             self._open().close()
+        self._new_path = path
         self._files.storage.rename(self.path, path)
         self.path = path
 

@@ -10,7 +10,6 @@ from zlib import crc32
 from kafkawire.errors import KafkaError
 from logstore.config import LogConfig
 from logstore.disk.files import LOG
-from logstore.disk.storage import StorageError
 from logstore.recovery.salvage import truncate_before_damage
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.deletion import DeletedSegments
@@ -81,20 +80,11 @@ class Segments:
             limit -= crc32(segment.path(LOG).encode()) % jitter
         return age > limit
 
-    def roll(self, base_offset: int, config: LogConfig, now_ms: int) -> list[str]:
-        """Start a new segment; return the old segment's paths to sync.
-
-        After a StorageError the old segment stays active.
-        """
+    def roll(self, base_offset: int, config: LogConfig, now_ms: int) -> None:
+        """Start a new segment after the saved active segment. After a StorageError that one stays active."""
         new = self._create(base_offset, config, now_ms)
-        try:
-            paths = self.active.seal(is_roll=True)
-        except StorageError:
-            new.file.close()
-            self._storage.remove(new.path(LOG))
-            raise
+        self.active.seal()
         self._append(new)
-        return paths
 
     def _create(self, base_offset: int, config: LogConfig, now_ms: int) -> Segment:
         segment = Segment(self.files, base_offset, interval=config.index_interval_bytes, now_ms=now_ms)
@@ -160,11 +150,12 @@ class Segments:
 
     # Shrinking.
 
-    def remove_first(self, count: int) -> None:
-        """Delete the oldest segments. On StorageError, segments before the failure stay deleted."""
-        for _ in range(count):
-            self._delete(self.all[0])
-            del self.all[0], self._bases[0]
+    def take_first(self, count: int) -> list[Segment]:
+        """Take the oldest segments out of the log. The caller passes them to `deleted`."""
+        taken = self.all[:count]
+        del self.all[:count], self._bases[:count]
+        self._warm = [segment for segment in self._warm if segment not in taken]
+        return taken
 
     def replace(self, old: Sequence[Segment], new: Segment) -> None:
         """Put a closed segment in the place of the deleted segments that it covers."""

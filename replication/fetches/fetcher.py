@@ -69,7 +69,8 @@ class ReplicaFetcher:
     A session consists either of calls (`next_request`), with one call in flight, or of the fetches of one
     stream (`next_on_stream`). No request may be built while a reply is half applied.
 
-    A replica that owes syncs or withholds acknowledgements does not fetch. The shell calls `follow` later.
+    A replica does not fetch while its appends are barred, or it withholds acknowledgements.
+    The shell calls `follow` later.
     """
 
     def __init__(
@@ -212,7 +213,8 @@ class ReplicaFetcher:
             partition = self.partitions.get(key)
             if partition is None:
                 continue
-            if partition.log.owed.changes or partition.withholds_acknowledgements:
+            owed = partition.log.owed
+            if (owed.changes and owed.bars_appends) or partition.withholds_acknowledgements:
                 self._give_up(key)
             elif partition.needs_comparison:  # once after a restart
                 self._to_compare[key] = None
@@ -429,7 +431,7 @@ class ReplicaFetcher:
         try:
             if purged_to > 0:
                 partition.log.compaction.adopt_purges(purged_to)
-                if partition.log.owed.changes:
+                if partition.log.owed.bars_appends:
                     self._give_up(partition.key)
                     return
             partition.replicate(records, fetched.high_watermark, fetched.log_start, epoch_starts)
@@ -447,7 +449,7 @@ class ReplicaFetcher:
         if partition.settings.follower_throttle is not None:
             self._charge(partition, len(records), fetched.high_watermark, now)
         if len(records) and partition.log.end_offset == end_before:
-            # All batches are from a later leader epoch; wait for the metadata.
+            # All batches are from a later leader epoch, or the log owes a change first.
             self._give_up(partition.key)
             self._retry_later(partition.key, now)
             return

@@ -252,10 +252,13 @@ class PartitionCopy:
         batches = bytearray(records[: last_at + last.size])
         for at, header in run:
             stamp(batches, at, header.base_offset, self._role.epoch)
-        self._append(batches, now)
+        self._append(batches, now, may_wait=True)
+        if not (copied := [each for each in run if each[1].next_offset <= log.end_offset]):
+            return 0  # the log owes a roll
+        last_at, last = copied[-1]
         self._last, self._source_epoch = last, last.partition_leader_epoch
         self._position = SourcePosition(log.end_offset, self._source_epoch, FETCH_BYTES)
-        return len(batches)
+        return last_at + last.size
 
     def _fill(self, offset: int, now: float) -> Iterator[None]:
         """Reach `offset` by empty batches, which followers copy like any others."""
@@ -270,10 +273,10 @@ class PartitionCopy:
             self._position = SourcePosition(max(offset, self._source_start), self._source_epoch, FETCH_BYTES)
             yield
 
-    def _append(self, batches: bytearray, now: float) -> None:
+    def _append(self, batches: bytearray, now: float, *, may_wait: bool = False) -> None:
         if not self.is_current or not self.is_compared:  # between two steps
             raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER, "the leader has changed")
-        self.replica.append_mirrored(batches, now)
+        self.replica.append_mirrored(batches, now, may_wait=may_wait)
         self._uncommitted.append((self.replica.log.end_offset, len(batches)))
 
     def answered(self, position: SourcePosition, now: float, now_ms: int) -> None:

@@ -81,10 +81,11 @@ class Site(ClusterHistory):
         self._run_for(1.0)  # the leader learns of its role
         replica, machine = self.replica_on(self.leader), self._machines[self.leader]
         for _ in range(batches):
-            batch = build_batch([(next(self._timestamps), None, bytes(10))] * 2)
-            now, now_ms = machine.clock.monotonic(), machine.clock.wall_ms()
-            machine.process.loop.call_soon(replica.append, batch, 1, now, now_ms)
-            self._run_for(0.01)
+            batch, end = build_batch([(next(self._timestamps), None, bytes(10))] * 2), replica.log.end_offset
+            while replica.log.end_offset == end:  # a roll comes first
+                now, now_ms = machine.clock.monotonic(), machine.clock.wall_ms()
+                machine.process.loop.call_soon(replica.append, batch, 1, now, now_ms)
+                self._run_for(0.01)
 
     def all_logs(self, complaint: str, holds: Callable[[Log], bool]) -> None:
         self._await(complaint, 30.0, lambda: all(holds(self.replica_on(each).log) for each in BROKERS))
@@ -211,6 +212,23 @@ def fail_over_beside_checkpoints() -> None:
 
 def test_neither_a_failover_nor_a_checkpoint_replaces_a_file_on_the_loop() -> None:
     in_a_child(fail_over_beside_checkpoints)
+
+
+def roll_and_delete() -> None:
+    site = Site()
+    site.append(0)
+    for each in BROKERS:
+        site._machines[each].storage.named_on_loop = ()
+    site.append(20)
+    site.all_logs("no retention", lambda log: log.end_offset == 40 and log.first_segment_offset > 12)
+    site.operate(partial(delete_records, site.leader, 39))
+    site.all_logs("no deletion", lambda log: log.first_segment_offset == 36)
+    paths = [path for each in BROKERS for path in site._machines[each].storage.named_on_loop]
+    assert [path for path in paths if f"/{TOPIC}-0/" in path] == []
+
+
+def test_rolls_and_retention_change_no_name_on_the_loop() -> None:
+    in_a_child(roll_and_delete)
 
 
 def hang_in_a_removal() -> None:

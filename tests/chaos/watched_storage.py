@@ -25,6 +25,25 @@ class WatchedStorage(CuttableStorage):
     on_loop: tuple[str, ...] = ()
     replaced_on_loop: tuple[str, ...] = ()
     """The small files that were replaced without a sync. ext4 writes such a file to the disk at once."""
+    named_on_loop: tuple[str, ...] = ()
+    """The files that were created, renamed or removed."""
+
+    def open(self, path: str, *, create: bool = False):
+        if create and not self.exists(path):
+            self._note_name(path)
+        return super().open(path, create=create)
+
+    def rename(self, old: str, new: str) -> None:
+        self._note_name(new)
+        super().rename(old, new)
+
+    def remove(self, path: str) -> None:
+        self._note_name(path)
+        super().remove(path)
+
+    def _note_name(self, path: str) -> None:
+        if _callers_on_loop():
+            self.named_on_loop += (path,)
 
     def write_text_atomically(self, path: str, text: str, *, durable: bool = True) -> None:
         if not durable and _callers_on_loop():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import threading
 from collections.abc import Callable, Iterator
 from functools import partial
 
@@ -12,11 +13,17 @@ from msgspec.structs import replace
 from kafkawire.records import build_batch, stamp
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
-from logstore.disk.storage import StorageError
+from logstore.disk.storage import StorageError, StorageFullError
 from logstore.epochs import EpochStart
-from logstore.log import Log
+from logstore.log import Log, Origin
+from logstore.owed_syncs import sync_here
+from logstore.preparation import BarredAppend
 
 CONFIG = LogConfig(segment_bytes=400, flush_messages=1, keeps_manifest=True, retention_ms=0)
+
+
+def batch_of(byte: int) -> bytes:
+    return build_batch([(1, None, bytes([byte]) * 60)])
 
 
 class CountingStorage(MemoryStorage):
@@ -40,13 +47,15 @@ class Deferring:
         self.log.owed.observers = (lambda: None,)
         for epoch in range(10):
             self.append(epoch)
+        sync_here(self.log.owed.syncs())
         for file in self.log.files_to_sync():
             file.sync()
         self.log.synced_to(10)
         self._thread = self._sync_for_ever()
 
     def append(self, epoch: int) -> None:
-        self.log.append_as_leader(build_batch([(1, None, bytes([epoch]) * 60)]), epoch, 1)
+        """Append as a coordinator does, which cannot wait."""
+        self.log.append_as_leader(batch_of(epoch), epoch, 1, origin=Origin.COORDINATOR)
 
     def _sync_for_ever(self) -> Iterator[None]:
         while True:
@@ -148,7 +157,7 @@ def test_a_start_inside_the_first_copied_batch_survives(is_blank: bool) -> None:
         site = Deferring(seed)
         site.log.reset_to(21) if is_blank else site.log.advance_start(10)
         start = site.log.start_offset
-        append = partial(site.log.append_as_follower, copied_batch(start - 1, 10))
+        append = partial(site.log.append_as_follower, copied_batch(start - 1, 10), may_wait=True)
         site.attempt(append, partial(has_end, site.log, start + 1))
         is_synced = site.log.end_offset > start and seed % 2
         for file in site.log.files_to_sync() if is_synced else ():
@@ -183,10 +192,89 @@ def test_epochs_in_a_gap_survive_with_the_batch_after_the_gap() -> None:
     for seed in range(60):
         site = Deferring(seed)
         site.log.config = config = replace(CONFIG, cleanup_policy="compact", segment_bytes=1000)
-        append = partial(site.log.append_as_follower, copied_batch(15, 12), epoch_starts=starts)
+        append = partial(site.log.append_as_follower, copied_batch(15, 12), epoch_starts=starts, may_wait=True)
         site.attempt(append, partial(has_end, site.log, 17))
         site.storage.crash()
         found = Log.open(site.storage, "t-0", config, now_ms=0, recovery_point=10)
         assert found.epoch_starts(10, 20, 9) == (starts if found.end_offset == 17 else [])
         ends.add(found.end_offset)
     assert ends == {10, 17}
+
+
+def fill_segment(site: Deferring) -> None:
+    """Append as a client, until the log owes a roll."""
+    while not isinstance(site.log.append_as_leader(batch_of(20), 20, 1), BarredAppend):
+        assert site.log.end_offset < 20
+
+
+def test_a_kill_during_rolls_and_deletions_loses_no_record() -> None:
+    for seed in range(100):
+        site = Deferring(seed)
+        for _ in range(site.rng.randrange(30)):
+            if site.rng.random() < 0.2:
+                site.log.apply_retention(1000, site.rng.randrange(site.log.end_offset + 1))
+            site.log.append_as_leader(batch_of(20), 20, 1)
+            site.let_thread_run()
+        site.storage.kill()
+        found = Log.open(site.storage, "t-0", CONFIG, now_ms=0, recovery_point=10)
+        assert site.log.start_offset <= found.start_offset <= site.log.requested_start
+        assert (found.end_offset, found.recovered, found.integrity.damaged) == (site.log.end_offset, None, {})
+
+
+def test_a_client_learns_that_its_roll_has_no_room() -> None:
+    site = Deferring(0)
+    fill_segment(site)
+    site.storage.capacity = site.storage.used
+    sync_here(site.log.owed.syncs())
+    with pytest.raises(StorageFullError):
+        site.log.append_as_leader(batch_of(20), 20, 1)
+    site.storage.capacity = None
+    site.append(20)
+    assert (site.log.failed, site.log.end_offset, site.log.segment_count) == (None, 13, 5)
+
+
+def test_a_roll_of_a_deleted_log_writes_no_file() -> None:
+    site = Deferring(0)
+    fill_segment(site)
+    work, names = next(site.log.owed.syncs()), site.storage.list("t-0")
+    site.log.owed.abandon()
+    work.sync()
+    assert site.storage.list("t-0") == names
+
+
+def test_a_writer_that_cannot_wait_does_not_repeat_the_threads_roll(monkeypatch: pytest.MonkeyPatch) -> None:
+    site = Deferring(0)
+    site.log.owed.lock, is_working, renamed = threading.Lock(), threading.Event(), []
+    fill_segment(site)
+
+    def slow_rename(old: str, new: str, rename=site.storage.rename) -> None:
+        is_working.set()
+        threading.Event().wait(0.05)
+        rename(old, new)
+        renamed.append(new)
+
+    monkeypatch.setattr(site.storage, "rename", slow_rename)
+    thread = threading.Thread(target=next(site.log.owed.syncs()).sync)
+    thread.start()
+    is_working.wait()
+    site.append(20)
+    thread.join()
+    assert (renamed.count(f"t-0/{12:020}.snapshot"), site.log.end_offset) == (1, 13)
+
+
+def test_a_reader_finds_a_segment_that_a_thread_is_renaming(monkeypatch: pytest.MonkeyPatch) -> None:
+    site = Deferring(0)
+    log, read = site.log, []
+    records = log.read(0, 1, up_to=10)
+    expected = records.bytes()
+    log.advance_start(3)
+    log.apply_retention(0, 3)
+
+    def rename_and_read(old: str, new: str, rename=site.storage.rename) -> None:
+        rename(old, new)
+        log.take_expired_files(0)  # closes the files of readers
+        read.append(records.bytes())
+
+    monkeypatch.setattr(site.storage, "rename", rename_and_read)
+    sync_here(log.owed.syncs())
+    assert set(read) == {expected}

@@ -296,7 +296,7 @@ def line_with_epochs_in_a_gap(*, has_level: bool) -> Line:
     kept = b"".join(log.read(offset, 1, up_to=10).bytes() for offset in (0, 9))
     log.integrity.content.segments.active.file.truncate(0)
     log.integrity.content.segments.active.file.write_at(0, kept)
-    log.integrity.content.save_epochs(durable=True)
+    log.announce_sync()
     for _ in range(2):  # raises the leader epoch past 2
         bench.fence(FOLLOWER)
         bench.restart(LEADER, clean=True)

@@ -41,6 +41,8 @@ FREEING_SHARE = 0.05
 """The share of time that those rounds may take."""
 SEGMENTS_AT_ONCE = 8
 """Segments that retention deletes in one step. Each takes 0.6 ms, or more on a busy disk."""
+OWED_BEFORE_REMOVAL = 3
+"""The changes for which a removal may have to wait: an earlier change, a roll, and the removal's record."""
 
 
 class DurabilitySettings(msgspec.Struct, frozen=True):
@@ -282,9 +284,10 @@ async def remove_segments(
     removed, present = 0, replica.log.segment_count
     while removed < present:
         count = await when_at_hand(remove_some)
-        if not count and replica.log.owed.changes:  # segments go after the record of their removal
-            await syncs.sync_owed(replica)
-            count = await when_at_hand(remove_some)
+        for _ in range(OWED_BEFORE_REMOVAL):
+            if not count and replica.log.owed.changes:
+                await syncs.sync_owed(replica)
+                count = await when_at_hand(remove_some)
         if not count:
             break
         removed += count

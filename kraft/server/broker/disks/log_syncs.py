@@ -13,6 +13,7 @@ same log, so a sync counts only after those have succeeded.
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, TypeVar
@@ -76,6 +77,7 @@ class LogSyncs:
 
     def take_over(self, partition: LocalReplica) -> None:
         """Let a log leave its syncs to `run`."""
+        partition.log.owed.lock = threading.Lock()
         partition.log.owed.observers += (partial(self._note_owing, partition),)
 
     def _note_owing(self, partition: LocalReplica) -> None:
@@ -180,6 +182,10 @@ class LogSyncs:
     async def _sync_by_directory(self, partitions: Sequence[LocalReplica]) -> None:
         """Sync the logs of one directory at a time, so that a failure leaves the other logs alone."""
         states = self._directories.states
+        for each in partitions:
+            with states.tolerating():
+                if self._exists(each) and each.log.announce_sync():
+                    await self.sync_owed(each)
         while partitions:
             # A log may have changed its lane while it was being synced.
             while busy := [each for each, logs in self._in_flight.items() if not logs.isdisjoint(partitions)]:

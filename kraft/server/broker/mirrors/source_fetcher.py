@@ -14,6 +14,7 @@ from kafkawire.frequent.fetch_client import FetchResponse
 from kafkawire.private.mirrors import ProblemKind
 from kraft.client.connections import WITH_TOPIC_IDS, Connection, StallTimer
 from kraft.server.broker.base import BrokerBase
+from kraft.server.broker.disks.barred_appends import until_unbarred
 from kraft.server.broker.mirrors.source import (
     EARLIEST,
     LARGEST_FETCH,
@@ -145,6 +146,8 @@ class SourceFetcher:
         size = sum(len(records_of(result)) for result in response.results)
         if (disk_wait := self._base.directories.waits.charge(self, size)) is not None:
             await disk_wait
+        for copy in [copy for copy, _ in wanted if copy.replica.log.owed.changes]:
+            await until_unbarred(copy.replica)
 
     def _send(
         self, connection: Connection, wanted: list[_Asked], wait: float, max_bytes: int

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from kafkawire.aliases import Buffer
 from kafkawire.batches.header import COMPRESSION_MASK, FLAGS_AT, TRANSACTIONAL
 from kafkawire.codec.primitives import TopicRef
 from kafkawire.compression import Compression
@@ -12,6 +13,7 @@ from kafkawire.produce import ProducePartition, ProduceRequest, ProduceResult, k
 from kafkawire.records import BATCH_OVERHEAD
 from kafkawire.versions.transactions import abortable_produce
 from kraft.server.broker.context import BrokerContext
+from kraft.server.broker.disks.barred_appends import until_unbarred
 from kraft.server.broker.disks.log_names import parent_of
 from kraft.server.broker.handlers.records import sampling
 from kraft.server.broker.handlers.records.leader_hints import leader_hint
@@ -23,7 +25,7 @@ from kraft.server.broker.network.session import ClientSession
 from kraft.server.broker.record_work import RecordWork
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.log import LogAppendInfo, Origin
-from logstore.preparation import LongPreparation
+from logstore.preparation import BarredAppend, LongPreparation
 from logstore.record_checks import MAX_RECORD_ERRORS, InvalidRecordsError
 from metadata.configs.validation_keys import SchemaRule
 from replication.leader import ReplicaRole
@@ -174,15 +176,21 @@ class BatchAppender:
         batch: LongPreparation,
         uncommitted: Uncommitted,
     ) -> ProduceResult:
-        """Validate and prepare a batch in steps, then append it. A new configuration starts that again."""
+        """Validate and prepare a batch in steps, or wait for its log, and append the batch.
+
+        A new configuration starts the preparation again.
+        """
         clock = self._context.clock
         is_trusted = sampling.is_trusted(request.connection.session)
         validated: tuple[SchemaRule, ...] = ()
+        records: Buffer | None = None
         while is_wanted(request, produce):
-            records = None
             try:
                 replica = self._replicas.find(part.topic, part.partition)
-                if (rules := replica.settings.schema_rules) != validated:
+                if isinstance(batch, BarredAppend):
+                    replica.leads()
+                    await until_unbarred(replica)
+                elif (rules := replica.settings.schema_rules) != validated:
                     await self._schemas().finish(replica.topic, rules, batch)
                     validated = rules
                 else:
@@ -199,7 +207,8 @@ class BatchAppender:
             if isinstance(result, ProduceResult):
                 self._context.stalls.measured(now, clock.monotonic())
                 return result
-            batch = result
+            is_prepared = isinstance(result, BarredAppend) and result.config == batch.config
+            batch, records = result, records if is_prepared else None
         return self.failed(part.topic, part.partition, ErrorCode.NETWORK_EXCEPTION, "the client disconnected")
 
     def unverified(self, request: Request, part: ProducePartition, code: ErrorCode) -> ProduceResult:

@@ -119,7 +119,7 @@ class ProduceHandler:
             self._context.stalls.measured(began, now)
         if isinstance(result, ProduceResult):
             return self._respond(request, produce, [result], uncommitted, now)
-        # Nothing is appended yet: the batch is large, and a task must decode it first.
+        # Nothing is appended yet: a task must first decode the large batch, or wait for a roll.
         self._in_task(request, partial(self._finish, _Progress(request, produce, unprepared=result)))
         return None
 

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import stamp_create_time
+from kraft.server.broker.disks.barred_appends import until_unbarred
 from kraft.server.broker.record_work import RecordWork
 from kraft.server.broker.shares.context import ShareContext
 from kraft.server.broker.transactions.markers import AwaitedCommit
@@ -66,6 +67,7 @@ async def _write(context: ShareContext, topic_id: bytes, index: int, sent: bytes
     appended = _append(context, replica, memoryview(batch), Origin.CLIENT)
     while isinstance(appended, LongPreparation):
         prepared = await RecordWork(context.turns).prepare(appended, is_trusted=False)
+        await until_unbarred(replica)
         replica = context.replicas.find(topic_id, index)
         if replica.log.config == appended.config:
             appended = _append(context, replica, memoryview(prepared), Origin.PREPARED)

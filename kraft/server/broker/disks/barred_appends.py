@@ -1,0 +1,26 @@
+"""Lets a writer wait while a log owes a change that bars appends, such as a roll."""
+
+from __future__ import annotations
+
+import asyncio
+
+from replication.partition import LocalReplica
+
+
+class _Change(asyncio.Event):
+    def notify(self, partition: LocalReplica) -> None:
+        """See `Watcher`."""
+        del partition
+        self.set()
+
+
+async def until_unbarred(replica: LocalReplica) -> None:
+    """Return when the replica's log takes appends, or the replica has another role."""
+    role, change = replica.role, _Change()
+    replica.watchers[change] = None
+    try:
+        while replica.log.owed.bars_appends and replica.role is role:
+            change.clear()
+            await change.wait()
+    finally:
+        replica.watchers.pop(change, None)
