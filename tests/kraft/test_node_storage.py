@@ -81,3 +81,15 @@ async def test_pending_files_are_bounded_and_give_way_on_a_full_disk(
         assert storage.repeat(lambda: open_in(tmp_path), OSError(errno.ENOSPC, "full"), "file") == []
     finally:
         goes_on.set()
+
+
+def test_other_threads_free_only_large_files_themselves(tmp_path: Path) -> None:
+    storage, goes_on = NodeStorage(), threading.Event()
+    storage._thread.submit(goes_on.wait)
+    try:
+        for name, size in (("small", 1), ("large", node_storage.LARGE_FILE)):
+            (tmp_path / name).write_bytes(bytes(size))
+            storage.remove(f"{tmp_path}/{name}")
+        assert open_in(tmp_path) == [f"{tmp_path}/small (deleted)"]
+    finally:
+        goes_on.set()

@@ -192,7 +192,9 @@ def test_epochs_in_a_gap_survive_with_the_batch_after_the_gap() -> None:
     for seed in range(60):
         site = Deferring(seed)
         site.log.config = config = replace(CONFIG, cleanup_policy="compact", segment_bytes=1000)
-        append = partial(site.log.append_as_follower, copied_batch(15, 12), epoch_starts=starts, may_wait=True)
+        append = partial(
+            site.log.append_as_follower, copied_batch(15, 12), epoch_starts=starts, may_wait=True
+        )
         site.attempt(append, partial(has_end, site.log, 17))
         site.storage.crash()
         found = Log.open(site.storage, "t-0", config, now_ms=0, recovery_point=10)

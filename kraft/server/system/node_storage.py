@@ -1,14 +1,15 @@
-"""A node's disks. The event loop changes the names of files, and a thread frees their blocks.
+"""A node's disks. Whoever changes the name of a file leaves the freeing of its blocks to one thread.
 
 The kernel frees a file when its last name and its last descriptor are gone, and waits for the disk meanwhile.
-So the loop opens a file before it removes or replaces the name, and a thread closes that descriptor. Names
-change in the same order as without the thread, so a crash leaves the same states.
+So the caller opens a file before it removes or replaces the name, and the thread closes that descriptor.
+Names change in the same order as without the thread, so a crash leaves the same states.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import os
 import threading
 from collections import deque
@@ -19,11 +20,13 @@ from typing import Final
 from logstore.disk.storage import LocalStorage, descriptors_are_scarce
 
 MOST_PENDING: Final = 256
-"""Descriptors that may wait for the thread. Beyond that, the loop frees the files itself."""
+"""Descriptors that may wait for the thread. Beyond that, the callers free the files themselves."""
+LARGE_FILE: Final = 1 << 20
+"""Bytes from which other threads free a file themselves, so that its space is there when they return."""
 
 
 class NodeStorage(LocalStorage):
-    """See `Storage`. Calls from other threads free their files at once."""
+    """See `Storage`."""
 
     def __init__(self) -> None:
         self._pending: deque[int] = deque()
@@ -43,7 +46,7 @@ class NodeStorage(LocalStorage):
             super().write_text_atomically(path, text, durable=durable)
 
     def close_descriptor(self, descriptor: int) -> None:
-        if self._may_defer() and _has_no_name(descriptor) and not descriptors_are_scarce(descriptor):
+        if _is_on_loop() and self._may_defer(descriptor):
             self._pending.append(descriptor)
             # Not at once: the garbage collector may close a file inside another `submit`, which holds a lock.
             asyncio.get_running_loop().call_soon(self._thread.submit, self.free_pending)
@@ -57,23 +60,29 @@ class NodeStorage(LocalStorage):
                     os.close(self._pending.popleft())
         return True
 
-    def _may_defer(self) -> bool:
-        return asyncio._get_running_loop() is not None and len(self._pending) < MOST_PENDING
+    def _may_defer(self, descriptor: int) -> bool:
+        """Other threads leave half of the room to the event loop."""
+        most, largest = (MOST_PENDING, math.inf) if _is_on_loop() else (MOST_PENDING // 2, LARGE_FILE)
+        if len(self._pending) < most and not descriptors_are_scarce(descriptor):
+            with contextlib.suppress(OSError):
+                status = os.fstat(descriptor)
+                return not status.st_nlink and status.st_size < largest
+        return False
 
     @contextlib.contextmanager
     def _holding(self, path: str) -> Iterator[None]:
         descriptor = None
-        if self._may_defer():
-            with contextlib.suppress(OSError):
-                descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOFOLLOW)
+        with contextlib.suppress(OSError):
+            descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOFOLLOW)
         try:
             yield
         finally:
-            if descriptor is not None:
+            if descriptor is not None and not _is_on_loop() and self._may_defer(descriptor):
+                self._pending.append(descriptor)
+                self._thread.submit(self.free_pending)
+            elif descriptor is not None:
                 self.close_descriptor(descriptor)
 
 
-def _has_no_name(descriptor: int) -> bool:
-    with contextlib.suppress(OSError):
-        return not os.fstat(descriptor).st_nlink
-    return False
+def _is_on_loop() -> bool:
+    return asyncio._get_running_loop() is not None

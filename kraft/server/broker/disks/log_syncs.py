@@ -4,7 +4,7 @@ Logs whose acknowledgements wait for a sync have their own lane, and never queue
 lane runs one sync at a time; requests that arrive meanwhile share the next sync. After a failed sync the page
 cache cannot be trusted, so the log directory goes offline until a restart (Rebello et al., ATC'20).
 
-The syncs that logs owe (`logstore.owed_syncs`) have a lane in each log directory.
+The changes that logs owe (`logstore.owed_syncs`) have a few lanes in each log directory.
 
 The kernel reports a failed write once. A write-back or an owed sync may take that report from a sync of the
 same log, so a sync counts only after those have succeeded.
@@ -38,12 +38,14 @@ LOGS_PER_SYNC = 32
 """Logs per sync. Preparing a log takes up to 0.2 ms of the event loop."""
 LOGS_FOR_VOLUME_SYNC = 64
 """From this many unsynced logs in a directory on, a stopping broker syncs the whole volume at once."""
+OWED_LANES = 4
+"""Lanes of a log directory, so that one log's wait for a busy disk delays few rolls of other logs."""
 WRITE_BACK_STEP = 2 << 20
 """Bytes after which a write-back shows its progress, so that a slow disk does not seem to hang."""
 
 
 class _OwedLane:
-    """The logs of one log directory that owe syncs. One log syncs at a time."""
+    """Some logs of a log directory that owe changes. One log has its turn at a time."""
 
     def __init__(self) -> None:
         self.owing: dict[LocalReplica, None] = {}
@@ -73,7 +75,9 @@ class LogSyncs:
         self._in_flight: dict[asyncio.Future[None], frozenset[LocalReplica]] = {}
         self._failure_takers: dict[asyncio.Future[Any], set[str]] = {}
         """The running and the failed write-backs and owed syncs, with the directories of their logs."""
-        self._owed_lanes = {path: _OwedLane() for path in directories.states.paths}
+        self._owed_lanes = {
+            (path, number): _OwedLane() for path in directories.states.paths for number in range(OWED_LANES)
+        }
 
     def take_over(self, partition: LocalReplica) -> None:
         """Let a log leave its syncs to `run`."""
@@ -81,9 +85,13 @@ class LogSyncs:
         partition.log.owed.observers += (partial(self._note_owing, partition),)
 
     def _note_owing(self, partition: LocalReplica) -> None:
-        lane = self._owed_lanes[parent_of(partition.log.directory)]
+        lane = self._lane_of(partition)
         lane.owing[partition] = None
         lane.has_owing.set()
+
+    def _lane_of(self, partition: LocalReplica) -> _OwedLane:
+        topic_id, index = partition.key
+        return self._owed_lanes[parent_of(partition.log.directory), (topic_id[-1] + index) % OWED_LANES]
 
     async def run(self) -> None:
         """Do the syncs that logs owe, until cancelled. Raises StorageError."""
@@ -106,7 +114,7 @@ class LogSyncs:
         log = partition.log
         if not log.owed.changes:
             return
-        async with self._owed_lanes[parent_of(log.directory)].turn:
+        async with self._lane_of(partition).turn:
             with self._directories.states.tolerating():
                 try:
                     for file in log.owed.syncs():
