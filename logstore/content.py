@@ -26,7 +26,7 @@ from logstore.durability import LogSyncState
 from logstore.epochs import NO_EPOCH, EpochCache, EpochStart
 from logstore.invariants import violated
 from logstore.manifest import MANIFEST, NEW_LOG, Listing, mark_first, write_manifest
-from logstore.owed_syncs import OwedSyncs, SyncedChange, replace_file, sync_here
+from logstore.owed_syncs import OwedSyncs, SyncedChange, replace_file, sync_here, sync_in_steps
 from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import note_batch, restore_producers
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
@@ -35,6 +35,7 @@ from logstore.remote.remote_log import RemoteLog
 from logstore.segments.segment import Segment
 from logstore.segments.segment_files import FileSync, SegmentFile
 from logstore.segments.segments import Segments
+from logstore.steps import LogSteps
 from logstore.validation import StampedBatch
 
 AppendObserver = Callable[[SegmentFile, int, int], None]
@@ -205,6 +206,11 @@ class LogContent:
         except StorageError as error:
             self.fail(str(error))
             raise
+
+    def settling_steps(self) -> LogSteps[None]:
+        """As `settle`, for long work that is about to replace files."""
+        while self.owed.changes:
+            yield from sync_in_steps(self.owed.syncs())
 
     def prepare_change(self) -> None:
         """As `check_usable`, and do the syncs that bar appends, unless the caller has waited for them."""
@@ -454,13 +460,14 @@ class LogContent:
         """Start a new segment at once. After a StorageError the old segment stays active."""
         self.check_usable()
         self.settle()
-        sync_here(self._rolling())
+        if self.end_offset > self.segments.active.base_offset:  # unless an owed roll has just done that
+            sync_here(self._rolling())
 
     def announce_roll(self) -> bool:
         """As `roll`, as an owed change if the log has a thread for that. Returns whether the roll is done."""
         if self._has_roll_failed or not self.owed.observers:  # the caller must get the error
-            self._has_roll_failed = False
             self.roll()
+            self._has_roll_failed = False
             return True
         self.owed.owe(self._rolling_if_room())
         return False
@@ -762,6 +769,7 @@ class LogContent:
 
         The producer snapshot at the segment's start stays valid. Snapshots within the segment are removed.
         """
+        self.settle()
         with self.all_or_failed():
             base_offset = old[0].base_offset
             closed = self.segments.all[:-1]

@@ -441,16 +441,19 @@ class Log:
         if offset >= up_to:
             return EMPTY_SLICE
         active = content.segments.active
+        is_fresh = offset >= active.base_offset and offset >= self.integrity.fresh_from  # saves a call
+        if not is_fresh and (continued := self.integrity.read_on(offset, max_bytes, up_to)) is not None:
+            return continued
         try:
             if offset >= active.base_offset:
                 found = active.read(offset, max_bytes, up_to, at_least_one)
-                if offset >= self.integrity.fresh_from:  # as `is_fresh`, whose call would cost every fetch
-                    return found
             else:
                 found = content.segments.read_closed(offset, max_bytes, up_to, at_least_one)
         except KafkaError as error:
             raise self.integrity.unreadable(offset) from error
-        return self.integrity.confirm(found, offset) if found.size or at_least_one else found
+        return (
+            self.integrity.confirm(found, offset) if not is_fresh and (found.size or at_least_one) else found
+        )
 
     def read_at_hand(self, offset: int, max_bytes: int, up_to: int, at_least_one: bool = True) -> LogSlice:
         """As `read`, without waiting. If the slice has an `awaited` load, read again after that load."""

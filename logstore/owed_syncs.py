@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from logstore.disk.files import write_whole
 from logstore.disk.storage import DirectoryNames, Storage, StorageError, Syncable
@@ -27,22 +27,22 @@ _NO_LOCK = nullcontext()
 class FileWork(BlockingCall[T]):
     """Creates, writes, renames or removes files. A busy disk can hold each of those calls for seconds."""
 
-    __slots__ = ("_lock",)
+    __slots__ = ("_lock", "is_running")
 
     def __init__(self, work: Callable[[], T], lock: AbstractContextManager[object]) -> None:
         super().__init__(work)
         self._lock = lock
+        self.is_running = False
 
     def sync(self) -> None:
-        """Do the work, unless it is done. The change gets the errors."""
+        """Do the work, unless it `is_done`. The change gets the errors."""
         with self._lock:
-            if not self.is_done:
-                self()
-
-    def cancel(self) -> None:
-        """Return when the work has ended, or can no longer begin."""
-        with self._lock:
-            self.is_done = True
+            self.is_running = True
+            try:
+                if not self.is_done:
+                    self()
+            finally:
+                self.is_running = False
 
 
 def sync_here(change: SyncedChange) -> None:
@@ -113,7 +113,7 @@ class ChangeQueue:
 class OwedSyncs(ChangeQueue):
     """The unfinished changes of a log. Without `observers`, each change is made at once."""
 
-    __slots__ = ("_barrier", "lock", "observers")
+    __slots__ = ("_barrier", "abandoned", "lock", "observers")
 
     def __init__(self) -> None:
         super().__init__()
@@ -121,6 +121,8 @@ class OwedSyncs(ChangeQueue):
         """Called for each new change. An observer sees to it that `syncs` are done."""
         self.lock: AbstractContextManager[object] = _NO_LOCK
         """Held during a `FileWork`. An observer with threads sets a real lock."""
+        self.abandoned: FileWork[Any] | None = None
+        """A thread's work at `abandon`. No other log may get the directory's name before its end."""
         self._barrier: SyncedChange | None = None
 
     @property
@@ -154,7 +156,8 @@ class OwedSyncs(ChangeQueue):
 
     def abandon(self) -> None:
         """See `ChangeQueue`. Also ends the reference cycles through the observers."""
-        if isinstance(self._due, FileWork):  # another log may get the directory's name
-            self._due.cancel()
+        if isinstance(work := self._due, FileWork):
+            work.is_done = True
+            self.abandoned = work if work.is_running else None
         super().abandon()
         self.observers, self._barrier = (), None

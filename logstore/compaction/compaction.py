@@ -326,6 +326,7 @@ class _Cleaning:
             purged_to = cleaner.take_purged()
             content.note_purge(purged_to)
             yield from cleaned.finish()  # also syncs the name that `note_purge` has changed
+            yield from content.settling_steps()
             content.swap(group)
             content.purges.count += purged_to > 0
             self._replacements = content.replacements

@@ -147,8 +147,9 @@ class SnapshotFiles:
 
     def save_head(self, offset: int, states: ProducerStates) -> str:
         """Write the second copy of the state at `offset`, and return its path. Raises StorageError."""
-        path = path_of(self._directory, offset, HEAD_SNAPSHOT)
-        write_whole(self._storage, path, encode_snapshot(states))
+        path, data = path_of(self._directory, offset, HEAD_SNAPSHOT), encode_snapshot(states)
+        if read_whole(self._storage, path) != data:  # the file may be the only synced copy
+            write_whole(self._storage, path, data)
         return path
 
     def remove_heads_before(self, offset: int) -> None:

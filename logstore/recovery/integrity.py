@@ -241,6 +241,22 @@ class Integrity:
 
     # Reading.
 
+    def read_on(self, offset: int, max_bytes: int, up_to: int) -> LogSlice | None:
+        """A verified read from the end of an earlier read. The verification finds the last batch's end.
+
+        None in any doubt, which an exact read and `confirm` then resolve. Raises StorageError.
+        """
+        segments = self.content.segments
+        segment = segments.all[segments.holding(offset)]
+        if (found := segment.estimate(offset, max_bytes)) is None:
+            return None
+        segments.keep_warm(segment)
+        size, end, base_offset = self._loaded_prefix(found, segment) or self._valid_prefix(found, segment)
+        if not size or base_offset != offset or end > up_to:
+            return None
+        segment.note_resume(end, found.position + size)
+        return LogSlice(found.file, found.position, size, end, True)
+
     def confirm(self, found: LogSlice, offset: int) -> LogSlice:
         """Verify the result of a read at `offset`, and cut it before the first corrupt batch.
 

@@ -67,6 +67,7 @@ class ProducerRebuild:
                     # The repair of this segment rebuilds the state again.
                     states.note_gap(base_offset, segment.next_offset)
                 aborted = yield from replay_segment(states, segment, base_offset, math.inf, content.now_ms)
+                content.settle()  # an owed roll or snapshot would store the old state afterwards
                 self._keep_old_gap()
                 if not states.incomplete and list(aborted) != list(segment.aborted):
                     segment.aborted = aborted

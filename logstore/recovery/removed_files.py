@@ -23,7 +23,8 @@ def restore_file(content: LogContent, segment: Segment) -> LogSteps[None]:
     temporary = f"{path}.tmp"
 
     def is_unchanged() -> bool:
-        return (file.path, file.edits, content.failure) == (path, edits, None)
+        is_kept = not content.segments.has_deleted(segment)
+        return is_kept and (file.path, file.edits, content.failure) == (path, edits, None)
 
     def copy(position: int) -> None:
         target.write_at(position, read_at(position, _CHUNK))

@@ -201,7 +201,8 @@ class Repair:
         clear_snapshot = None
         if self._starts_log:
             clear_snapshot = yield from self._content.snapshots.stage_empty(self._old[0].base_offset)
-            self.check()
+        yield from self._content.settling_steps()
+        self.check()
         if rebuild is not None:
             yield from guarded(rebuild.replay_later(self._chunk), self.check)
             rebuild.install()

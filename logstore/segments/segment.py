@@ -509,10 +509,28 @@ class Segment:
             if not at_least_one or found is None or found[1].next_offset > up_to:
                 return EMPTY_SLICE
             end, next_offset = start + found[1].size, found[1].next_offset
+        self.note_resume(next_offset, end)
+        return LogSlice(self.file, start, end - start, next_offset)
+
+    def note_resume(self, offset: int, position: int) -> None:
+        """Remember where a read has ended."""
         if len(self._resume) >= _RESUME_POINTS:
             del self._resume[next(iter(self._resume))]
-        self._resume[next_offset] = end
-        return LogSlice(self.file, start, end - start, next_offset)
+        self._resume[offset] = position
+
+    def estimate(self, offset: int, max_bytes: int) -> LogSlice | None:
+        """The bytes that hold the result of a read, and may end inside a batch. The file is not read.
+
+        None unless an earlier read has ended at `offset`, and the index is in memory. Raises WouldWait.
+        """
+        start, indexes = self._resume.get(offset), self._indexes
+        if start is None or indexes is None:
+            return None
+        limit = min(start + max_bytes, self.size)
+        last = indexes.offsets.floor_position(limit).position
+        end = limit if limit == self.size else min(limit, last + self._interval)
+        self.file.expect(start, min(max_bytes + _LOOKED_PAST, self.size - start))
+        return LogSlice(self.file, start, end - start, -1) if end > start else None
 
     def _find_end(self, start: int, limit: int, up_to: int) -> tuple[int, int]:
         """The position and offset of the last batch boundary within both limits."""

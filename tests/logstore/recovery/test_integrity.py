@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import random
 from collections.abc import Callable
 
 import pytest
@@ -12,6 +13,7 @@ from hypothesis import strategies as st
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import build_batch, headers, stamp
 from logstore.config import LogConfig
+from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
 from logstore.recovery.repair import RepairAborted, repairing
 from tests.counted_calls import calls_of
@@ -412,3 +414,24 @@ def test_a_read_after_a_restart_verifies_a_bounded_number_of_batches() -> None:
     replica.reopen()
     assert 1 < replica.log.read(0, 1 << 20, up_to=1000).next_offset < 500
     assert batches_of(replica.log) == wanted
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_a_reader_that_goes_on_gets_the_most_batches_within_its_limits(seed: int) -> None:
+    rng = random.Random(seed)
+    log = Log.open(
+        MemoryStorage(rng), "t-0", LogConfig(segment_bytes=50_000, index_interval_bytes=500), now_ms=1
+    )
+    batches = [build_batch([(1, None, bytes(rng.choice((1, 100, 900))))]) for _ in range(300)]
+    for batch in batches:
+        log.append_as_leader(batch, 0, 1)
+    log.integrity.end_freshness()
+    ends, offset = {each.next_offset for each in log.integrity.content.segments.all}, 0
+    while offset < len(batches):
+        max_bytes, up_to = rng.randrange(6000), min(offset + rng.randint(1, 30), len(batches))
+        end, size = offset + 1, len(batches[offset])
+        while end < up_to and end not in ends and size + len(batches[end]) <= max_bytes:
+            end, size = end + 1, size + len(batches[end])
+        found = log.read(offset, max_bytes, up_to=up_to)
+        assert (found.next_offset, found.size) == (end, size)
+        offset = end

@@ -18,7 +18,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cache, partial
-from typing import NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar
 from uuid import UUID
 
 from kafkawire.aliases import TopicIdPartition
@@ -63,6 +63,7 @@ from logstore.config import LogConfig
 from logstore.disk.dirty_pages import DirtyPages
 from logstore.disk.storage import CrossDeviceError, File, Storage, StorageError, StorageFullError
 from logstore.log import Log
+from logstore.owed_syncs import FileWork
 from logstore.recovery.recovery import Recovered
 from logstore.recovery.summary import LogSummary
 from logstore.segments.loads import LoadObserver
@@ -117,6 +118,8 @@ class LogDirectories:
         self._opening: set[str] = set()
         self._recreated: set[str] = set()
         self._live: dict[tuple[str, int], _LiveLog] = {}
+        self._abandoned: dict[tuple[str, int], FileWork[Any]] = {}
+        """The work that threads were doing for deleted logs."""
         self._untouched = True
         self._marked = set(paths)
         """The directories that may have a clean shutdown marker."""
@@ -229,6 +232,8 @@ class LogDirectories:
         self, topic_id: UUID, key: tuple[str, int], config: LogConfig, is_counted_on: bool
     ) -> LogSteps[tuple[Log, int]]:
         name, index = "{}-{}".format(*key), key[1]
+        if (work := self._abandoned.pop(key, None)) is not None:
+            yield from in_thread(work.sync)  # waits for the end of the work
         yield from self._outdate_leftovers(key)
         replaced = self._set_others_aside(topic_id, key)
         resumed = self._take_found(topic_id, key)
@@ -460,6 +465,9 @@ class LogDirectories:
         parent, _, name = log.directory.rpartition("/")
         topic, _, index = name.rpartition("-")
         log.owed.abandon()  # another log may get the directory's name
+        if (work := log.owed.abandoned) is not None:
+            self._abandoned = {key: each for key, each in self._abandoned.items() if each.is_running}
+            self._abandoned[topic, int(index)] = work
         live = self._live.pop((topic, int(index)), None)
         if live is None and log.failed is not None:
             return  # the log has gone offline

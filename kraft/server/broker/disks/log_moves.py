@@ -206,12 +206,13 @@ class LogMoves:
         return True
 
     def _acknowledge_again(self, replica: LocalReplica) -> None:
-        self._replicas.up_to_date(replica.key)  # the errors of a failed log would blame a healthy disk
-        if replica.withholds_acknowledgements and replica.log.failed is None:
-            replica.withholds_acknowledgements = False
-            replica.sync_if_required()
-            replica.resume_commits(self._clock.monotonic())
-            self._replicas.resume_after_syncs(replica)
+        with self._states.tolerating():
+            self._replicas.up_to_date(replica.key)  # the errors of a failed log would blame a healthy disk
+            if replica.withholds_acknowledgements and replica.log.failed is None:
+                replica.withholds_acknowledgements = False
+                replica.sync_if_required()
+                replica.resume_commits(self._clock.monotonic())
+                self._replicas.resume_after_syncs(replica)
 
     def _forget(self, move: _Move) -> None:
         del self._moves[move.replica.key]

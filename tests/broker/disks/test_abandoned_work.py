@@ -1,0 +1,43 @@
+"""A topic is deleted and created again while a thread hangs in a roll of its log."""
+
+from __future__ import annotations
+
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from uuid import UUID
+
+import pytest
+
+from logstore.config import LogConfig
+from logstore.steps import run
+from tests.broker.disks.two_disks import FIRST, Machine
+
+
+def test_only_the_new_log_waits_for_the_old_logs_work(monkeypatch: pytest.MonkeyPatch) -> None:
+    machine = Machine()
+    machine.create("t", FIRST)
+    machine.write(3)
+    log, storage = machine.replica().log, machine.storage
+    log.owed.lock, log.owed.observers = threading.Lock(), (lambda: None,)
+    machine.write(1)
+    hangs, goes_on = threading.Event(), threading.Event()
+
+    def hanging_rename(old: str, new: str, rename=storage.rename) -> None:
+        rename(old, new)
+        if old.endswith(".snapshot.tmp"):
+            hangs.set()
+            goes_on.wait(10)
+
+    monkeypatch.setattr(storage, "rename", hanging_rename)
+    with ThreadPoolExecutor(2) as threads:
+        rolling = threads.submit(next(log.owed.syncs()).sync)
+        assert hangs.wait(10)
+        machine.directories.delete(log)
+        machine.directories.placement.prefer("t", 0, FIRST)
+        opening = threads.submit(run, machine.directories.open_steps("t", UUID(int=9), 0, LogConfig()))
+        with pytest.raises(TimeoutError):
+            opening.result(0.1)
+        assert not rolling.done()
+        goes_on.set()
+    assert not storage.exists(f"{FIRST}/t-0/{3:020}.log")
+    assert storage.exists(f"{FIRST}/t-0/{0:020}.log")

@@ -1,0 +1,119 @@
+"""Repairs, offloads and failures meet a change that a thread has yet to finish."""
+
+from __future__ import annotations
+
+import random
+import threading
+
+from msgspec.structs import replace
+
+from kafkawire.batches.control_records import ControlType, build_control_batch
+from kafkawire.records import build_batch
+from logstore.config import LogConfig
+from logstore.disk.memory import MemoryStorage
+from logstore.log import Log, Origin
+from logstore.owed_syncs import sync_here
+from logstore.preparation import BarredAppend
+from logstore.recovery.repair import repairing
+from logstore.remote.offloading import DueSegments, offload
+from logstore.steps import run
+
+CONFIG = LogConfig(segment_bytes=400, keeps_manifest=True, retention_ms=-1)
+PLAIN = build_batch([(1, None, bytes(60))])
+IN_SECOND_BATCH = 8 * 230
+
+
+def transactional(producer: int) -> bytes:
+    records = [(1, None, bytes(60))]
+    return build_batch(records, producer_id=producer, producer_epoch=0, base_sequence=0, transactional=True)
+
+
+def abort(producer: int) -> bytes:
+    marker = ControlType.ABORT
+    return build_control_batch(
+        marker, timestamp=1, producer_id=producer, producer_epoch=0, coordinator_epoch=0
+    )
+
+
+def opened(storage: MemoryStorage, name: str = "t-0", config: LogConfig = CONFIG, synced: int = 0) -> Log:
+    log = Log.open(storage, name, config, now_ms=0, recovery_point=synced)
+    log.owed.lock, log.owed.observers = threading.Lock(), (lambda: None,)
+    return log
+
+
+def written(log: Log, *batches: bytes) -> Log:
+    """Append and sync."""
+    for batch in batches:
+        log.append_as_leader(batch, 0, 1, origin=Origin.COORDINATOR)
+    log.integrity.content.settle()
+    for file in log.files_to_sync():
+        file.sync()
+    log.synced_to(log.end_offset)
+    return log
+
+
+def find_damage(log: Log) -> None:
+    log.integrity.mark_all_unverified()
+    while log.integrity.needs_scrub:
+        run(log.integrity.scrub(4096))
+
+
+def owe_roll(log: Log) -> None:
+    assert isinstance(log.append_as_leader(PLAIN, 0, 1), BarredAppend)
+
+
+def copy_from(source: Log, repair) -> None:
+    run(repair.copy())
+    while (offset := repair.next_offset) < repair.up_to:
+        got = source.read(offset, 9999, up_to=repair.up_to)
+        run(repair.add(got.bytes(), got.next_offset, source.integrity.aborted(offset, got.next_offset)))
+
+
+def test_a_repair_does_not_repeat_an_owed_roll() -> None:
+    storage = MemoryStorage(random.Random(0))
+    log, source = (written(opened(storage, name), PLAIN, PLAIN, PLAIN) for name in ("t-0", "source"))
+    storage.flip_bit(f"t-0/{0:020}.log", IN_SECOND_BATCH)
+    find_damage(log)
+    owe_roll(log)
+    with repairing(log.integrity, 3, 1000) as repair:
+        copy_from(source, repair)
+        run(repair.finish())
+    assert (log.segment_count, log.integrity.damaged) == (2, {})
+
+
+def test_a_roll_at_any_step_of_a_repair_keeps_the_rebuilt_transactions() -> None:
+    batches = PLAIN, transactional(7), PLAIN, transactional(8), abort(7), abort(8)
+    for rolls_at in range(100):
+        storage = MemoryStorage(random.Random(0))
+        _, source = (written(opened(storage, name), *batches) for name in ("t-0", "source"))
+        storage.flip_bit(f"t-0/{0:020}.log", IN_SECOND_BATCH)
+        storage.remove(f"t-0/{3:020}.snapshot")
+        log, steps = opened(storage, synced=3), 0
+        find_damage(log)
+        assert log.producers.incomplete
+        with repairing(log.integrity, 6, 1000) as repair:
+            copy_from(source, repair)
+            for steps, step in enumerate(repair.finish()):
+                if steps == rolls_at:
+                    owe_roll(log)
+                    next(log.owed.syncs())  # a thread has the roll's files to write
+                if step is not None:
+                    step()
+        found = opened(storage, synced=written(log, PLAIN).end_offset)
+        assert found.aborted_transactions(0, 6) == [(7, 1), (8, 3)], rolls_at
+        if rolls_at > steps:
+            break
+    assert 3 < rolls_at < 99
+
+
+def test_an_offload_that_is_called_again_keeps_the_only_state_of_the_producers() -> None:
+    config = replace(CONFIG, remote_storage_enable=True)
+    for seed in range(40):
+        storage = MemoryStorage(random.Random(seed))
+        log = written(opened(storage, config=config), transactional(7), PLAIN, PLAIN, PLAIN)
+        storage.remove(f"t-0/{3:020}.snapshot")
+        while not offload(log, DueSegments(3, 0), 3, 8):
+            sync_here(log.owed.syncs())
+        sync_here(log.owed.syncs())
+        storage.crash()
+        assert opened(storage, config=config, synced=4).first_undecided() == 0
