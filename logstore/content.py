@@ -20,7 +20,6 @@ from logstore.compaction import swap
 from logstore.compaction.cleaned_segment import CleanedSegment
 from logstore.compaction.purges import Purges
 from logstore.config import LogConfig
-from logstore.disk.files import LOG, path_of, write_whole
 from logstore.disk.storage import DirectoryNames, Storage, StorageError, StorageFullError, Syncable
 from logstore.durability import LogSyncState
 from logstore.epochs import NO_EPOCH, EpochCache, EpochStart
@@ -51,10 +50,8 @@ class LogContent:
     """
 
     __slots__ = (
-        "_announced_epochs",
         "_batches_since_snapshot",
         "_has_manifest",
-        "_has_roll_failed",
         "_is_manifest_queued",
         "_listing",
         "_requested_local_start",
@@ -100,21 +97,18 @@ class LogContent:
     ) -> None:
         self._storage, self.directory = storage, directory
         self.owed = OwedSyncs()
-        loaded.files.sync_soon = self.owed.sync_soon
-        self.snapshots = SnapshotFiles(storage, directory, loaded.files.sync_soon)
+        self.snapshots = SnapshotFiles(storage, directory, self.owed.sync_soon)
         self._batches_since_snapshot = self._unreported = 0
-        self._has_roll_failed = False
         self._requested_start = self._requested_local_start = 0
         self.on_appended: tuple[AppendObserver, ...] = ()
         self.reported_bytes = 1 << 20
         """Appended bytes that are collected for one call of `on_appended`."""
-        self.config, self.segments = config, Segments(loaded.files, loaded.segments)
+        self.config, self.segments = config, Segments(loaded.files, loaded.segments, self.owed.sync_soon)
         self.end_offset = self.segments.active.next_offset
         self.start_offset = self.whole_start = self.segments.first_offset
         self.epochs = loaded.epochs
         self.epochs_unsaved = loaded.epochs_unsaved
         """Whether the epoch checkpoint is out of date. The next sync writes the checkpoint."""
-        self._announced_epochs: Sequence[EpochStart] = ()
         self.producers = loaded.producers
         self.durability = LogSyncState(storage, directory, min(recovery_point, self.end_offset))
         self.durability.unsynced.extend(loaded.unsynced)
@@ -185,7 +179,7 @@ class LogContent:
         """Set `purged_to`, without a sync. Raises StorageError."""
         if end != self.purges.end:
             self.purges.store(end)
-            self._update_manifest()
+            self.update_manifest()
 
     def fail(self, reason: str) -> None:
         """Reject all further changes. The first reason is kept."""
@@ -270,7 +264,7 @@ class LogContent:
         if self._has_manifest or self.config.keeps_manifest:
             self._record(Listing.of(self.start_offset, self.segments.all, self.purges.end, self.whole_start))
 
-    def _update_manifest(self) -> None:
+    def update_manifest(self) -> None:
         """Owe the record of the log's parts and of its requested start. Raises StorageError."""
         if not self._is_manifest_queued:
             self._is_manifest_queued = True
@@ -327,7 +321,7 @@ class LogContent:
     def write(self, data: Buffer, batches: int = 1) -> Segment:
         """Write after the last batch, and return the segment. The batch counts after `Segment.note`.
 
-        Once in BATCHES_PER_SNAPSHOT batches, the call may first save the producers' state to a file. After a
+        Once in BATCHES_PER_SNAPSHOT batches, the call may owe a snapshot of the producers. After a
         StorageError the write is undone, or the log has failed.
         """
         if self._batches_since_snapshot >= BATCHES_PER_SNAPSHOT:
@@ -360,12 +354,9 @@ class LogContent:
         )
 
     def write_run(
-        self, records: memoryview, run: Sequence[StampedBatch], starts: Sequence[EpochStart], may_wait: bool
-    ) -> bool:
-        """Append batches that lie next to each other in `records` and go into one segment, with one write.
-
-        With `may_wait`, the result is False if the log owes a roll first.
-        """
+        self, records: memoryview, run: Sequence[StampedBatch], starts: Sequence[EpochStart]
+    ) -> None:
+        """Append batches that lie next to each other in `records` and fit the segment, with one write."""
         first, last = run[0], run[-1]
         end = self.end_offset
         if first.header.base_offset < end:
@@ -375,11 +366,6 @@ class LogContent:
                 offset=first.header.base_offset,
                 end=end,
             )
-        if self.must_roll(first.size, first):
-            if not may_wait:
-                self.roll()
-            elif not self.announce_roll():
-                return False
         try:
             for batch in run:
                 if (epoch := batch.header.partition_leader_epoch) > self.epochs.latest:
@@ -396,27 +382,6 @@ class LogContent:
             if batch.header.producer_id >= 0:
                 self.note_producer(batch.header, batch.control, batch.header.base_offset)
         self.end_offset, self.last_written = segment.next_offset, last.header
-        return True
-
-    def announce_epochs(self, batches: Sequence[StampedBatch], starts: Sequence[EpochStart]) -> None:
-        """Owe the checkpoint of the epochs that begin in the gaps before copied batches.
-
-        A recovery could not rebuild those epochs from the batches. Raises StorageError.
-        """
-        epochs, end = EpochCache(self.epochs.entries), self.end_offset
-        wanted: list[EpochStart] = []
-        for batch in batches:
-            epoch, base_offset = batch.header.partition_leader_epoch, batch.header.base_offset
-            if epoch > epochs.latest and epochs.assign_copied(epoch, end, base_offset, starts):
-                wanted = epochs.entries
-            end = batch.next_offset
-        if wanted != list(self._announced_epochs[: len(wanted)]):
-            self.owed.owe(self._store_epochs_ahead(wanted))
-
-    def _store_epochs_ahead(self, entries: list[EpochStart]) -> SyncedChange:
-        with contextlib.suppress(StorageFullError):
-            yield from replace_file(self._storage, self.directory, LEADER_EPOCHS, encode_entries(entries))
-        self._announced_epochs = entries
 
     def announce_inner_start(self, base_offset: int) -> None:
         """Owe the syncs that must precede `begin_inside_batch`. Raises StorageError."""
@@ -444,60 +409,13 @@ class LogContent:
             self.segments.active.aborted.append(aborted)
 
     def _save_snapshot(self) -> None:
-        """Owe a producer snapshot, so that a truncation need not replay the whole segment."""
         is_due = self._batches_since_snapshot >= len(self.producers)  # a large snapshot takes longer
         if is_due and not self.owed.changes:
             self._batches_since_snapshot = 0
-            self.owed.owe(self._saving_snapshot(), bars_appends=False)
-
-    def _saving_snapshot(self) -> SyncedChange:
-        with contextlib.suppress(StorageError):  # then a truncation takes longer
-            yield from self.owed.in_thread(self.snapshots.saving(self.end_offset, self.producers))
             bases = [each.base_offset for each in self.segments.all]
-            yield from self.owed.in_thread(partial(self.snapshots.prune, bases))
-
-    def roll(self) -> None:
-        """Start a new segment at once. After a StorageError the old segment stays active."""
-        self.check_usable()
-        self.settle()
-        if self.end_offset > self.segments.active.base_offset:  # unless an owed roll has just done that
-            sync_here(self._rolling())
-
-    def announce_roll(self) -> bool:
-        """As `roll`, as an owed change if the log has a thread for that. Returns whether the roll is done."""
-        if self._has_roll_failed or not self.owed.observers:  # the caller must get the error
-            self.roll()
-            self._has_roll_failed = False
-            return True
-        self.owed.owe(self._rolling_if_room())
-        return False
-
-    def _rolling_if_room(self) -> SyncedChange:
-        try:
-            yield from self._rolling()
-        except StorageFullError:
-            self._has_roll_failed = True
-
-    def _rolling(self) -> SyncedChange:
-        storage, path = self._storage, path_of(self.directory, self.end_offset, LOG)
-        save_snapshot = self.snapshots.saving(self.end_offset, self.producers)
-        save_segment = self.segments.active.saving()
-
-        def write() -> list[str]:
-            unsynced = [save_snapshot(), *save_segment()]
-            write_whole(storage, path, b"")
-            return unsynced
-
-        try:
-            unsynced = yield from self.owed.in_thread(write)
-            self.segments.roll(self.end_offset, self.config, self.now_ms)
-        except StorageError:
-            storage.remove(path)  # a recovery would cut the old segment there
-            raise
-        self.durability.unsynced += unsynced
-        self.durability.names_changed = True
-        with contextlib.suppress(StorageError):  # a manifest may lag behind a new segment
-            self._update_manifest()
+            with contextlib.suppress(StorageError):  # then a truncation takes longer
+                work = self.snapshots.saving_extra(self.end_offset, self.producers, bases)
+                self.owed.owe(self.owed.in_thread(work), bars_appends=False)
 
     def assign_epoch(self, epoch: int, start_offset: int) -> None:
         """Start a leader epoch."""
@@ -533,7 +451,7 @@ class LogContent:
         if is_due and self.epochs_unsaved:
             self.owed.owe(self._saving_epochs(), bars_appends=False)
         if is_due and self.lacks_manifest:
-            self._update_manifest()
+            self.update_manifest()
         return is_due
 
     def files_to_sync(self) -> list[Syncable]:
@@ -544,7 +462,7 @@ class LogContent:
 
     def _saving_epochs(self) -> SyncedChange:
         """Write the epochs' checkpoint, without a sync. After a full disk, a later sync writes it."""
-        entries, self._announced_epochs = self.epochs.entries, ()
+        entries, self.durability.announced_epochs = self.epochs.entries, ()
         write = partial(write_epochs_if_room, self._storage, self.directory, entries)
         self.epochs_unsaved = not (yield from self.owed.in_thread(write)) or self.epochs.entries != entries
         self.durability.epochs_changed = self.durability.names_changed = True
@@ -594,7 +512,7 @@ class LogContent:
         self.cleaned_to = min(self.cleaned_to, end)
         self.start_offset = min(self.start_offset, end)
         self.whole_start = min(self.whole_start, end)
-        self._update_manifest()
+        self.update_manifest()
         self.snapshots.remove_after(end)
         if self.producers.depends_on(end):
             self.producers = restore_producers(self.snapshots, self.segments.all, end, self.now_ms)
@@ -694,7 +612,7 @@ class LogContent:
         self._requested_local_start = max(offset, self._requested_local_start)
         self._requested_start = self._requested_start if is_local else offset
         try:
-            self._update_manifest()
+            self.update_manifest()
         except StorageError as error:
             self.fail(str(error))
             raise
@@ -794,7 +712,7 @@ class LogContent:
             new.written_ms = old[-1].written_ms
             self.segments.replace(old, new)
             self.replacements += 1
-            self._update_manifest()
+            self.update_manifest()
             self.durability.names_changed = True
 
     def sync_names(self) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from logstore.checkpoints import LEADER_EPOCHS
 from logstore.disk.storage import DirectoryNames, Storage, Syncable
+from logstore.epochs import EpochStart
 from logstore.segments.segment_files import FileSync
 from logstore.segments.segments import Segments
 
@@ -16,6 +17,7 @@ class LogSyncState:
         "_directory",
         "_storage",
         "_syncs",
+        "announced_epochs",
         "epochs_changed",
         "names_changed",
         "recovery_point",
@@ -30,6 +32,8 @@ class LogSyncState:
         """Whether files were created, renamed or removed since the directory was last synced."""
         self.epochs_changed = True
         """Whether the leader epoch checkpoint was written since its last sync."""
+        self.announced_epochs: tuple[EpochStart, ...] = ()
+        """The content of a synced epoch checkpoint that is ahead of the log (see `gap_epochs`)."""
         self.unsynced: list[str] = []
         """Paths of further files that were written and not synced: indexes, snapshots."""
         self._syncs: list[int] = []  # the log's end when each running sync was requested

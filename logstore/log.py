@@ -29,6 +29,7 @@ from logstore.config import LOG_APPEND_TIME, LogConfig
 from logstore.content import AppendObserver, LogContent
 from logstore.disk.storage import Storage, StorageError, Syncable
 from logstore.epochs import EpochEnd, EpochStart
+from logstore.gap_epochs import announce_gap_epochs
 from logstore.invariants import violated
 from logstore.manifest import read_manifest
 from logstore.moving import LogCopy
@@ -42,6 +43,7 @@ from logstore.recovery.recovery import LoadedLog, LogLoader
 from logstore.recovery.summary import LogSummary, has_valid_end, prepare, restore, summarize
 from logstore.remote.remote_log import RemoteLog
 from logstore.retention import delete_expired_segments
+from logstore.rolling import announce_roll, roll
 from logstore.segments.deletion import ExpiredFile
 from logstore.segments.loads import Load
 from logstore.segments.slices import EMPTY_SLICE, LogSlice
@@ -298,7 +300,7 @@ class Log:
 
         is_stamped = config.message_timestamp_type == LOG_APPEND_TIME
         timestamp = now_ms if is_stamped else header.max_timestamp
-        if self._must_roll(len(records), header, timestamp, now_ms) and not content.announce_roll():
+        if self._must_roll(len(records), header, timestamp, now_ms) and not announce_roll(content):
             return BarredAppend(records, header, config, now_ms)
         batch = writable(records)
         if is_stamped:
@@ -318,7 +320,7 @@ class Log:
         if marker is not None:
             self._content.producers.check_marker(header, marker)
         if self._must_roll(len(records), header, header.max_timestamp, now_ms):
-            self._content.roll()
+            roll(self._content)
         return self._write(writable(records), header, leader_epoch, marker=marker)
 
     def _must_roll(self, size: int, header: BatchHeader, max_timestamp: int, now_ms: int) -> bool:
@@ -380,7 +382,7 @@ class Log:
             if first_offset < end:  # only in an empty log, whose start lies inside the leader's batch
                 content.announce_inner_start(first_offset)
             if epoch_starts:
-                content.announce_epochs(batches, epoch_starts)
+                announce_gap_epochs(content, batches, epoch_starts)
             if self._is_unbarred(may_wait):
                 self._write_copied(memoryview(records), batches, epoch_starts, may_wait)
         last_offset = content.end_offset - 1
@@ -407,12 +409,25 @@ class Log:
                 content.segments.active.size + run_size + size > content.config.segment_bytes
                 or content.must_roll(run_size + size, batch)
             ):
-                if not content.write_run(records, run, starts, may_wait):
+                if not self._write_run(records, run, starts, may_wait):
                     return
                 run, run_size = [], 0
             run.append(batch)
             run_size += size
-        content.write_run(records, run, starts, may_wait)
+        self._write_run(records, run, starts, may_wait)
+
+    def _write_run(
+        self, records: memoryview, run: list[StampedBatch], starts: Sequence[EpochStart], may_wait: bool
+    ) -> bool:
+        """False if the log owes a roll first."""
+        content = self._content
+        if content.must_roll(run[0].size, run[0]):
+            if not may_wait:
+                roll(content)
+            elif not announce_roll(content):
+                return False
+        content.write_run(records, run, starts)
+        return True
 
     def assign_epoch(self, epoch: int) -> None:
         """Start a leader epoch at the log end offset; raises StorageError if the log has failed."""

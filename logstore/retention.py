@@ -15,6 +15,7 @@ from kafkawire.errors import KafkaError
 from logstore.config import UNLIMITED, LogConfig
 from logstore.content import LogContent
 from logstore.disk.storage import StorageFullError
+from logstore.rolling import announce_roll
 from logstore.segments.indexes import NO_TIMESTAMP
 from logstore.segments.segment import Segment
 
@@ -57,7 +58,7 @@ def delete_expired_segments(
         count = min(len(segments.all), at_most)
     if count == len(segments.all):
         try:
-            if not content.announce_roll():
+            if not announce_roll(content):
                 return 0
         except StorageFullError:
             count -= 1  # the closed segments make room for the next attempt

@@ -70,9 +70,7 @@ class LocalReplica:
         *,
         high_watermark: int = 0,
     ) -> None:
-        self.topic = topic
-        self.key = key
-        self.log = log
+        self.topic, self.key, self.log = topic, key, log
         log.integrity.expect_repairs()
         self.needs_comparison = log.end_offset > 0
         """Whether the log of an earlier process has yet to match a leader's (see `reused_epochs`)."""
@@ -86,7 +84,7 @@ class LocalReplica:
         """Whether the log's disk is full, and the cluster's feature level lets other nodes learn of that."""
         self.health: int = ReplicaHealth.INTACT
         """The log's health, as far as the cluster's feature level lets other nodes learn of it."""
-        self.local_id = local_id
+        self.local_id, self.outbox = local_id, outbox
         self.settings = self._configured = settings
         self._is_new_copy = False
         """Whether a reassignment adds this replica, which is not in sync yet."""
@@ -97,7 +95,6 @@ class LocalReplica:
         """The image whose role the replica takes after the syncs that its log owes."""
         self.withholds_acknowledgements = False
         """Whether the log has a second copy that may count after a power cut, and lacks new records."""
-        self.outbox = outbox
         self.role: ReplicaRole = OfflineRole(-1)
         self.high_watermark = min(max(high_watermark, log.local_start_offset), log.end_offset)
         """The offset below which records are committed. Only `_set_high_watermark` changes it."""

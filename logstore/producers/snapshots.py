@@ -10,6 +10,7 @@ If a snapshot is unreadable, the state is rebuilt from an earlier snapshot or fr
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from itertools import pairwise
@@ -30,7 +31,7 @@ from logstore.disk.files import (
     sync_files,
     write_whole,
 )
-from logstore.disk.storage import Storage, StorageFullError
+from logstore.disk.storage import Storage, StorageError, StorageFullError
 from logstore.producers.producers import ProducerState, ProducerStates, RememberedBatch, ReplayGap
 from logstore.steps import LogSteps, in_thread
 
@@ -123,6 +124,17 @@ class SnapshotFiles:
         """As `save`, as work for a thread. `load` never meets the unfinished file."""
         path, data = path_of(self._directory, offset, PRODUCER_SNAPSHOT), self._encode_marked(offset, states)
         return partial(self._replace, path, data)
+
+    def saving_extra(self, offset: int, states: ProducerStates, bases: list[int]) -> Callable[[], None]:
+        """As `saving` and then `prune`, for a snapshot within a segment. The work ignores failures."""
+        save = self.saving(offset, states)
+
+        def work() -> None:
+            with contextlib.suppress(StorageError, FileNotFoundError):
+                save()
+                self.prune(bases)
+
+        return work
 
     def _encode_marked(self, offset: int, states: ProducerStates) -> bytes:
         if states.gap is not None and states.gap != self._gap_at(offset):

@@ -23,6 +23,7 @@ from logstore.content import LogContent
 from logstore.epochs import NO_EPOCH, EpochCache
 from logstore.recovery.integrity import Integrity
 from logstore.recovery.producer_rebuild import ProducerRebuild
+from logstore.rolling import roll
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.scan import MAX_SPAN
 from logstore.segments.segment import Segment
@@ -238,7 +239,7 @@ def repairing(integrity: Integrity, high_watermark: int, chunk: int) -> Iterator
         raise RepairAborted("the log is still being copied")
     (number,) = found
     if segments.all[number] is segments.active or content.purged_to > segments.active.base_offset:
-        content.roll()
+        roll(content)
     compacted = content.is_compacted
     old = _replaced(content, number) if compacted else [segments.all[number]]
     if old[-1].next_offset > high_watermark:

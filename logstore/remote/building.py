@@ -24,6 +24,7 @@ from logstore.producers.snapshots import decode_snapshot
 from logstore.recovery.recovery import LogLoader
 from logstore.remote.remote_log import RemoteLog
 from logstore.remote.spans import Span
+from logstore.rolling import roll
 
 SYNCED_BYTES: Final = 64 << 20
 """Bytes between syncs, which bound the dirty pages."""
@@ -125,7 +126,7 @@ class LogBuilder:
         if remote.compacted_to:
             content.store_purge(min(remote.purged_to, remote.end_offset))
             if content.segments.active.size:  # a recovery takes a gap before the last batch for damage
-                content.roll()
+                roll(content)
         if content.end_offset:
             self._sync()
         if content.lacks_manifest:

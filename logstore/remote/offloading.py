@@ -18,6 +18,7 @@ from logstore.disk.storage import StorageFullError
 from logstore.log import Log
 from logstore.producers.replay import restore_producers
 from logstore.retention import expired_segments
+from logstore.rolling import announce_roll
 
 
 class DueSegments(NamedTuple):
@@ -54,7 +55,7 @@ def close_due_segments(log: Log, limit: int, now_ms: int, *, urgently: bool) -> 
     is_due = count == len(segments.all) or (urgently and segments.active.base_offset < limit)
     if is_due and not content.owed.bars_appends:
         with contextlib.suppress(StorageFullError):  # the closed segments make room for the next attempt
-            content.announce_roll()
+            announce_roll(content)
     return DueSegments(segments.all[count - 1].next_offset, content.truncations) if count else None
 
 

@@ -164,10 +164,7 @@ class Segment:
         self.aborted.save(self._storage, self._directory, self.base_offset)
 
     def saving(self) -> Callable[[], list[str]]:
-        """As `save` for a roll, as work for a thread. No batch may be added until the work is done.
-
-        A roll syncs nothing: a start recovers the segment until the log's next sync has passed its end.
-        """
+        """As `save` for a roll, as work for a thread. No batch may be added until the work is done."""
         self.may_have_index = True
         indexes, aborted, place = (
             self.indexes,

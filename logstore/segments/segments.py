@@ -9,7 +9,7 @@ from zlib import crc32
 
 from kafkawire.errors import KafkaError
 from logstore.config import LogConfig
-from logstore.disk.files import LOG
+from logstore.disk.files import LOG, SyncSoon
 from logstore.recovery.salvage import truncate_before_damage
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.deletion import DeletedSegments
@@ -25,9 +25,20 @@ _WARM_SEGMENTS: Final = 4
 class Segments:
     """A log's segments, at least one. Appends go to `active`, the last segment."""
 
-    __slots__ = ("_bases", "_directory", "_storage", "_warm", "active", "all", "deleted", "files")
+    __slots__ = (
+        "_bases",
+        "_directory",
+        "_storage",
+        "_warm",
+        "active",
+        "all",
+        "deleted",
+        "files",
+        "has_roll_failed",
+    )
 
-    def __init__(self, files: SegmentFiles, segments: list[Segment]) -> None:
+    def __init__(self, files: SegmentFiles, segments: list[Segment], sync_soon: SyncSoon) -> None:
+        files.sync_soon = sync_soon
         self._storage = files.storage
         self._directory = files.directory
         self.files = files
@@ -36,6 +47,8 @@ class Segments:
         files.activate(self.active.file)
         files.rest()
         self.deleted = DeletedSegments(files.storage)
+        self.has_roll_failed = False
+        """Whether a roll in a thread has found the disk full, and no roll has succeeded since."""
         self._bases = [segment.base_offset for segment in segments]
         self._warm: list[Segment] = []
 

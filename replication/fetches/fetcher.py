@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
 from math import inf
 from typing import TypeVar
@@ -11,11 +11,10 @@ import msgspec
 from msgspec.structs import replace
 
 from kafkawire.aliases import TopicIdPartition
-from kafkawire.batches.header import BATCH_OVERHEAD, read_header, size_of_batches
+from kafkawire.batches.header import BATCH_OVERHEAD, headers, read_header, size_of_batches
 from kafkawire.errors import ErrorCode, KafkaError
 from logstore.disk.storage import StorageFullError
 from logstore.log import EpochEnd, OffsetsOutOfOrder
-from logstore.steps import LogSteps, run
 from replication.fetches.fetch_messages import (
     MAX_REPLIES,
     NEW_SESSION,
@@ -49,6 +48,9 @@ LOCKSTEP_FOR = 2.0
 the other replies, whose bytes no budget has paid for."""
 
 _Fetch = TypeVar("_Fetch", bound=ReplicaFetch)
+
+ApplySteps = Iterator[LocalReplica | None]
+"""The steps of a reply. A replica stands for a short wait until its log takes appends again."""
 
 
 class _Asked(msgspec.Struct):
@@ -327,9 +329,10 @@ class ReplicaFetcher:
 
         Raises StorageError, and KafkaError CORRUPT_MESSAGE if the sizes do not match the bytes.
         """
-        run(self.apply_steps(reply, payload, now))
+        for _ in self.apply_steps(reply, payload, now):
+            pass
 
-    def apply_steps(self, reply: ReplicaFetchReply, payload: memoryview, now: float) -> LogSteps[None]:
+    def apply_steps(self, reply: ReplicaFetchReply, payload: memoryview, now: float) -> ApplySteps:
         """Apply a reply like `apply`, and yield before slow work, so that the caller can let others run.
 
         `payload` has the records of all partitions, one after the other. A small reply never yields.
@@ -362,18 +365,19 @@ class ReplicaFetcher:
                 asked.offset = fetched.offset
             if fetched.size > _BYTES_FOR_ONE_STEP:
                 yield from self._apply_in_pieces(key, asked, fetched, records, now)
-            else:
-                self._apply_one(key, asked, fetched, records, now)
+            elif self._apply_one(key, asked, fetched, records, now):
+                yield from self._apply_held_up(key, asked, fetched, records, now)
             asked.offset = max(fetched.next_offset, asked.offset)
 
     def _apply_in_pieces(
         self, key: TopicIdPartition, asked: _Asked, fetched: FetchedPartition, records: memoryview, now: float
-    ) -> LogSteps[None]:
+    ) -> ApplySteps:
         """Apply one partition's records in pieces of BATCHES_PER_STEP batches, with a step for each."""
         log = self.partitions[key].log
         while (size := size_of_batches(records, BATCHES_PER_STEP)) < len(records):
             end_before = log.end_offset
-            self._apply_one(key, asked, fetched, records[:size], now)
+            if self._apply_one(key, asked, fetched, records[:size], now):
+                yield from self._apply_held_up(key, asked, fetched, records[:size], now)
             if log.end_offset <= end_before or key not in self._asked:
                 return  # the piece was ignored or has failed
             last = read_header(records, size_of_batches(records, BATCHES_PER_STEP - 1))
@@ -384,17 +388,35 @@ class ReplicaFetcher:
             yield None
             if self._asked.get(key) is not asked:
                 return  # the partition was dropped meanwhile
-        self._apply_one(key, asked, fetched, records, now)
+        if self._apply_one(key, asked, fetched, records, now):
+            yield from self._apply_held_up(key, asked, fetched, records, now)
+
+    def _apply_held_up(
+        self, key: TopicIdPartition, asked: _Asked, fetched: FetchedPartition, records: memoryview, now: float
+    ) -> ApplySteps:
+        """Append the rest after a roll. Giving up at once would discard all replies in flight."""
+        partition, is_held_up = self.partitions[key], True
+        while is_held_up:
+            end = asked.offset = partition.log.end_offset
+            rest = next((at for at, header in headers(records) if header.next_offset > end), len(records))
+            records = records[rest:]
+            yield None
+            yield partition
+            is_held_up = self._asked.get(key) is asked and self._apply_one(key, asked, fetched, records, now)
 
     def _apply_one(
         self, key: TopicIdPartition, asked: _Asked, fetched: FetchedPartition, records: memoryview, now: float
-    ) -> None:
-        """Act on one partition's entry: recover from an error, truncate, or append the records."""
+    ) -> bool:
+        """Act on one partition's entry: recover from an error, truncate, or append the records.
+
+        Returns whether the records have led to a change that bars appends, and so may be held up.
+        """
         partition = self.partitions[key]
         if not partition.follows(self.leader_id, asked.leader_epoch):
-            return  # the leader or its epoch has changed since the request
+            return False  # the leader or its epoch has changed since the request
         owed = partition.log.owed
-        if owed.changes and (owed.bars_appends or fetched.adjust_to >= 0):  # the reply would wait for them
+        may_truncate = fetched.adjust_to >= 0 and not fetched.size
+        if owed.changes and (owed.bars_appends or may_truncate):  # the reply would wait for them
             self._give_up(key)
         elif fetched.error:
             self._asked.pop(key)
@@ -416,10 +438,11 @@ class ReplicaFetcher:
                 partition.outbox.moved.pop(partition, None)
             if partition.log.end_offset == asked.offset:
                 self._replicate(partition, fetched, records, now)
-            else:
-                self._give_up(key)  # the records would not continue the log, so ask again
-                if key not in self._unsynced:
-                    self._changed[key] = None
+                return bool(owed.changes) and owed.bars_appends and key in self._asked
+            self._give_up(key)  # the records would not continue the log, so ask again
+            if key not in self._unsynced:
+                self._changed[key] = None
+        return False
 
     def _replicate(
         self, partition: LocalReplica, fetched: FetchedPartition, records: memoryview, now: float
@@ -448,8 +471,8 @@ class ReplicaFetcher:
             return
         if partition.settings.follower_throttle is not None:
             self._charge(partition, len(records), fetched.high_watermark, now)
-        if len(records) and partition.log.end_offset == end_before:
-            # All batches are from a later leader epoch, or the log owes a change first.
+        if len(records) and partition.log.end_offset == end_before and not partition.log.owed.bars_appends:
+            # All batches are from a later leader epoch; wait for the metadata.
             self._give_up(partition.key)
             self._retry_later(partition.key, now)
             return

@@ -21,6 +21,7 @@ from kafkawire.records import build_batch
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from logstore.log import Log
+from replication.fetches.fetcher import ReplicaFetcher
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 from tests.chaos.children import in_a_child
@@ -244,3 +245,25 @@ def hang_in_a_removal() -> None:
 @pytest.mark.skipif(not hasattr(time, "pthread_getcpuclockid"), reason="needs the clocks of threads")
 def test_background_work_that_hangs_is_a_stall() -> None:
     in_a_child(hang_in_a_removal)
+
+
+def catch_up_over_many_rolls() -> None:
+    site = Site()
+    away, received = site.leader % 3 + 1, []
+    site._machines[away].crash(power_lost=False)
+    site.append(8)
+    apply_steps = ReplicaFetcher.apply_steps
+
+    def counted(fetcher, reply, payload, now):
+        received.append(len(payload) * (fetcher.local_id == away))
+        return apply_steps(fetcher, reply, payload, now)
+
+    ReplicaFetcher.apply_steps = counted
+    site.start(away)
+    site.all_logs("the log is not copied", lambda log: log.end_offset == 16)
+    log = site.replica_on(away).log
+    assert (log.segment_count, sum(received)) == (4, log.size)
+
+
+def test_a_follower_that_rolls_gets_each_record_once() -> None:
+    in_a_child(catch_up_over_many_rolls)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from typing import Final, TypeVar
 
 from kraft.process.clock import Clock
@@ -41,10 +41,14 @@ async def in_turns(items: Iterable[T], clock: Clock) -> AsyncIterator[T]:
         yield item
 
 
-async def apply_in_turns(steps: Iterable[object], clock: Clock) -> None:
-    """Take steps as `in_turns` does, at a lower cost for each step."""
+async def apply_in_turns(
+    steps: Iterable[T | None], clock: Clock, wait_for: Callable[[T], Awaitable[None]] | None = None
+) -> None:
+    """Take steps as `in_turns` does, at a lower cost for each step. `wait_for` gets all but None."""
     turn_ends = clock.monotonic() + BACKGROUND_TURN
-    for _ in steps:
+    for step in steps:
+        if step is not None and wait_for is not None:
+            await wait_for(step)
         if clock.monotonic() >= turn_ends:
             await asyncio.sleep(0)
             turn_ends = clock.monotonic() + BACKGROUND_TURN

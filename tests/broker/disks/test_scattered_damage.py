@@ -16,6 +16,7 @@ from kraft.server.broker.disks.log_scrubber import LogScrubber, ScrubberSettings
 from kraft.server.broker.replication.replica_copies import CopyServer
 from kraft.server.transport.messages import CallResult
 from logstore.config import LogConfig
+from logstore.rolling import roll
 from logstore.steps import run
 from metadata.image import PartitionImage, TopicImage
 from replication.outbox import PendingWork
@@ -65,7 +66,7 @@ async def repaired(damage: Sequence[Sequence[int]], byte: int, policy: str = "de
     expected = batches_of(first), first.integrity.aborted(0, first.end_offset)
     positions = [position for position, _ in headers(b"".join(expected[0]))]
     for replica, numbers in zip(replicas, damage, strict=True):
-        replica.log.integrity.content.roll()
+        roll(replica.log.integrity.content)
         replica.close_cleanly()
         for number in numbers:
             replica.storage.flip_bit(replica.segments()[0], 8 * (positions[number] + byte) + 7)

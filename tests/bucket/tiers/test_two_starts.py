@@ -19,6 +19,7 @@ from logstore.owed_syncs import sync_here
 from logstore.producers.snapshots import encode_snapshot
 from logstore.remote.offloading import close_due_segments, offload
 from logstore.remote.remote_log import RemoteLog
+from logstore.rolling import roll
 from replication.tiers.limits import covered_end
 from tests.bucket.tiers.logs import START, TIERED, epochs_of, offload_to, uploaded
 from tests.logstore.recovery.test_absence import LATER_MS, LISTED, bases, sync
@@ -219,7 +220,7 @@ def with_idle_transaction():
     log = replica.log
     batch = build_batch([(NOW_MS, None, b"open")], producer_id=99, producer_epoch=0, transactional=True)
     log.append_as_leader(batch, 2, NOW_MS, origin=Origin.COORDINATOR)
-    log.integrity.content.roll()
+    roll(log.integrity.content)
     log.remote = replace(log.remote, end_offset=27, undecided_from=26)
     return replica
 

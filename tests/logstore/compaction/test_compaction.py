@@ -35,6 +35,7 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError
 from logstore.log import Log, Origin
+from logstore.rolling import roll
 from logstore.steps import LogStep, LogSteps, run
 from tests.example_counts import stride
 from tests.long_appends import append_prepared
@@ -507,7 +508,7 @@ def test_small_segments_become_one_of_the_allowed_size(open_log: OpenLog, do_all
     smaller = log.segment_count
     log.config = LogConfig(cleanup_policy="compact", segment_bytes=10**6)
     put(log, (b"new", b"x"))
-    log._content.roll()
+    roll(log._content)
     do_all(cleaning(log))
     assert (smaller > 4, log.segment_count) == (True, 2)
 
@@ -517,7 +518,7 @@ def test_segments_whose_offsets_lie_too_far_apart_stay_apart(open_log: OpenLog, 
     bases = [0, 2**31 - 2, 2**31 + 5, 2**32 - 5, 2**32 + 1]
     for base in bases:
         log.append_as_follower(build_batch([(NOW_MS, b"%d" % base, b"v")], base_offset=base, leader_epoch=0))
-        log._content.roll()
+        roll(log._content)
     do_all(cleaning(log))
     assert (offsets(log), log.segment_count) == (bases, 4)
     assert offsets(open_log(config=CONFIG)) == bases

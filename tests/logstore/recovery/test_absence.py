@@ -18,6 +18,7 @@ from logstore.config import LogConfig
 from logstore.disk.files import read_whole, write_whole
 from logstore.log import Log
 from logstore.manifest import MANIFEST
+from logstore.rolling import roll
 from logstore.steps import run
 from tests.example_counts import stride
 from tests.rotten_logs import (
@@ -215,7 +216,7 @@ def test_deleted_records_do_not_return_after_a_power_cut_of_a_log_that_syncs(see
 
 @pytest.mark.parametrize("seed", range(6))
 @pytest.mark.parametrize(
-    "change", [lambda log: log._content.roll(), lambda log: log.compaction.adopt_purges(9)]
+    "change", [lambda log: roll(log._content), lambda log: log.compaction.adopt_purges(9)]
 )
 def test_no_later_manifest_lets_deleted_records_return(seed: int, change: Callable[[Log], None]) -> None:
     (replica,) = filled(replace(LISTED, flush_messages=1), storage=CuttableStorage(random.Random(seed)))

@@ -11,6 +11,7 @@ from kafkawire.errors import KafkaError
 from kafkawire.records import build_batch
 from logstore.config import LogConfig
 from logstore.recovery.salvage import find_valid_batch
+from logstore.rolling import roll
 from logstore.segments.segment import Segment
 from logstore.segments.segment_files import SegmentFile
 from tests.rotten_logs import NOW_MS, Replica, batches_of
@@ -24,7 +25,7 @@ def log_of(values: list[bytes], interval: int = 4096) -> tuple[Replica, Segment,
     for value in values:
         replica.log.append_as_leader(build_batch([(NOW_MS, None, value)]), 0, NOW_MS)
     content = replica.log.integrity.content
-    content.roll()
+    roll(content)
     return replica, content.segments.all[0], batches_of(replica.log)
 
 

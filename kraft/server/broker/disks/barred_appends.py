@@ -3,8 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+from typing import Final
 
 from replication.partition import LocalReplica
+
+BRIEF_WAIT: Final = 0.05
+"""Seconds for which one partition's roll may hold up the other partitions of a follower's stream."""
 
 
 class _Change(asyncio.Event):
@@ -24,3 +29,10 @@ async def until_unbarred(replica: LocalReplica) -> None:
             await change.wait()
     finally:
         replica.watchers.pop(change, None)
+
+
+async def briefly_until_unbarred(replica: LocalReplica) -> None:
+    """As `until_unbarred`, for at most BRIEF_WAIT."""
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(BRIEF_WAIT):
+            await until_unbarred(replica)

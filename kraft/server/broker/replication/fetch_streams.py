@@ -15,6 +15,7 @@ import msgspec
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.clock import Clock
+from kraft.server.broker.disks.barred_appends import briefly_until_unbarred
 from kraft.server.broker.disks.disk_waits import DiskWaits
 from kraft.server.stepping.pace import apply_in_turns
 from kraft.server.transport.client.client import Peer
@@ -22,7 +23,6 @@ from kraft.server.transport.errors import PeerTimeout, ProtocolError
 from kraft.server.transport.server.channel import ServedChannel
 from kraft.server.transport.server.link import Link
 from logstore.disk.storage import StorageError
-from logstore.steps import LogSteps
 from replication.fetches.fetch_messages import (
     MAX_REPLIES,
     ReplicaFetchReply,
@@ -32,7 +32,7 @@ from replication.fetches.fetch_messages import (
     encode_fetch,
     encode_reply,
 )
-from replication.fetches.fetcher import ReplicaFetcher
+from replication.fetches.fetcher import ApplySteps, ReplicaFetcher
 from replication.fetches.streams import ReplyStream
 
 STREAM = "replica.stream"
@@ -172,7 +172,7 @@ class StreamReceiver:
         self._compare = compare
         self._is_idle = False
         """Whether the task has nothing to do. Otherwise replies queue, and so keep their order."""
-        self._replies: deque[tuple[ReplicaFetchReply, LogSteps[None]]] = deque()
+        self._replies: deque[tuple[ReplicaFetchReply, ApplySteps]] = deque()
         self._uncompared: StreamFetch | None = None
         self._failure: Exception | None = None
         self._unanswered_since = inf
@@ -189,7 +189,7 @@ class StreamReceiver:
                 elif self._replies:
                     reply, steps = self._replies.popleft()
                     await self._wait_for_disks(reply)
-                    await apply_in_turns(steps, self._clock)
+                    await apply_in_turns(steps, self._clock, briefly_until_unbarred)
                     self._fetch(self._clock.monotonic())
                     if self._replies:
                         await asyncio.sleep(0)
