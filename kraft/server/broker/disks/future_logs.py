@@ -34,6 +34,8 @@ from replication.partition import LocalReplica
 
 FUTURE: Final = "-future"
 _NAME: Final = re.compile(r".*-([0-9]+)\.([0-9a-f]{32})" + FUTURE)
+OBSTACLES: Final = (FileNotFoundError, ShortSegmentError, StorageFullError)
+"""The errors that end a move, although no disk has failed."""
 
 
 class FutureLogs:
@@ -143,7 +145,7 @@ class FutureLogs:
                 return None
             copy.catch_up()
             move_directory(storage, old, remains := deleted_name(storage, _stem(replica, parent_of(old))))
-        except (StorageFullError, ShortSegmentError, FileNotFoundError) as obstacle:
+        except OBSTACLES as obstacle:
             if remains and storage.exists(remains):  # on overlayfs, some files have moved
                 raise
             return obstacle

@@ -22,11 +22,12 @@ import msgspec
 from kafkawire.aliases import TopicIdPartition
 from kraft.process.clock import Clock
 from kraft.process.events import Events
+from kraft.server.broker.disks.future_logs import OBSTACLES
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.log_names import parent_of
 from kraft.server.stepping.spread import spread
 from logstore.disk.storage import StorageError, StorageFullError
-from logstore.moving import LogCopy, ShortSegmentError
+from logstore.moving import LogCopy
 from logstore.steps import LogSteps, run
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
@@ -37,8 +38,6 @@ MAX_LAST_ROUND_BYTES: Final = 16 * 1024 * 1024
 """Also the most bytes that the swap copies on the event loop."""
 RETRY_AFTER: Final = 0.1
 """Seconds before the next move's turn, after a move that cannot end yet."""
-_OBSTACLES: Final = (FileNotFoundError, ShortSegmentError, StorageFullError)
-"""The errors that end a move, and no disk."""
 
 
 class FutureLog(NamedTuple):
@@ -130,7 +129,7 @@ class LogMoves:
                 await self._advance(move)
             except FileNotFoundError:
                 self._give_up(move, "the future log is gone")
-            except (_GivenUpError, *_OBSTACLES) as reason:
+            except (_GivenUpError, *OBSTACLES) as reason:
                 self._give_up(move, str(reason))
             except StorageError as error:
                 if not self._states.survives(error):
@@ -192,7 +191,7 @@ class LogMoves:
         try:
             await spread(swap, self._clock)
         except asyncio.CancelledError:  # the broker stops
-            with self._states.tolerating(), contextlib.suppress(*_OBSTACLES):
+            with self._states.tolerating(), contextlib.suppress(*OBSTACLES):
                 run(swap)
             raise
         self._acknowledge_again(replica)

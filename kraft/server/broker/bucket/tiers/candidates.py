@@ -103,17 +103,19 @@ class Candidates(Part):
         """False if the candidacy or the catalog has changed meanwhile."""
         candidacy, end, is_taken = self._waiting[replica], replica.log.end_offset, False
         producers = await self._producers(replica, remote)
-        while self._candidacy(replica) is candidacy and self._remote_log(replica) == remote:
-            if is_taken and replica.log.end_offset < remote.end_offset:
-                raise StorageFullError(replica.log.directory, "No space left on device")
-            if is_taken:
-                return True
+
+        def is_current() -> bool:
+            return self._candidacy(replica) is candidacy and self._remote_log(replica) == remote
+
+        while not is_taken and is_current():
             is_taken = best_copy.take_remote_log(replica, remote, producers)
             await self._finish_owed(replica)
-            if is_taken and replica.log.end_offset == remote.end_offset:
-                name = {"topic": replica.topic, "partition": replica.index}
-                self._events.warning("log.taken_from_bucket", **name, local_end=end, end=remote.end_offset)
-        return False
+        if is_taken and replica.log.end_offset >= remote.end_offset:
+            name = {"topic": replica.topic, "partition": replica.index}
+            self._events.warning("log.taken_from_bucket", **name, local_end=end, end=remote.end_offset)
+        elif is_current():
+            raise StorageFullError(replica.log.directory, "No space left on device")
+        return is_taken and is_current()
 
     async def _finish_owed(self, replica: LocalReplica) -> None:
         while replica.log.owed.changes:
