@@ -95,7 +95,7 @@ class CatalogJudge:
             if not catalog.topics[key[0]].is_pending
         }
         periods |= {
-            key: ledger.branches[0].ended_at(0)
+            key: (Instant(0.0), max(ledger.branches[0].ended_at(0)[1], ledger.first_led))
             for key, ledger in self._ledgers.items()
             if key not in copies and not ledger.is_deleted
         }

@@ -119,6 +119,8 @@ class PartitionLedger:
     """The offset below which records may leave a disk: they are uploaded, or older than the bucket."""
     catalog_start: int = 0
     """The highest log start of a committed catalog."""
+    first_led: Instant = NEVER
+    """Before its first leader, no high watermark has passed the batches of a restored partition."""
 
     @property
     def last(self) -> Branch:
@@ -201,7 +203,7 @@ class PartitionLedger:
 
     def elected(self, leader: LocalReplica, now: Instant, *, is_current: bool) -> None:
         """Check a new leader. `is_current` unless the metadata name a later leader already."""
-        last, log = self.last, leader.log
+        last, log, self.first_led = self.last, leader.log, min(now, self.first_led)
         if not self.may_fork:
             if is_current and log.end_offset < last.end:
                 raise ViolationError(f"{last.end} is committed, and the new leader is {leader!r}")
