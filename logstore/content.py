@@ -687,7 +687,8 @@ class LogContent:
 
         The producer snapshot at the segment's start stays valid. Snapshots within the segment are removed.
         """
-        self.settle()
+        if not self._has_manifest:  # only their owed removal keeps deleted records from returning
+            self.settle()
         with self.all_or_failed():
             base_offset = old[0].base_offset
             closed = self.segments.all[:-1]

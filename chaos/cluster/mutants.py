@@ -26,7 +26,7 @@ from kraft.server.broker.cluster.isolation import Isolation
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.coordination.host import ShardHost, resolve
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime, _Loading
-from kraft.server.broker.disks import log_directories, log_moves, log_syncs, offset_checkpoints, stray_logs
+from kraft.server.broker.disks import log_directories, log_syncs, offset_checkpoints, stray_logs
 from kraft.server.broker.disks.ballast import Ballast
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.partition_metadata import TopicIds, read_topic_id
@@ -41,6 +41,7 @@ from logstore.content import LogContent
 from logstore.disk.files import ABORTED_INDEX, path_of, read_whole
 from logstore.disk.storage import Storage, StorageError, StorageFullError, Syncable
 from logstore.log import Log
+from logstore.moving import LogCopy
 from logstore.producers.producers import ProducerStates, RememberedBatch
 from logstore.recovery import recovery
 from logstore.recovery.integrity import Integrity
@@ -445,7 +446,7 @@ MUTANTS: Mapping[str, Mutant] = {
     ),
     "move-omits-last-records": Mutant(
         "a replica changes to its future log without the records that came during the last round",
-        ((log_moves, "run", _note_nothing),),
+        ((LogCopy, "catch_up", _note_nothing),),
         scenarios.MOVING_LOGS,
     ),
     "cut-off-leader-goes-on": Mutant(

@@ -39,7 +39,7 @@ FIRST_SEEDS = {
     "starved-members-expire": 6,
     "diverging-follower-goes-on": 3,
     "namesake-checkpoints": 3,
-    "move-omits-last-records": 36,
+    "move-omits-last-records": 22,
     "rotten-checkpoint-trusted": 2,
     "first-segment-passes-for-deleted": 4,
     "last-leader-wins": 3,
