@@ -25,7 +25,7 @@ from logstore.durability import LogSyncState
 from logstore.epochs import NO_EPOCH, EpochCache, EpochStart
 from logstore.invariants import violated
 from logstore.manifest import MANIFEST, NEW_LOG, Listing, mark_first, write_manifest
-from logstore.owed_syncs import OwedSyncs, SyncedChange, replace_file, sync_here, sync_in_steps
+from logstore.owed_syncs import OwedSyncs, SyncedChange, sync_here, sync_in_steps
 from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import note_batch, restore_producers
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
@@ -564,7 +564,7 @@ class LogContent:
         epochs.truncate_end(end)
         try:
             yield FileSync(self._storage, self.snapshots.save(end, producers))
-            yield from replace_file(
+            yield from self.owed.replace_file(
                 self._storage, self.directory, LEADER_EPOCHS, encode_entries(epochs.entries)
             )
         except StorageFullError:

@@ -13,7 +13,7 @@ from logstore.checkpoints import LEADER_EPOCHS, encode_entries
 from logstore.content import LogContent
 from logstore.disk.storage import StorageFullError
 from logstore.epochs import EpochCache, EpochStart
-from logstore.owed_syncs import SyncedChange, replace_file
+from logstore.owed_syncs import SyncedChange
 from logstore.validation import StampedBatch
 
 
@@ -35,5 +35,7 @@ def announce_gap_epochs(
 def _storing(content: LogContent, entries: tuple[EpochStart, ...]) -> SyncedChange:
     storage = content.segments.files.storage
     with contextlib.suppress(StorageFullError):
-        yield from replace_file(storage, content.directory, LEADER_EPOCHS, encode_entries(entries))
+        yield from content.owed.replace_file(
+            storage, content.directory, LEADER_EPOCHS, encode_entries(entries)
+        )
     content.durability.announced_epochs = entries

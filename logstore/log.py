@@ -265,12 +265,16 @@ class Log:
         RECORD_LIST_TOO_LARGE, INVALID_TIMESTAMP, INVALID_PRODUCER_EPOCH, UNSUPPORTED_COMPRESSION_TYPE,
         OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_TXN_STATE, TRANSACTION_COORDINATOR_FENCED.
         """
-        if self._content.failure is not None or origin not in _FROM_CLIENTS:
-            self._content.prepare_change()
+        content = self._content
+        if content.failure is not None:
+            content.check_usable()
         try:
             header = read_header(records)
         except KafkaError as error:
             raise no_batch(records, error) from None
+        if self.owed.changes and self.owed.bars_appends:
+            return BarredAppend(records, header, content.config, now_ms)
+        content.now_ms = now_ms
         if origin in _FROM_CLIENTS:
             return self._append_for_client(records, header, leader_epoch, now_ms, origin)
         return self._append_for_cluster(records, header, leader_epoch, now_ms)
@@ -280,8 +284,6 @@ class Log:
     ) -> LogAppendInfo | LongPreparation:
         """Check a producer's batch and its sequence, decode its records if that is due, and write it."""
         content, config = self._content, self._content.config
-        if self.owed.changes and self.owed.bars_appends:
-            return BarredAppend(records, header, config, now_ms)
         is_doubtful = check_client_batch(records, header, config, now_ms)
         if not check_crc(records, 0, header):
             raise KafkaError(ErrorCode.CORRUPT_MESSAGE, _WRONG_CHECKSUM)
@@ -300,7 +302,9 @@ class Log:
 
         is_stamped = config.message_timestamp_type == LOG_APPEND_TIME
         timestamp = now_ms if is_stamped else header.max_timestamp
-        if self._must_roll(len(records), header, timestamp, now_ms) and not announce_roll(content):
+        end = content.end_offset + header.last_offset_delta + 1
+        is_full = content.segments.must_roll(config, len(records), end, timestamp, now_ms)
+        if is_full and not announce_roll(content):
             return BarredAppend(records, header, config, now_ms)
         batch = writable(records)
         if is_stamped:
@@ -310,24 +314,21 @@ class Log:
 
     def _append_for_cluster(
         self, records: Buffer, header: BatchHeader, leader_epoch: int, now_ms: int
-    ) -> LogAppendInfo:
+    ) -> LogAppendInfo | BarredAppend:
         """Write a batch of a coordinator or of the quorum's leader. The batch may be a transaction marker."""
+        content = self._content
         if header.size != len(records):
             raise KafkaError(ErrorCode.INVALID_RECORD, f"one batch of {header.size} in {len(records)} bytes")
         if not check_crc(records, 0, header):
             raise KafkaError(ErrorCode.CORRUPT_MESSAGE, _WRONG_CHECKSUM)
         marker = control_of(records, 0, header) if header.producer_id >= 0 else None
         if marker is not None:
-            self._content.producers.check_marker(header, marker)
-        if self._must_roll(len(records), header, header.max_timestamp, now_ms):
-            roll(self._content)
+            content.producers.check_marker(header, marker)
+        end = content.end_offset + header.last_offset_delta + 1
+        is_full = content.segments.must_roll(content.config, header.size, end, header.max_timestamp, now_ms)
+        if is_full and not announce_roll(content):
+            return BarredAppend(records, header, content.config, now_ms)
         return self._write(writable(records), header, leader_epoch, marker=marker)
-
-    def _must_roll(self, size: int, header: BatchHeader, max_timestamp: int, now_ms: int) -> bool:
-        content = self._content
-        content.now_ms = now_ms
-        next_offset = content.end_offset + header.last_offset_delta + 1
-        return content.segments.must_roll(content.config, size, next_offset, max_timestamp, now_ms)
 
     def _write(
         self,

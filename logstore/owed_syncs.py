@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
+from functools import partial
 from typing import Any, TypeVar
 
 from logstore.disk.files import write_whole
@@ -57,24 +58,14 @@ def sync_in_steps(change: SyncedChange) -> LogSteps[None]:
         yield from in_thread(file.sync)
 
 
-def replace_file(storage: Storage, directory: str, name: str, text: str) -> SyncedChange:
-    """As a durable `Storage.write_text_atomically`."""
-    staged = f"{directory}/{name}.tmp"
-    try:
-        write_whole(storage, staged, text.encode())
-    except FileNotFoundError as error:
-        raise StorageError(directory, "the directory is gone") from error
-    yield FileSync(storage, staged)
-    storage.rename(staged, f"{directory}/{name}")
-    yield DirectoryNames(storage, directory)
-
-
 class ChangeQueue:
     """The unfinished changes of some files, oldest first."""
 
-    __slots__ = ("_due", "_failure", "changes")
+    __slots__ = ("_due", "_failure", "changes", "lock")
 
-    def __init__(self) -> None:
+    def __init__(self, lock: AbstractContextManager[object] = _NO_LOCK) -> None:
+        self.lock = lock
+        """Held during a `FileWork`. A shell with threads sets a real lock."""
         self.changes: tuple[SyncedChange, ...] = ()
         self._due: Syncable | None = None
         self._failure: StorageError | None = None
@@ -82,6 +73,22 @@ class ChangeQueue:
     def add(self, change: SyncedChange) -> None:
         """Queue a change, which begins in its turn."""
         self.changes += (change,)
+
+    def in_thread(self, work: Callable[[], T]) -> Generator[Syncable, None, T]:
+        """The part of a change that runs `work` as a `FileWork`. Raises StorageError."""
+        call = FileWork(work, self.lock)
+        yield call
+        try:
+            return call.result
+        except FileNotFoundError as error:
+            raise StorageError(str(error.filename or error), "the directory is gone") from error
+
+    def replace_file(self, storage: Storage, directory: str, name: str, text: str) -> SyncedChange:
+        """The part of a change that is a durable `Storage.write_text_atomically`."""
+        staged = f"{directory}/{name}.tmp"
+        yield from self.in_thread(partial(write_whole, storage, staged, text.encode(), durable=True))
+        yield from self.in_thread(partial(storage.rename, staged, f"{directory}/{name}"))
+        yield DirectoryNames(storage, directory)
 
     def syncs(self) -> SyncedChange:
         """Finish the present changes. Several callers may do so at a time. Raises StorageError."""
@@ -113,14 +120,12 @@ class ChangeQueue:
 class OwedSyncs(ChangeQueue):
     """The unfinished changes of a log. Without `observers`, each change is made at once."""
 
-    __slots__ = ("_barrier", "abandoned", "lock", "observers")
+    __slots__ = ("_barrier", "abandoned", "observers")
 
     def __init__(self) -> None:
         super().__init__()
         self.observers: tuple[Callable[[], None], ...] = ()
         """Called for each new change. An observer sees to it that `syncs` are done."""
-        self.lock: AbstractContextManager[object] = _NO_LOCK
-        """Held during a `FileWork`. An observer with threads sets a real lock."""
         self.abandoned: FileWork[Any] | None = None
         """A thread's work at `abandon`. No other log may get the directory's name before its end."""
         self._barrier: SyncedChange | None = None
@@ -140,15 +145,6 @@ class OwedSyncs(ChangeQueue):
             self._barrier = change
         for observer in self.observers:
             observer()
-
-    def in_thread(self, work: Callable[[], T]) -> Generator[Syncable, None, T]:
-        """The part of a change that runs `work` as a `FileWork`. Raises StorageError."""
-        call = FileWork(work, self.lock)
-        yield call
-        try:
-            return call.result
-        except FileNotFoundError as error:
-            raise StorageError(str(error.filename or error), "the directory is gone") from error
 
     def sync_soon(self, storage: Storage, paths: Sequence[str]) -> None:
         """See `SyncSoon`. Appends go on meanwhile. Raises StorageError."""

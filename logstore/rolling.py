@@ -13,6 +13,7 @@ from logstore.content import LogContent
 from logstore.disk.files import LOG, path_of, write_whole
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.owed_syncs import SyncedChange, sync_here
+from logstore.steps import LogSteps
 
 
 def roll(content: LogContent) -> None:
@@ -21,6 +22,15 @@ def roll(content: LogContent) -> None:
     content.settle()
     if content.end_offset > content.segments.active.base_offset:  # unless an owed roll has just done that
         sync_here(_rolling(content))
+
+
+def rolling_steps(content: LogContent) -> LogSteps[None]:
+    """As `roll`, with the waiting in a thread."""
+    yield from content.settling_steps()
+    content.check_usable()
+    if content.end_offset > content.segments.active.base_offset:
+        announce_roll(content)
+        yield from content.settling_steps()
 
 
 def announce_roll(content: LogContent) -> bool:

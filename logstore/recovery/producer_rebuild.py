@@ -17,7 +17,7 @@ from logstore.content import LogContent
 from logstore.disk.files import sync_files
 from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import control_of, load_producers, note_batch, replay_range, replay_segment
-from logstore.segments.aborted import AbortedTransaction
+from logstore.segments.aborted import AbortedTransaction, AbortedTransactions
 from logstore.segments.segment import Segment
 from logstore.steps import LogSteps, in_thread
 
@@ -66,13 +66,24 @@ class ProducerRebuild:
                 if base_offset < old_end and not (yield from _is_intact(segment, chunk)):
                     # The repair of this segment rebuilds the state again.
                     states.note_gap(base_offset, segment.next_offset)
-                aborted = yield from replay_segment(states, segment, base_offset, math.inf, content.now_ms)
-                content.settle()  # an owed roll or snapshot would store the old state afterwards
+                aborted = yield from self._replay_settled(segment)
                 self._keep_old_gap()
                 if not states.incomplete and list(aborted) != list(segment.aborted):
                     segment.aborted = aborted
                     yield from self._save_aborted(segment)
             start = later[-1].base_offset + 1
+
+    def _replay_settled(self, segment: Segment) -> LogSteps[AbortedTransactions]:
+        """Replay a segment until the log owes nothing. An owed roll or snapshot would store the old state."""
+        content, states = self._content, self.states
+        aborted = yield from replay_segment(states, segment, segment.base_offset, math.inf, content.now_ms)
+        while content.owed.changes:
+            start = segment.next_offset
+            yield from content.settling_steps()
+            if start < segment.next_offset:
+                for each in (yield from replay_segment(states, segment, start, math.inf, content.now_ms)):
+                    aborted.append(each)
+        return aborted
 
     def _save_aborted(self, segment: Segment) -> LogSteps[None]:
         """The active segment takes no step, so no append is missed. A recovery would rebuild its index."""

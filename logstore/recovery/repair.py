@@ -23,7 +23,7 @@ from logstore.content import LogContent
 from logstore.epochs import NO_EPOCH, EpochCache
 from logstore.recovery.integrity import Integrity
 from logstore.recovery.producer_rebuild import ProducerRebuild
-from logstore.rolling import roll
+from logstore.rolling import roll, rolling_steps
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.scan import MAX_SPAN
 from logstore.segments.segment import Segment
@@ -219,6 +219,17 @@ class Repair:
         yield from in_thread(self._content.sync_names)
 
 
+def prepare_repair(integrity: Integrity) -> LogSteps[None]:
+    """Roll in a thread if `repairing` would have to roll. Raises StorageError."""
+    if integrity.damaged and _needs_roll(integrity.content, min(integrity.damaged)):
+        yield from rolling_steps(integrity.content)
+
+
+def _needs_roll(content: LogContent, base_offset: int) -> bool:
+    active = content.segments.active.base_offset
+    return base_offset == active or active < content.purged_to <= content.end_offset
+
+
 @contextlib.contextmanager
 def repairing(integrity: Integrity, high_watermark: int, chunk: int) -> Iterator[Repair]:
     """Start repairing the first corrupt segment. An unfinished repair is discarded on exit.
@@ -238,7 +249,7 @@ def repairing(integrity: Integrity, high_watermark: int, chunk: int) -> Iterator
     if content.purged_to > content.end_offset:
         raise RepairAborted("the log is still being copied")
     (number,) = found
-    if segments.all[number] is segments.active or content.purged_to > segments.active.base_offset:
+    if _needs_roll(content, base_offset):
         roll(content)
     compacted = content.is_compacted
     old = _replaced(content, number) if compacted else [segments.all[number]]

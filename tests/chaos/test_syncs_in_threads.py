@@ -204,11 +204,12 @@ def fail_over_beside_checkpoints() -> None:
     site.append(1)
     old = site.leader
     for each in BROKERS:
-        site._machines[each].storage.replaced_on_loop = ()
+        site._machines[each].storage.replaced_on_loop = site._machines[each].storage.named_on_loop = ()
     site._machines[old].crash(power_lost=False)
     site._await("no failover", 30.0, lambda: site.leader not in (old, -1))
     site._run_for(11.0)
     assert [path for each in BROKERS for path in site._machines[each].storage.replaced_on_loop] == []
+    assert [path for each in BROKERS for path in site._machines[each].storage.named_on_loop] == []
 
 
 def test_neither_a_failover_nor_a_checkpoint_replaces_a_file_on_the_loop() -> None:

@@ -15,7 +15,7 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.epochs import EpochStart
-from logstore.log import Log, Origin
+from logstore.log import Log
 from logstore.owed_syncs import sync_here
 from logstore.preparation import BarredAppend
 
@@ -54,8 +54,9 @@ class Deferring:
         self._thread = self._sync_for_ever()
 
     def append(self, epoch: int) -> None:
-        """Append as a coordinator does, which cannot wait."""
-        self.log.append_as_leader(batch_of(epoch), epoch, 1, origin=Origin.COORDINATOR)
+        """Append, and finish in this thread the changes that bar the append."""
+        while isinstance(self.log.append_as_leader(batch_of(epoch), epoch, 1), BarredAppend):
+            self.log.integrity.content.settle()
 
     def _sync_for_ever(self) -> Iterator[None]:
         while True:

@@ -14,7 +14,7 @@ from logstore.disk.memory import MemoryStorage
 from logstore.log import Log, Origin
 from logstore.owed_syncs import sync_here
 from logstore.preparation import BarredAppend
-from logstore.recovery.repair import repairing
+from logstore.recovery.repair import prepare_repair, repairing
 from logstore.remote.offloading import DueSegments, offload
 from logstore.steps import run
 
@@ -44,7 +44,8 @@ def opened(storage: MemoryStorage, name: str = "t-0", config: LogConfig = CONFIG
 def written(log: Log, *batches: bytes) -> Log:
     """Append and sync."""
     for batch in batches:
-        log.append_as_leader(batch, 0, 1, origin=Origin.COORDINATOR)
+        while isinstance(log.append_as_leader(batch, 0, 1, origin=Origin.COORDINATOR), BarredAppend):
+            log.integrity.content.settle()
     log.integrity.content.settle()
     for file in log.files_to_sync():
         file.sync()
@@ -69,6 +70,17 @@ def copy_from(source: Log, repair) -> None:
         run(repair.add(got.bytes(), got.next_offset, source.integrity.aborted(offset, got.next_offset)))
 
 
+def without_new_segments(steps, storage: MemoryStorage):
+    """Pass the steps on, and check that only their work for a thread creates a segment."""
+    while True:
+        names = {each for each in storage.list("t-0") if each.endswith(".log")}
+        step = next(steps, steps)
+        assert {each for each in storage.list("t-0") if each.endswith(".log")} == names
+        if step is steps:
+            return
+        yield step
+
+
 def test_a_repair_does_not_repeat_an_owed_roll() -> None:
     storage = MemoryStorage(random.Random(0))
     log, source = (written(opened(storage, name), PLAIN, PLAIN, PLAIN) for name in ("t-0", "source"))
@@ -79,6 +91,19 @@ def test_a_repair_does_not_repeat_an_owed_roll() -> None:
         copy_from(source, repair)
         run(repair.finish())
     assert (log.segment_count, log.integrity.damaged) == (2, {})
+
+
+def test_a_repair_of_the_active_segment_rolls_in_steps_for_a_thread() -> None:
+    storage = MemoryStorage(random.Random(0))
+    log = written(opened(storage), PLAIN, PLAIN, PLAIN)
+    storage.flip_bit(f"t-0/{0:020}.log", IN_SECOND_BATCH)
+    find_damage(log)
+    steps, names = prepare_repair(log.integrity), storage.list("t-0")
+    first = next(steps)
+    assert storage.list("t-0") == names
+    first()
+    run(steps)
+    assert (log.segment_count, list(prepare_repair(log.integrity))) == (2, [])
 
 
 def test_a_roll_at_any_step_of_a_repair_keeps_the_rebuilt_transactions() -> None:
@@ -93,7 +118,7 @@ def test_a_roll_at_any_step_of_a_repair_keeps_the_rebuilt_transactions() -> None
         assert log.producers.incomplete
         with repairing(log.integrity, 6, 1000) as repair:
             copy_from(source, repair)
-            for steps, step in enumerate(repair.finish()):
+            for steps, step in enumerate(without_new_segments(repair.finish(), storage)):
                 if steps == rolls_at:
                     owe_roll(log)
                     next(log.owed.syncs())  # a thread has the roll's files to write

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from coordinator.decision import (
     NO_PRODUCER_ID,
@@ -24,8 +24,7 @@ from kafkawire.records import BATCH_OVERHEAD, NewRecord, build_batch, build_cont
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from logstore.disk.storage import StorageError
-from logstore.log import Origin
-from logstore.preparation import LongPreparation
+from logstore.log import LogAppendInfo, Origin
 from replication.partition import LocalReplica
 
 S = TypeVar("S", bound=Shard)
@@ -49,6 +48,10 @@ def as_coordinator(code: ErrorCode) -> ErrorCode:
 
 REPLIES_AT_ONCE: Final = 50
 """Replies released in one pass of the event loop. Each causes a response to be encoded and sent."""
+BATCHES_AT_ONCE: Final = 50
+"""Batches that are appended in one pass after a wait for the log."""
+MAX_UNWRITTEN_BYTES: Final = 4 << 20
+"""Bytes of batches that may wait for the log. Further commands are refused, and clients retry."""
 
 
 class _Replies:
@@ -74,6 +77,12 @@ class _Replies:
             resolve(future, reply if error is None else error)
         if self.waiting:
             asyncio.get_running_loop().call_soon(self._release, error)
+
+
+class _UnwrittenBatch(NamedTuple):
+    data: bytes
+    end_offset: int
+    replies: _Replies
 
 
 def resolve(future: asyncio.Future[Any], reply: Any) -> None:
@@ -104,6 +113,8 @@ class ShardHost(Generic[S]):
 
     `on_failed` is called once after a failed append. The shard is then ahead of its log, and must be dropped.
     `on_events` gets the events of each decision that is not refused.
+
+    While the log bars appends, as during a roll, the shard goes on deciding, and its batches wait in order.
     """
 
     def __init__(
@@ -128,6 +139,8 @@ class ShardHost(Generic[S]):
         self._end = partition.log.end_offset
         self._records: list[NewRecord] = []
         self._size = BATCH_OVERHEAD
+        self._unwritten: deque[_UnwrittenBatch] = deque()
+        self._unwritten_bytes = 0
         self._replies = _Replies()
         self._replies.open = False
         self._pending_replies: dict[PendingReply, asyncio.Future[Any]] = {}
@@ -196,10 +209,12 @@ class ShardHost(Generic[S]):
         if decision.producer is not None:
             self.flush()
 
-    def complete(self, marker: TransactionMarker) -> asyncio.Future[None]:
+    def complete(self, marker: TransactionMarker) -> asyncio.Future[None] | None:
         """See `CoordinatorRuntime.complete`."""
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.flush()
+        if self._unwritten:
+            return None
         now_ms = self._clock.wall_ms()
         batch = build_control_batch(
             marker.kind,
@@ -210,7 +225,8 @@ class ShardHost(Generic[S]):
         )
         try:
             self._check()
-            self._append(batch, now_ms)
+            if not self._append(batch, now_ms):
+                return None
         except KafkaError as error:
             # Nothing was replayed yet, so the rejection leaves the shard intact.
             resolve(future, error)
@@ -263,6 +279,8 @@ class ShardHost(Generic[S]):
         if self._unloaded is not None:
             raise self._unloaded
         self.partition.check_append(-1)
+        if self._unwritten_bytes >= MAX_UNWRITTEN_BYTES:
+            raise KafkaError(ErrorCode.REQUEST_TIMED_OUT)
 
     # -- records ----------------------------------------------------------------------------------
 
@@ -317,23 +335,41 @@ class ShardHost(Generic[S]):
                 base_sequence=0,
                 transactional=True,
             )
-        replies = self._replies
-        try:
-            first_offset = self._append(batch, self._clock.wall_ms())
-        except (KafkaError, StorageError) as failure:
-            self.fail(failure)
-            return
-        if first_offset + len(written) != self._end:
-            # The shard no longer matches its log, and must be reloaded.
-            self.fail(KafkaError(ErrorCode.NOT_COORDINATOR, "another writer appended to the partition"))
-            return
-        self._await(replies)
+        self._unwritten.append(_UnwrittenBatch(batch, self._end, self._replies))
+        self._unwritten_bytes += len(batch)
+        if len(self._unwritten) == 1:
+            self._append_unwritten()
 
-    def _append(self, batch: bytes, now_ms: int) -> int:
-        now = self._clock.monotonic()
-        appended = self.partition.append(batch, -1, now, now_ms, Origin.COORDINATOR)
-        assert not isinstance(appended, LongPreparation), "only the batches of clients are prepared"
-        return appended.first_offset
+    def _append_unwritten(self) -> None:
+        for _ in range(min(len(self._unwritten), BATCHES_AT_ONCE)):
+            batch = self._unwritten[0]
+            try:
+                if not self._append(batch.data, self._clock.wall_ms()):
+                    self.partition.watchers[self] = None
+                    return
+            except (KafkaError, StorageError) as failure:
+                self.fail(failure)
+                return
+            if self.partition.log.end_offset != batch.end_offset:
+                # The shard no longer matches its log, and must be reloaded.
+                self.fail(KafkaError(ErrorCode.NOT_COORDINATOR, "another writer appended to the partition"))
+                return
+            self._unwritten.popleft()
+            self._unwritten_bytes -= len(batch.data)
+            self._await(batch.replies, batch.end_offset)
+        if self._unwritten:
+            asyncio.get_running_loop().call_soon(self._append_unwritten)
+
+    def notify(self, partition: LocalReplica) -> None:
+        """See `Watcher`."""
+        if not partition.log.owed.bars_appends and partition.leader_epoch == self.epoch:
+            partition.watchers.pop(self, None)
+            asyncio.get_running_loop().call_soon(self._append_unwritten)
+
+    def _append(self, batch: bytes, now_ms: int) -> bool:
+        """False if the log bars appends."""
+        appended = self.partition.append(batch, -1, self._clock.monotonic(), now_ms, Origin.COORDINATOR)
+        return isinstance(appended, LogAppendInfo)
 
     # -- replies ----------------------------------------------------------------------------------
 
@@ -356,11 +392,11 @@ class ShardHost(Generic[S]):
     def _await_alone(self, future: asyncio.Future[Any], reply: Any) -> None:
         self._replies = _Replies()
         self._replies.waiting.append((future, reply))
-        self._await(self._replies)
+        self._await(self._replies, self._end)
 
-    def _await(self, replies: _Replies) -> None:
+    def _await(self, replies: _Replies, end_offset: int) -> None:
         deadline = self._clock.monotonic() + self._commit_timeout
-        if self.partition.await_commit(self._end, deadline, replies):
+        if self.partition.await_commit(end_offset, deadline, replies):
             replies.acknowledged(self.partition, ErrorCode.NONE)
 
     def fail(self, failure: KafkaError | StorageError) -> None:
@@ -372,6 +408,9 @@ class ShardHost(Generic[S]):
         """Unload the shard. Waiting requests get NOT_COORDINATOR."""
         self._unloaded = error = KafkaError(ErrorCode.NOT_COORDINATOR)
         self._records = []
+        self.partition.watchers.pop(self, None)
+        while self._unwritten:
+            self._unwritten.popleft().replies.fail(error)
         if self._replies.open:
             self._replies.fail(error)
         for future in self._pending_replies.values():

@@ -6,29 +6,20 @@ import asyncio
 import contextlib
 from typing import Final
 
+from kraft.server.broker.replica_watch import watching
 from replication.partition import LocalReplica
 
 BRIEF_WAIT: Final = 0.05
 """Seconds for which one partition's roll may hold up the other partitions of a follower's stream."""
 
 
-class _Change(asyncio.Event):
-    def notify(self, partition: LocalReplica) -> None:
-        """See `Watcher`."""
-        del partition
-        self.set()
-
-
 async def until_unbarred(replica: LocalReplica) -> None:
     """Return when the replica's log takes appends, or the replica has another role."""
-    role, change = replica.role, _Change()
-    replica.watchers[change] = None
-    try:
+    role = replica.role
+    with watching([replica]) as change:
         while replica.log.owed.bars_appends and replica.role is role:
             change.clear()
             await change.wait()
-    finally:
-        replica.watchers.pop(change, None)
 
 
 async def briefly_until_unbarred(replica: LocalReplica) -> None:

@@ -32,7 +32,7 @@ from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerError
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.log import LogSlice
-from logstore.recovery.repair import Repair, RepairAborted, RepairTooLarge, repairing
+from logstore.recovery.repair import Repair, RepairAborted, RepairTooLarge, prepare_repair, repairing
 from logstore.segments.loads import Load
 from logstore.segments.segment import Segment
 from logstore.steps import LogStep
@@ -297,6 +297,8 @@ class LogScrubber(Part):
         Raises RepairAborted, StorageError.
         """
         for first in sources:
+            await self._spread(partition, prepare_repair(partition.log.integrity))
+            self._check_exists(partition)
             with repairing(partition.log.integrity, partition.high_watermark, _CHUNK) as work:
                 await self._take_steps(partition, work, work.copy())
                 asked: dict[int, Peer | None] = {first: sources[first]}

@@ -8,6 +8,7 @@ next append.
 from __future__ import annotations
 
 import contextlib
+import threading
 from collections.abc import Callable, Collection, Generator, Iterable, Mapping
 from functools import partial
 from itertools import chain
@@ -30,7 +31,7 @@ from logstore.checkpoints import (
 from logstore.disk.files import write_whole
 from logstore.disk.storage import DirectoryNames, Storage, StorageError, StorageFullError, Syncable
 from logstore.log import Log
-from logstore.owed_syncs import ChangeQueue, SyncedChange, replace_file, sync_in_steps
+from logstore.owed_syncs import ChangeQueue, SyncedChange, sync_in_steps
 from logstore.steps import LogSteps, in_thread, run
 from replication.partition import LocalReplica
 
@@ -56,8 +57,8 @@ class OffsetCheckpoints:
         """Contents of the files. During a replacement, the higher of the old and the new offsets."""
         self._replacing: set[tuple[str, str]] = set()
         """Files whose replacement has begun and not ended."""
-        self._corrections = {path: ChangeQueue() for path in states.paths}
-        """The unfinished changes of single entries, and the work of `forget`."""
+        self._corrections = {path: ChangeQueue(threading.Lock()) for path in states.paths}
+        """The unfinished changes of each directory's files. Only these changes rename a file into place."""
         self._log_changes = 0
         """Counts the log changes that invalidate offsets already collected."""
         self.at_start: dict[str, dict[PartitionName, int]] = {name: {} for name in CHECKPOINTS}
@@ -163,19 +164,26 @@ class OffsetCheckpoints:
         self, path: str, name: str, data: bytes, offsets: dict[PartitionName, int]
     ) -> LogSteps[None]:
         """Write and sync in a thread, unless a correction rewrites the file meanwhile."""
-        file, staged = (path, name), f"{path}/{name}.next"
-        self._replacing.add(file)
+        staged = f"{path}/{name}.next"
+        self._replacing.add((path, name))
         try:
             yield from in_thread(partial(write_whole, self._storage, staged, data, durable=True))
         except FileNotFoundError as error:
             raise StorageError(path, "the log directory is gone") from error
-        if file not in self._replacing:
+        self._corrections[path].add(self._put_in_place(path, name, staged, offsets))
+        yield from self._correct(path)
+
+    def _put_in_place(
+        self, path: str, name: str, staged: str, offsets: dict[PartitionName, int]
+    ) -> SyncedChange:
+        if (path, name) not in self._replacing:
             return
-        self._storage.rename(staged, f"{path}/{name}")
-        yield from in_thread(partial(self._storage.sync_directory, path))
-        if file in self._replacing:
-            self._replacing.remove(file)
-            self._written[file] = offsets
+        with contextlib.suppress(StorageFullError):  # the next call tries again
+            rename = partial(self._storage.rename, staged, f"{path}/{name}")
+            yield from self._corrections[path].in_thread(rename)
+            yield DirectoryNames(self._storage, path)
+            self._replacing.remove((path, name))
+            self._written[path, name] = offsets
 
     def lowering_steps(self, path: str, key: PartitionName, log: Log) -> LogSteps[None]:
         """Lower every offset of a partition that is above the log's own."""
@@ -217,7 +225,7 @@ class OffsetCheckpoints:
         while self._corrections[path].changes and path not in self._states.offline:
             for file in self._corrections[path].syncs():
                 yield from in_thread(file.sync)
-                if path in self._states.offline:
+                if path in self._states.offline:  # leave the files of a failed directory alone
                     return
 
     def _drop_deleted(self, path: str, exists: Callable[[PartitionName], bool]) -> SyncedChange:
@@ -248,7 +256,7 @@ class OffsetCheckpoints:
         self, path: str, name: str, offsets: dict[PartitionName, int]
     ) -> Generator[Syncable, None, bool]:
         try:
-            yield from replace_file(self._storage, path, name, offsets_text(offsets))
+            yield from self._corrections[path].replace_file(self._storage, path, name, offsets_text(offsets))
         except StorageFullError:  # a missing file vouches for nothing
             self._storage.remove(f"{path}/{name}")
             return False

@@ -126,7 +126,7 @@ class GroupCoordinator(Part):
             lambda shard, *now: shard.consumer_heartbeat_unwritten(command, *now),
         )
 
-    def complete(self, index: int, marker: TransactionMarker) -> asyncio.Future[None]:
+    def complete(self, index: int, marker: TransactionMarker) -> asyncio.Future[None] | None:
         """End a transaction that commits offsets in partition `index`; see `CoordinatorRuntime.complete`."""
         return self.runtime.complete(index, marker)
 

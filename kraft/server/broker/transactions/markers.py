@@ -17,13 +17,13 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType, build_control_batch
 from kraft.process.clock import Clock
 from kraft.server.broker.cluster.broker_links import BrokerLinks
+from kraft.server.broker.disks.barred_appends import until_unbarred
 from kraft.server.broker.transactions.transactional_offsets import TransactionalOffsets
 from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.link import Link
 from logstore.disk.storage import StorageError, StorageFullError
-from logstore.log import Origin
-from logstore.preparation import LongPreparation
+from logstore.log import LogAppendInfo, Origin
 from metadata.image import CONSUMER_OFFSETS, SCHEMAS, SHARE_GROUP_STATE, TRANSACTION_STATE
 from replication.leader import LeaderRole
 from replication.mirrors.rules import takes_markers
@@ -90,21 +90,35 @@ class MarkerWriter:
         # Append all markers before waiting, so that followers fetch them together.
         pending: list[list[asyncio.Future[ErrorCode]]] = [[] for _ in markers]
         written = 0
-        for marker, codes in zip(markers, pending, strict=True):
-            for topic, index in marker.partitions:
-                codes.append(self._write(marker, topic, index))
-                written += 1
-                if written % MARKERS_AT_ONCE == 0:
-                    await asyncio.sleep(0)
+        async with asyncio.TaskGroup() as barred:
+            for marker, codes in zip(markers, pending, strict=True):
+                for topic, index in marker.partitions:
+                    code = self._write(marker, topic, index)
+                    codes.append(code or barred.create_task(self._write_later(marker, topic, index)))
+                    written += 1
+                    if written % MARKERS_AT_ONCE == 0:
+                        await asyncio.sleep(0)
         return [[await code for code in codes] for codes in pending]
 
-    def _write(self, marker: Marker, topic: str, index: int) -> asyncio.Future[ErrorCode]:
+    async def _write_later(self, marker: Marker, topic: str, index: int) -> ErrorCode:
+        try:
+            async with asyncio.timeout(COMMIT_TIMEOUT):
+                while (code := self._write(marker, topic, index)) is None:
+                    await until_unbarred(self._find(topic, index))
+                    await asyncio.sleep(0)  # the group coordinator's batches go first
+                return await code
+        except TimeoutError:
+            return ErrorCode.REQUEST_TIMED_OUT
+
+    def _write(self, marker: Marker, topic: str, index: int) -> asyncio.Future[ErrorCode] | None:
+        """None if the marker must wait for a change of the log, such as a roll."""
         is_duplicate = marker.bumped and self._is_duplicate(marker, topic, index)
         written = AwaitedCommit()
         try:
             partition = self._find(topic, index)
             if topic == CONSUMER_OFFSETS and not is_duplicate:
-                return _code_of(self._offsets.complete(index, _for_offsets(marker)))
+                completed = self._offsets.complete(index, _for_offsets(marker))
+                return None if completed is None else _code_of(completed)
             end = partition.log.end_offset if is_duplicate else self._append(partition, marker)
         except KafkaError as error:
             written.code.set_result(error.code)
@@ -114,6 +128,8 @@ class MarkerWriter:
             self._on_storage_failure(failure)
             written.code.set_result(ErrorCode.KAFKA_STORAGE_ERROR)
         else:
+            if end is None:
+                return None
             if partition.await_commit(end, self._clock.monotonic() + COMMIT_TIMEOUT, written):
                 written.code.set_result(ErrorCode.NONE)
         return written.code
@@ -138,7 +154,7 @@ class MarkerWriter:
         state = partition.log.producers.get(marker.producer.producer_id)
         return state is not None and state.epoch == marker.producer.producer_epoch
 
-    def _append(self, partition: LocalReplica, marker: Marker) -> int:
+    def _append(self, partition: LocalReplica, marker: Marker) -> int | None:
         if not takes_markers(partition.settings.mirrored):  # the log has no records of this transaction
             partition.leads()
             return partition.high_watermark
@@ -151,8 +167,7 @@ class MarkerWriter:
             coordinator_epoch=marker.coordinator_epoch,
         )
         appended = partition.append(batch, -1, self._clock.monotonic(), now_ms, Origin.COORDINATOR)
-        assert not isinstance(appended, LongPreparation), "only the batches of clients are prepared"
-        return appended.last_offset + 1
+        return appended.last_offset + 1 if isinstance(appended, LogAppendInfo) else None
 
 
 class MarkerClient:

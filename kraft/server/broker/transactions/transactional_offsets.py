@@ -19,9 +19,10 @@ class TransactionalOffsets(Protocol):
     def partition_of(self, group_id: str) -> int:
         """The partition of `__consumer_offsets` that holds the group; -1 while there is no such topic."""
 
-    def complete(self, index: int, marker: TransactionMarker) -> asyncio.Future[None]:
+    def complete(self, index: int, marker: TransactionMarker) -> asyncio.Future[None] | None:
         """Write a marker to partition `index`, which commits or drops the producer's pending offsets.
 
+        None if the log bars appends: call again later.
         The future completes after the commit. Raises KafkaError NOT_COORDINATOR,
         COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, TRANSACTION_COORDINATOR_FENCED,
         INVALID_PRODUCER_EPOCH.

@@ -16,6 +16,7 @@ from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.request_timeouts import request_timeout
 from kraft.server.broker.handlers.topic_names import by_topic
 from kraft.server.broker.network.dispatch import Request
+from kraft.server.broker.replica_watch import watching
 from kraft.server.stepping.steps import clear_in_steps, in_chunks
 from logstore.disk.storage import StorageError
 from metadata.controller.topics.topic_names import check_not_internal
@@ -51,38 +52,23 @@ class _Deletion(msgspec.Struct):
         return self.low_watermark >= self.wanted
 
 
-class _DelayedDeleteRecords:
-    """A request that waits for replicas; woken by the partitions (see `Watcher`)."""
+async def _await_replicas(deletions: list[_Deletion], timeout: float) -> None:
+    """Wait for all replicas. Partitions that lag after `timeout` seconds get REQUEST_TIMED_OUT."""
 
-    def __init__(self, deletions: list[_Deletion]) -> None:
-        self._deletions = deletions
-        self._notified = asyncio.Event()
+    def lagging() -> list[_Deletion]:
+        return [each for each in deletions if not each.poll()]
 
-    def notify(self, partition: LocalReplica) -> None:
-        """See `Watcher`."""
-        self._notified.set()
-
-    async def wait(self, timeout: float) -> None:
-        """Wait for all replicas. Partitions that lag after `timeout` seconds get REQUEST_TIMED_OUT."""
-        watched = [each.partition for each in self._deletions if each.partition is not None]
-        for partition in watched:
-            partition.watchers[self] = None
-        try:
+    try:
+        with watching([each.partition for each in deletions if each.partition is not None]) as change:
             async with asyncio.timeout(timeout):
-                while self._lagging():
-                    self._notified.clear()
+                while lagging():
+                    change.clear()
                     with contextlib.suppress(TimeoutError):
                         async with asyncio.timeout(POLL_INTERVAL):
-                            await self._notified.wait()
-        except TimeoutError:
-            for each in self._lagging():
-                each.error = ErrorCode.REQUEST_TIMED_OUT
-        finally:
-            for partition in watched:
-                partition.watchers.pop(self, None)
-
-    def _lagging(self) -> list[_Deletion]:
-        return [each for each in self._deletions if not each.poll()]
+                            await change.wait()
+    except TimeoutError:
+        for each in lagging():
+            each.error = ErrorCode.REQUEST_TIMED_OUT
 
 
 class DeleteRecordsHandler:
@@ -103,7 +89,7 @@ class DeleteRecordsHandler:
         await turns.finish(in_chunks(offsets.update, entries))
         deletions = await turns.collect(self._delete(*key, offset) for key, offset in offsets.items())
         begun = [each for each in deletions if each.partition is not None]
-        await _DelayedDeleteRecords(begun).wait(request_timeout(message.timeout_ms))
+        await _await_replicas(begun, request_timeout(message.timeout_ms))
         results = (
             (
                 each.topic,

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import stamp_create_time
 from kraft.server.broker.disks.barred_appends import until_unbarred
@@ -20,7 +21,7 @@ from kraft.server.transport.errors import PeerError
 from kraft.server.transport.messages import CallResult
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.log import LogAppendInfo, Origin
-from logstore.preparation import LongPreparation
+from logstore.preparation import BarredAppend, LongPreparation
 from metadata.image import INTERNAL_TOPICS, TopicImage
 from replication.full_replicas import why_no_room
 from replication.leader import LeaderRole
@@ -65,14 +66,17 @@ async def _write(context: ShareContext, topic_id: bytes, index: int, sent: bytes
     batch = bytearray(sent)
     stamp_create_time(batch, context.clock.wall_ms())
     appended = _append(context, replica, memoryview(batch), Origin.CLIENT)
+    prepared: Buffer | None = None
     while isinstance(appended, LongPreparation):
-        prepared = await RecordWork(context.turns).prepare(appended, is_trusted=False)
-        await until_unbarred(replica)
+        if isinstance(appended, BarredAppend):
+            await until_unbarred(replica)
+        else:
+            prepared = await RecordWork(context.turns).prepare(appended, is_trusted=False)
         replica = context.replicas.find(topic_id, index)
-        if replica.log.config == appended.config:
+        if prepared is not None and replica.log.config == appended.config:
             appended = _append(context, replica, memoryview(prepared), Origin.PREPARED)
         else:
-            appended = _append(context, replica, memoryview(batch), Origin.CLIENT)
+            prepared, appended = None, _append(context, replica, memoryview(batch), Origin.CLIENT)
     traffic = context.traffic[topic_id]
     traffic.records_in += appended.last_offset - appended.first_offset + 1
     traffic.bytes_in += len(batch)
