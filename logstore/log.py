@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Sequence
 from functools import partial
+from itertools import islice
 from typing import Final
 
 import msgspec
@@ -17,6 +18,7 @@ import msgspec
 from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import (
+    BATCH_OVERHEAD,
     BatchHeader,
     ControlRecord,
     check_crc,
@@ -479,6 +481,15 @@ class Log:
         read = partial(self.read, offset, size, up_to=up_to, at_least_one=at_least_one)
         found = self.loads.attempt((offset, at_least_one), read)
         return EMPTY_SLICE._replace(awaited=found) if isinstance(found, Load) else found
+
+    def skip_empty_segments(self, offset: int, up_to: int) -> int:
+        """Pass the segments that compaction has left without records. The result stays below `up_to`."""
+        segments = self._content.segments
+        for segment in islice(segments.all, segments.holding(offset), None):
+            if segment.size != BATCH_OVERHEAD or segment.hole is not None or segment.next_offset >= up_to:
+                break
+            offset = segment.next_offset
+        return offset
 
     def known_checksum(self, offset: int) -> int | None:
         """The checksum of the uncompacted batch that ends with `offset`, if it is known without a read."""

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from mypy_extensions import mypyc_attr
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.records import BATCH_OVERHEAD
 from logstore.disk.storage import StorageFullError
 from logstore.epochs import EpochStart
 from logstore.invariants import violated
@@ -365,6 +366,10 @@ class LocalReplica:
             records, aborted = reader.fetch(offset, max_bytes, limit, at_least_one, read_committed)
             return ClientRead(records, self.high_watermark, stable, start, aborted)
         records = log.read_at_hand(offset, max_bytes, limit, at_least_one)
+        if records.size == BATCH_OVERHEAD and records.next_offset < limit:
+            # librdkafka takes a response without records for a record that is too large to fetch.
+            offset = log.skip_empty_segments(records.next_offset, limit)
+            records = log.read_at_hand(offset, max_bytes, limit, at_least_one)
         if records.is_old:
             self.outbox.read_ahead(records)
         aborted = log.aborted_transactions(offset, records.next_offset) if read_committed else None
