@@ -28,16 +28,16 @@ _NO_LOCK = nullcontext()
 class FileWork(BlockingCall[T]):
     """Creates, writes, renames or removes files. A busy disk can hold each of those calls for seconds."""
 
-    __slots__ = ("_lock", "is_running")
+    __slots__ = ("is_running", "lock")
 
     def __init__(self, work: Callable[[], T], lock: AbstractContextManager[object]) -> None:
         super().__init__(work)
-        self._lock = lock
+        self.lock = lock
         self.is_running = False
 
     def sync(self) -> None:
         """Do the work, unless it `is_done`. The change gets the errors."""
-        with self._lock:
+        with self.lock:
             self.is_running = True
             try:
                 if not self.is_done:
@@ -152,7 +152,8 @@ class OwedSyncs(ChangeQueue):
 
     def abandon(self) -> None:
         """See `ChangeQueue`. Also ends the reference cycles through the observers."""
-        if isinstance(work := self._due, FileWork):
+        # A change may wait for the work of another queue, which needs that work's result.
+        if isinstance(work := self._due, FileWork) and work.lock is self.lock:
             work.is_done = True
             self.abandoned = work if work.is_running else None
         super().abandon()

@@ -16,7 +16,7 @@ from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.epochs import EpochStart
 from logstore.log import Log
-from logstore.owed_syncs import sync_here
+from logstore.owed_syncs import ChangeQueue, sync_here
 from logstore.preparation import BarredAppend
 
 CONFIG = LogConfig(segment_bytes=400, flush_messages=1, keeps_manifest=True, retention_ms=0)
@@ -243,6 +243,16 @@ def test_a_roll_of_a_deleted_log_writes_no_file() -> None:
     site.log.owed.abandon()
     work.sync()
     assert site.storage.list("t-0") == names
+
+
+def test_a_deleted_log_leaves_the_work_of_another_queue_alone() -> None:
+    site, checkpoints = Deferring(0), ChangeQueue(threading.Lock())
+    checkpoints.add(checkpoints.replace_file(site.storage, "t-0", "checkpoint", "lowered"))
+    site.log.owed.owe(checkpoints.syncs())
+    next(site.log.owed.syncs())
+    site.log.owed.abandon()
+    sync_here(checkpoints.syncs())
+    assert site.storage.read_text("t-0/checkpoint") == "lowered"
 
 
 def test_a_writer_that_cannot_wait_does_not_repeat_the_threads_roll(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -50,9 +50,12 @@ async def submit_in_passes(scene: Scene, passes: int) -> list[asyncio.Future[int
     return futures
 
 
-def write_marker(scene: Scene, topic: str, clock) -> asyncio.Task:
+def writer_of(scene: Scene, clock) -> markers.MarkerWriter:
     replicas = SimpleNamespace(find=lambda *_: scene.replica.partition)
-    writer = markers.MarkerWriter(replicas, scene.runtime, clock, pytest.fail)
+    return markers.MarkerWriter(replicas, scene.runtime, clock, pytest.fail)
+
+
+def write_marker(writer: markers.MarkerWriter, topic: str) -> asyncio.Task:
     return asyncio.create_task(writer.write([Marker(OWNER, ControlType.COMMIT, 0, ((topic, 0),))]))
 
 
@@ -98,7 +101,7 @@ async def test_the_waiting_batches_have_a_limit(full: Scene, monkeypatch: pytest
 
 async def test_a_marker_follows_the_waiting_records_of_its_transaction(full: Scene, clock) -> None:
     full.runtime.submit(0, lambda *_: ShardDecision((LogRecord(b"b", b"5"),), None, producer=OWNER))
-    writing = write_marker(full, CONSUMER_OFFSETS, clock)
+    writing = write_marker(writer_of(full, clock), CONSUMER_OFFSETS)
     await run_callbacks()
     assert full.replica.partition.log.end_offset == 2
     await finish_rolls(full)
@@ -109,7 +112,7 @@ async def test_a_marker_follows_the_waiting_records_of_its_transaction(full: Sce
 
 @pytest.mark.parametrize("topic", ["orders", CONSUMER_OFFSETS])
 async def test_a_marker_waits_for_its_own_roll(full: Scene, clock, topic: str) -> None:
-    log, writing = full.replica.partition.log, write_marker(full, topic, clock)
+    log, writing = full.replica.partition.log, write_marker(writer_of(full, clock), topic)
     await run_callbacks()
     assert (log.end_offset, log.segment_count) == (2, 1)
     await finish_rolls(full)
@@ -118,6 +121,16 @@ async def test_a_marker_waits_for_its_own_roll(full: Scene, clock, topic: str) -
 
 async def test_a_marker_that_has_timed_out_is_not_written_later(full: Scene, clock, monkeypatch) -> None:
     monkeypatch.setattr(markers, "COMMIT_TIMEOUT", 0.01)
-    assert await write_marker(full, "orders", clock) == [[ErrorCode.REQUEST_TIMED_OUT]]
+    assert await write_marker(writer_of(full, clock), "orders") == [[ErrorCode.REQUEST_TIMED_OUT]]
     await finish_rolls(full)
     assert full.replica.partition.log.end_offset == 2
+
+
+async def test_a_marker_that_is_sent_again_does_not_overtake_its_waiting_copy(full: Scene, clock) -> None:
+    writer, log = writer_of(full, clock), full.replica.partition.log
+    first = write_marker(writer, "orders")
+    await run_callbacks()
+    sync_here(log.owed.syncs())
+    assert (await write_marker(writer, "orders"), log.end_offset) == ([[ErrorCode.REQUEST_TIMED_OUT]], 2)
+    full.replica.partition.notify_watchers()
+    assert await first == await write_marker(writer, "orders") == [[ErrorCode.NONE]]

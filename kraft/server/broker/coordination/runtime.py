@@ -92,7 +92,7 @@ class RuntimeContext(msgspec.Struct, frozen=True):
     led: Callable[[], Iterable[LocalReplica]]
     on_failure: Callable[[BaseException], None]
     commit_timeout: float = 5.0
-    """Seconds that a reply waits for its records to commit (`offsets.commit.timeout.ms`).
+    """Seconds from the append of a reply's records until their commit (`offsets.commit.timeout.ms`).
 
     A timeout returns COORDINATOR_NOT_AVAILABLE, but the records may still commit.
     """

@@ -79,6 +79,8 @@ class MarkerWriter:
         self._offsets = offsets
         self._clock = clock
         self._on_storage_failure = on_storage_failure
+        self._waiting: set[tuple[int, str, int]] = set()
+        """The producer id, topic and partition of each marker that waits for its log."""
 
     async def handle(self, _: Link, value: Any) -> CallResult:
         """Answer WRITE_MARKERS."""
@@ -93,12 +95,25 @@ class MarkerWriter:
         async with asyncio.TaskGroup() as barred:
             for marker, codes in zip(markers, pending, strict=True):
                 for topic, index in marker.partitions:
-                    code = self._write(marker, topic, index)
-                    codes.append(code or barred.create_task(self._write_later(marker, topic, index)))
+                    codes.append(self._begin(marker, topic, index, barred))
                     written += 1
                     if written % MARKERS_AT_ONCE == 0:
                         await asyncio.sleep(0)
         return [[await code for code in codes] for codes in pending]
+
+    def _begin(
+        self, marker: Marker, topic: str, index: int, barred: asyncio.TaskGroup
+    ) -> asyncio.Future[ErrorCode]:
+        key = marker.producer.producer_id, topic, index
+        if key in self._waiting:  # an overtaken copy could end the producer's next transaction
+            refused = AwaitedCommit().code
+            refused.set_result(ErrorCode.REQUEST_TIMED_OUT)
+            return refused
+        if (code := self._write(marker, topic, index)) is None:
+            code = barred.create_task(self._write_later(marker, topic, index))
+            self._waiting.add(key)
+            code.add_done_callback(lambda _: self._waiting.remove(key))
+        return code
 
     async def _write_later(self, marker: Marker, topic: str, index: int) -> ErrorCode:
         try:
