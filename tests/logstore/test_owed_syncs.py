@@ -255,7 +255,7 @@ def test_a_deleted_log_leaves_the_work_of_another_queue_alone() -> None:
     assert site.storage.read_text("t-0/checkpoint") == "lowered"
 
 
-def test_a_writer_that_cannot_wait_does_not_repeat_the_threads_roll(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_settling_does_not_repeat_the_threads_roll(monkeypatch: pytest.MonkeyPatch) -> None:
     site = Deferring(0)
     site.log.owed.lock, is_working, renamed = threading.Lock(), threading.Event(), []
     fill_segment(site)

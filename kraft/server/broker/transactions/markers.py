@@ -106,7 +106,7 @@ class MarkerWriter:
     ) -> asyncio.Future[ErrorCode]:
         key = marker.producer.producer_id, topic, index
         if key in self._waiting:  # an overtaken copy could end the producer's next transaction
-            refused = AwaitedCommit().code
+            refused: asyncio.Future[ErrorCode] = asyncio.get_running_loop().create_future()
             refused.set_result(ErrorCode.REQUEST_TIMED_OUT)
             return refused
         if (code := self._write(marker, topic, index)) is None:
