@@ -17,7 +17,7 @@ from metadata.image import TopicsImage
 SPARE_NAMES: Final = 20_000
 """Names by which one subscription may exceed the number of topics in the cluster."""
 _KEPT_EXPRESSIONS: Final = 256
-_FEW: Final = 1000
+_FEW: Final = 16
 """Number of deleted topic names that is too small to be worth a cleanup."""
 
 
@@ -76,8 +76,14 @@ class KnownTopics:
                 del self._by_name[deleted.name]
         for image in (*delta.created_topics, *delta.grown_topics):
             self.put(KnownTopic(image.name, image.topic_id.bytes, len(image.partitions)))
+        if len(self._arrivals) > 2 * len(self._by_name) + _FEW:
+            self._forget_deleted_names()
         # While logs are being opened, several metadata images share one offset.
         self.version = max(delta.new.offset, self.version + 1)
+
+    def _forget_deleted_names(self) -> None:
+        """The cached matches go too, since they count positions in the list of names."""
+        self._arrivals, self._resolved = list(self._by_name), {}
 
     def put(self, topic: KnownTopic) -> None:
         """Add or update a topic."""
@@ -130,8 +136,6 @@ class KnownTopics:
         return found
 
     def _matching(self, regex: str) -> Work[tuple[str, ...]]:
-        if len(self._arrivals) > 2 * len(self._by_name) + _FEW:
-            self._arrivals, self._resolved = list(self._by_name), {}
         # Between two steps the topics may change, and the cache may be replaced.
         version, arrivals, cache = self.version, len(self._arrivals), self._resolved
         known = cache.get(regex, _NOTHING_RESOLVED)
