@@ -26,8 +26,9 @@ from logstore.epochs import NO_EPOCH, EpochCache, EpochStart
 from logstore.invariants import violated
 from logstore.manifest import MANIFEST, NEW_LOG, Listing, mark_first, write_manifest
 from logstore.owed_syncs import OwedSyncs, SyncedChange, sync_here, sync_in_steps
+from logstore.producers.expiry import ProducerExpiry, expiry_at
 from logstore.producers.producers import ProducerStates
-from logstore.producers.replay import note_batch, restore_producers
+from logstore.producers.replay import note_batch, note_past_batch, restore_producers
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
 from logstore.recovery.recovery import LoadedLog
 from logstore.remote.remote_log import RemoteLog
@@ -147,6 +148,11 @@ class LogContent:
     def version(self) -> tuple[int, ...]:
         """A value that changes with the active segment and with the producers' state."""
         return self.end_offset, self.truncations, self.rewrites, self.segments.active.base_offset
+
+    @property
+    def producer_expiry(self) -> ProducerExpiry:
+        """The expiry of producers at the last time that was passed in."""
+        return expiry_at(self.now_ms, self.config)
 
     @property
     def needs_sync(self) -> bool:
@@ -354,9 +360,12 @@ class LogContent:
         )
 
     def write_run(
-        self, records: memoryview, run: Sequence[StampedBatch], starts: Sequence[EpochStart]
+        self, records: memoryview, run: Sequence[StampedBatch], starts: Sequence[EpochStart], new_from: int
     ) -> None:
-        """Append batches that lie next to each other in `records` and fit the segment, with one write."""
+        """Append batches that lie next to each other in `records` and fit the segment, with one write.
+
+        See `Log.append_as_follower` for `new_from`.
+        """
         first, last = run[0], run[-1]
         end = self.end_offset
         if first.header.base_offset < end:
@@ -379,8 +388,14 @@ class LogContent:
             raise
         for batch in run:
             segment.note(batch.size, batch.next_offset, batch.largest_timestamp)
-            if batch.header.producer_id >= 0:
+            if batch.header.producer_id < 0:
+                continue
+            if batch.next_offset > new_from:
                 self.note_producer(batch.header, batch.control, batch.header.base_offset)
+            elif aborted := note_past_batch(
+                self.producers, batch.header, batch.control, self.producer_expiry
+            ):
+                segment.aborted.append(aborted)
         self.end_offset, self.last_written = segment.next_offset, last.header
 
     def announce_inner_start(self, base_offset: int) -> None:
@@ -515,7 +530,7 @@ class LogContent:
         self.update_manifest()
         self.snapshots.remove_after(end)
         if self.producers.depends_on(end):
-            self.producers = restore_producers(self.snapshots, self.segments.all, end, self.now_ms)
+            self.producers = restore_producers(self.snapshots, self.segments.all, end, self.producer_expiry)
         # Snapshots and epochs can wait for the next sync. After a power cut, recovery detects stale files.
         self.durability.names_changed = True
         self.owed.owe(self._cut_files(deletes_segments, self.epochs.truncate_end(end)))

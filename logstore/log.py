@@ -366,6 +366,7 @@ class Log:
         newest_epoch: int = 2**31 - 1,
         epoch_starts: Sequence[EpochStart] = (),
         may_wait: bool = False,
+        new_from: int = 0,
     ) -> LogAppendInfo:
         """Write whole batches as the leader stamped them; a trailing partial batch is ignored.
 
@@ -374,6 +375,9 @@ class Log:
         OffsetsOutOfOrder or KafkaError(CORRUPT_MESSAGE, INVALID_RECORD) before any write. After a
         StorageError, the batches before the failed batch may be in the log. With `may_wait`, the call ends at
         the first `owed` change that bars appends: pass the other batches again after that change.
+
+        The batches from offset `new_from` on have just been written. The producers of earlier batches expire
+        by their timestamps.
         """
         content = self._content
         content.check_usable()
@@ -387,7 +391,7 @@ class Log:
             if epoch_starts:
                 announce_gap_epochs(content, batches, epoch_starts)
             if self._is_unbarred(may_wait):
-                self._write_copied(memoryview(records), batches, epoch_starts, may_wait)
+                self._write_copied(memoryview(records), batches, epoch_starts, may_wait, new_from)
         last_offset = content.end_offset - 1
         first_offset = first_offset if content.end_offset > end else end
         return LogAppendInfo(first_offset, last_offset, -1, content.whole_start, False)
@@ -398,7 +402,12 @@ class Log:
         return not (self.owed.changes and self.owed.bars_appends)
 
     def _write_copied(
-        self, records: memoryview, batches: list[StampedBatch], starts: Sequence[EpochStart], may_wait: bool
+        self,
+        records: memoryview,
+        batches: list[StampedBatch],
+        starts: Sequence[EpochStart],
+        may_wait: bool,
+        new_from: int,
     ) -> None:
         content = self._content
         if (first_offset := batches[0].header.base_offset) < content.end_offset:
@@ -412,15 +421,20 @@ class Log:
                 content.segments.active.size + run_size + size > content.config.segment_bytes
                 or content.must_roll(run_size + size, batch)
             ):
-                if not self._write_run(records, run, starts, may_wait):
+                if not self._write_run(records, run, starts, may_wait, new_from):
                     return
                 run, run_size = [], 0
             run.append(batch)
             run_size += size
-        self._write_run(records, run, starts, may_wait)
+        self._write_run(records, run, starts, may_wait, new_from)
 
     def _write_run(
-        self, records: memoryview, run: list[StampedBatch], starts: Sequence[EpochStart], may_wait: bool
+        self,
+        records: memoryview,
+        run: list[StampedBatch],
+        starts: Sequence[EpochStart],
+        may_wait: bool,
+        new_from: int,
     ) -> bool:
         """False if the log owes a roll first."""
         content = self._content
@@ -429,7 +443,7 @@ class Log:
                 roll(content)
             elif not announce_roll(content):
                 return False
-        content.write_run(records, run, starts)
+        content.write_run(records, run, starts, new_from)
         return True
 
     def assign_epoch(self, epoch: int) -> None:
@@ -530,7 +544,7 @@ class Log:
     def first_undecided_at(self, offset: int) -> int | None:
         """The `first_undecided` after a truncation at `offset`. Raises StorageError."""
         content = self._content
-        states = restore_producers(content.snapshots, content.segments.all, offset, content.now_ms)
+        states = restore_producers(content.snapshots, content.segments.all, offset, content.producer_expiry)
         return states.first_undecided()
 
     def last_stable_offset(self, high_watermark: int) -> int:
@@ -572,7 +586,7 @@ class Log:
     def expire_producers(self, now_ms: int) -> int:
         """Expire idle producers (`producer.id.expiration.ms`); return their number."""
         self._content.now_ms = now_ms
-        return self.producers.expire(now_ms, self.config.producer_id_expiration_ms)
+        return self.producers.expire(self._content.producer_expiry)
 
     # Truncation and retention.
 

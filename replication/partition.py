@@ -43,6 +43,8 @@ from replication.sync_schedule import SyncSchedule
 from replication.tiers.limits import covered_end, tail_start
 from replication.waiting import DelayedProduce, ProducePurgatory, Watcher
 
+_NO_OFFSET_IS_NEW = 2**63 - 1
+
 
 class ClientRead(NamedTuple):
     """Records and offsets for a consumer. `records` ends below the high watermark or last stable offset."""
@@ -423,7 +425,7 @@ class LocalReplica:
         if leader.full:
             self._check_room(leader, now, uses_reserve=uses_reserve)
         try:
-            self.log.append_as_follower(batches, may_wait=may_wait)
+            self.log.append_as_follower(batches, may_wait=may_wait, new_from=_NO_OFFSET_IS_NEW)
         finally:  # a full disk may have taken some of the batches
             if self.log.failed is None:
                 if self.log.latest_epoch < leader.epoch:  # a failed write drops an epoch without batches
@@ -729,8 +731,14 @@ class LocalReplica:
         if isinstance(self.role, LeaderRole):
             violated("a leader never copies records", replica=self)
         if len(records):
+            # Committed batches may be of any age, and so may all batches of a mirror.
+            new_from = leader_high_watermark if self.settings.mirrored is None else _NO_OFFSET_IS_NEW
             self.log.append_as_follower(
-                records, newest_epoch=self.role.epoch, epoch_starts=epoch_starts, may_wait=True
+                records,
+                newest_epoch=self.role.epoch,
+                epoch_starts=epoch_starts,
+                may_wait=True,
+                new_from=new_from,
             )
             self._note_copied()
         committed = min(leader_high_watermark, self.log.end_offset)

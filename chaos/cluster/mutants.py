@@ -42,6 +42,7 @@ from logstore.disk.files import ABORTED_INDEX, path_of, read_whole
 from logstore.disk.storage import Storage, StorageError, StorageFullError, Syncable
 from logstore.log import Log
 from logstore.moving import LogCopy
+from logstore.producers.expiry import ProducerExpiry
 from logstore.producers.producers import ProducerStates, RememberedBatch
 from logstore.recovery import recovery
 from logstore.recovery.integrity import Integrity
@@ -222,11 +223,11 @@ def _encode_without_topic_id(committed: CommittedOffset) -> bytes:
     return encode_offset(replace(committed, topic_id=NO_TOPIC_ID))
 
 
-def _expire_without_time(self: ProducerStates, now_ms: int, expiration_ms: int) -> int:
+def _expire_without_time(self: ProducerStates, expiry: ProducerExpiry) -> int:
     for state in self:
         if state.batches:
             state.active_ms = max(state.batches[-1].timestamp, 0)
-    return _expire(self, now_ms, expiration_ms)
+    return _expire(self, expiry)
 
 
 def _no_directories(*_: object) -> tuple[()]:

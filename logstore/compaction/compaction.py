@@ -26,6 +26,7 @@ from logstore.compaction.key_offsets import KeyOffsets
 from logstore.compaction.last_batches import LastBatches
 from logstore.content import LogContent
 from logstore.invariants import violated
+from logstore.producers.expiry import ProducerExpiry
 from logstore.producers.replay import control_of, load_producers, replay_range
 from logstore.segments.segment import Segment
 from logstore.segments.stored_records import visit_records
@@ -221,7 +222,8 @@ class _Cleaning:
                 lambda: load_producers(content.snapshots, content.segments.all, end)
             )
             segments = tuple(content.segments.all)
-            replay = replay_range(states, segments, start, end, self._now_ms)
+            never = ProducerExpiry(self._now_ms, expiration_ms=2**63)  # the log's present state decides below
+            replay = replay_range(states, segments, start, end, never)
             if (yield from self._until_deleted(segments[0], replay)) is not None:
                 break
         self._last_batches = LastBatches(

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, ControlRecord, ControlType
+from logstore.producers.expiry import SPARED_PRODUCERS, ProducerExpiry
 from logstore.producers.verification import Verifications
 from logstore.segments.aborted import AbortedTransaction
 
@@ -47,7 +48,7 @@ class ProducerState:
     """One producer. `transaction_start` is the first offset of its open transaction, or None.
 
     `last_timestamp` (ms) is from the last batch or marker; None if only a snapshot knows the producer.
-    `active_ms` decides the expiry: the later of the last write and the last batch's timestamp.
+    `active_ms` decides the expiry: see `logstore.producers.expiry`.
     """
 
     __slots__ = (
@@ -115,7 +116,7 @@ class ReplayGap(NamedTuple):
 class ProducerStates:
     """All producers of one partition by id, and the transactions that hold back the last stable offset."""
 
-    __slots__ = ("_finished", "_open", "_states", "gap", "verifications")
+    __slots__ = ("_finished", "_open", "_spared", "_states", "gap", "verifications")
 
     def __init__(self, states: Iterable[ProducerState] = ()) -> None:
         self._states = {state.producer_id: state for state in states}
@@ -127,6 +128,8 @@ class ProducerStates:
         # First offset -> producer, ascending: new transactions always come last.
         self._open: dict[int, int] = dict(sorted(opened))
         self._finished: list[FinishedTransaction] = []
+        self._spared: dict[int, int] = {}
+        """The last offset of each producer that outlives its timestamp, by id. The oldest comes first."""
         self.verifications = Verifications()
         self.gap: ReplayGap | None = None
 
@@ -247,7 +250,7 @@ class ProducerStates:
         self.verifications.forget(producer_id)
         if producer_id == RESET_PRODUCER_ID:
             # The leader has aborted each transaction with records. An older replica may know deleted ones.
-            self._states, self._open = {}, {}
+            self._states, self._open, self._spared = {}, {}, {}
         state = self._states.get(producer_id)
         if state is None:
             state = self._states[producer_id] = ProducerState(producer_id, header.producer_epoch)
@@ -264,6 +267,33 @@ class ProducerStates:
             return None
         stable = next(iter(self._open), offset + 1)
         return AbortedTransaction(producer_id, start, offset, stable)
+
+    def date_by_timestamp(self, header: BatchHeader, expiry: ProducerExpiry) -> None:
+        """Correct the date that `record` or `finish` has just given to a batch from an unknown time."""
+        state = self._states.get(header.producer_id)
+        if state is None or state.last_timestamp is None:
+            return
+        timestamp = state.active_ms = state.last_timestamp
+        self._spared.pop(state.producer_id, None)
+        if timestamp >= expiry.spared_date_ms and not expiry.is_far_ahead(timestamp):
+            return
+        if not header.is_control:  # a marker has the time of its coordinator
+            state.active_ms = expiry.spared_date_ms
+        self._spared[state.producer_id] = state.last_offset
+        if len(self._spared) > SPARED_PRODUCERS:
+            self._stop_sparing(next(iter(self._spared)), expiry)
+
+    def _stop_sparing(self, producer_id: int, expiry: ProducerExpiry) -> None:
+        """Drop an expired producer at once, so that a long copy never holds all producers of the log."""
+        spared_offset, state = self._spared.pop(producer_id), self._states[producer_id]
+        has_written_since = state.last_offset != spared_offset
+        timestamp = state.last_timestamp
+        if has_written_since or timestamp is None or state.transaction_start is not None:
+            return
+        if expiry.has_passed(timestamp) or expiry.is_far_ahead(timestamp):
+            del self._states[producer_id]
+        else:
+            state.active_ms = timestamp
 
     def remember_earlier(self, batches: Iterable[BatchHeader]) -> None:
         """Complete each producer's last five batches from earlier headers, given in offset order.
@@ -343,22 +373,23 @@ class ProducerStates:
             for state in self._states.values()
         )
 
-    def expire(self, now_ms: int, expiration_ms: int) -> int:
-        """Expire producers that have no open transaction and were idle for `expiration_ms`.
+    def expire(self, expiry: ProducerExpiry) -> int:
+        """Expire the idle producers that have no open transaction, and return their number.
 
-        Returns their number. Batches without a timestamp count from the first call after their append.
+        A producer without a date, or with a date in the far future, counts from the first call that finds it.
         """
+        now_ms, expiration_ms = expiry.now_ms, expiry.expiration_ms
         self.verifications.expire(now_ms, expiration_ms)
+        expired = []
         for state in self._states.values():
-            if state.active_ms < 0:
+            date_ms = state.active_ms
+            if date_ms < 0 or (date_ms > now_ms and expiry.is_far_ahead(date_ms)):
                 state.active_ms = now_ms
-        expired = [
-            state.producer_id
-            for state in self._states.values()
-            if state.transaction_start is None and now_ms - state.active_ms >= expiration_ms
-        ]
+            elif now_ms - date_ms >= expiration_ms and state.transaction_start is None:
+                expired.append(state.producer_id)
         for producer_id in expired:
             del self._states[producer_id]
+            self._spared.pop(producer_id, None)
         return len(expired)
 
 

@@ -9,6 +9,7 @@ from functools import partial
 from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, ControlRecord, check_crc, parse_control_record, records
+from logstore.producers.expiry import ProducerExpiry
 from logstore.producers.producers import ProducerStates
 from logstore.producers.snapshots import SnapshotFiles
 from logstore.segments.aborted import AbortedTransaction, AbortedTransactions
@@ -39,7 +40,7 @@ def note_batch(
     first_offset: int,
     now_ms: int,
 ) -> AbortedTransaction | None:
-    """Apply a producer's batch at `first_offset`; return the transaction that it aborts, if any."""
+    """Apply a producer's batch that is written at `now_ms`; return the transaction that it aborts, if any."""
     if control is not None:
         return states.finish(header, control, first_offset)
     if not header.is_control:
@@ -47,8 +48,18 @@ def note_batch(
     return None
 
 
+def note_past_batch(
+    states: ProducerStates, header: BatchHeader, control: ControlRecord | None, expiry: ProducerExpiry
+) -> AbortedTransaction | None:
+    """As `note_batch`, for a stamped batch that was written at an unknown time."""
+    aborted = note_batch(states, header, control, header.base_offset, expiry.now_ms)
+    if control is not None or not header.is_control:
+        states.date_by_timestamp(header, expiry)
+    return aborted
+
+
 def note_stored_batch(
-    states: ProducerStates, segment: Segment, position: int, header: BatchHeader, now_ms: int
+    states: ProducerStates, segment: Segment, position: int, header: BatchHeader, expiry: ProducerExpiry
 ) -> AbortedTransaction | None:
     """Apply a batch in a segment file; only markers are read. Raises StorageError, KafkaError."""
     if not header.has_producer:
@@ -56,18 +67,18 @@ def note_stored_batch(
     control = None
     if header.is_control:
         control = control_of(segment.file.read_at(position, header.size), 0, header)
-    return note_batch(states, header, control, header.base_offset, now_ms)
+    return note_past_batch(states, header, control, expiry)
 
 
 def restore_producers(
-    snapshots: SnapshotFiles, segments: Sequence[Segment], end: int, now_ms: int
+    snapshots: SnapshotFiles, segments: Sequence[Segment], end: int, expiry: ProducerExpiry
 ) -> ProducerStates:
     """Restore producer state up to `end` from the latest snapshot and the batches after it.
 
     A corrupt batch makes the state `incomplete`. Raises StorageError.
     """
     start, states = load_producers(snapshots, segments, end)
-    run(replay_range(states, segments, start, end, now_ms))
+    run(replay_range(states, segments, start, end, expiry))
     return states
 
 
@@ -87,16 +98,16 @@ def load_producers(
 
 
 def replay_range(
-    states: ProducerStates, segments: Sequence[Segment], start: int, end: int, now_ms: int
+    states: ProducerStates, segments: Sequence[Segment], start: int, end: int, expiry: ProducerExpiry
 ) -> LogSteps[None]:
     """Apply the batches in [start, end) to `states`. Raises StorageError."""
     for segment in segments:
         if segment.next_offset > start and segment.base_offset < end:
-            yield from replay_segment(states, segment, start, end, now_ms)
+            yield from replay_segment(states, segment, start, end, expiry)
 
 
 def replay_segment(
-    states: ProducerStates, segment: Segment, start: int, end: float, now_ms: int
+    states: ProducerStates, segment: Segment, start: int, end: float, expiry: ProducerExpiry
 ) -> LogSteps[AbortedTransactions]:
     """Apply a segment's batches in [start, end) to `states`; return the transactions that they abort.
 
@@ -117,7 +128,7 @@ def replay_segment(
             for position, header in batches:
                 if header.base_offset >= end:
                     return aborted
-                note = partial(_note_unverified, states, segment, position, header, now_ms)
+                note = partial(_note_unverified, states, segment, position, header, expiry)
                 try:
                     if (
                         transaction := (yield from segment.at_hand(note))
@@ -138,17 +149,17 @@ def replay_segment(
 
 
 def _note_unverified(
-    states: ProducerStates, segment: Segment, position: int, header: BatchHeader, now_ms: int
+    states: ProducerStates, segment: Segment, position: int, header: BatchHeader, expiry: ProducerExpiry
 ) -> AbortedTransaction | None:
     """As `note_stored_batch`, but first verify a small batch that begins or ends a transaction."""
     begins = header.is_transactional and not states.has_open(header.producer_id, header.producer_epoch)
     if not (begins or header.is_control) or header.size > _VERIFIED_BYTES:
-        return note_stored_batch(states, segment, position, header, now_ms)
+        return note_stored_batch(states, segment, position, header, expiry)
     batch = segment.file.read_at(position, header.size)
     if not check_crc(batch, 0, header):
         raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "the checksum is wrong")
     if header.has_producer:
-        return note_batch(states, header, control_of(batch, 0, header), header.base_offset, now_ms)
+        return note_past_batch(states, header, control_of(batch, 0, header), expiry)
     return None
 
 

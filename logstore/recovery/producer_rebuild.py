@@ -16,7 +16,13 @@ from logstore.compaction.cleaned_segment import BatchReader
 from logstore.content import LogContent
 from logstore.disk.files import sync_files
 from logstore.producers.producers import ProducerStates
-from logstore.producers.replay import control_of, load_producers, note_batch, replay_range, replay_segment
+from logstore.producers.replay import (
+    control_of,
+    load_producers,
+    note_past_batch,
+    replay_range,
+    replay_segment,
+)
 from logstore.segments.aborted import AbortedTransaction, AbortedTransactions
 from logstore.segments.segment import Segment
 from logstore.steps import LogSteps, in_thread
@@ -44,13 +50,15 @@ class ProducerRebuild:
     def replay_earlier(self) -> LogSteps[None]:
         """Replay the batches between the latest snapshot and `start`. Usually there are none."""
         segments = tuple(self._content.segments.all)
-        return replay_range(self.states, segments, self._loaded_at, self._start, self._content.now_ms)
+        return replay_range(
+            self.states, segments, self._loaded_at, self._start, self._content.producer_expiry
+        )
 
     def note(self, header: BatchHeader, batch: Buffer) -> None:
         """Apply a batch of the new segment. Raises KafkaError for an unreadable marker."""
         if header.has_producer:
             control = control_of(batch, 0, header)
-            if aborted := note_batch(self.states, header, control, header.base_offset, self._content.now_ms):
+            if aborted := note_past_batch(self.states, header, control, self._content.producer_expiry):
                 self.aborted.append(aborted)
 
     def replay_later(self, chunk: int) -> LogSteps[None]:
@@ -76,12 +84,16 @@ class ProducerRebuild:
     def _replay_settled(self, segment: Segment) -> LogSteps[AbortedTransactions]:
         """Replay a segment until the log owes nothing. An owed roll or snapshot would store the old state."""
         content, states = self._content, self.states
-        aborted = yield from replay_segment(states, segment, segment.base_offset, math.inf, content.now_ms)
+        aborted = yield from replay_segment(
+            states, segment, segment.base_offset, math.inf, content.producer_expiry
+        )
         while content.owed.changes:
             start = segment.next_offset
             yield from content.settling_steps()
             if start < segment.next_offset:
-                for each in (yield from replay_segment(states, segment, start, math.inf, content.now_ms)):
+                for each in (
+                    yield from replay_segment(states, segment, start, math.inf, content.producer_expiry)
+                ):
                     aborted.append(each)
         return aborted
 

@@ -35,6 +35,7 @@ from logstore.disk.files import (
 from logstore.disk.storage import Storage, StorageError, StorageFullError
 from logstore.epochs import EpochCache, EpochStart
 from logstore.manifest import Listing, marked_first, read_manifest
+from logstore.producers.expiry import expiry_at
 from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import note_stored_batch, restore_producers
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
@@ -103,6 +104,7 @@ class LogLoader:
         self._epochs_settled = False
         """Whether the batches have confirmed or corrected the epochs."""
         self._corrupt: list[Segment] = []
+        self._expiry = expiry_at(now_ms, config)
         self._noted = 0
         self._may_have_gaps = config.compacts
         """Whether the log is compacted, or its recovered batches show that it once was."""
@@ -136,7 +138,7 @@ class LogLoader:
             if self._ends_in_another_epoch(end):
                 self._settle_epochs()
             epochs = self._known_epochs
-            producers = restore_producers(self._snapshots, self._segments, end, self._now_ms)
+            producers = restore_producers(self._snapshots, self._segments, end, self._expiry)
         if known is None:
             epochs = observe_all(self._segments, EpochCache()).epochs()
         self._note_missing_end(clean)
@@ -146,7 +148,7 @@ class LogLoader:
         self._snapshots.prune(segment.base_offset for segment in self._segments)
         if first_offset := self._segments[0].base_offset:
             self._snapshots.remove_stale_marks(first_offset)
-        producers.expire(self._now_ms, self._config.producer_id_expiration_ms)
+        producers.expire(self._expiry)
         inherited += self._corrupt
         return LoadedLog(
             self._files,
@@ -252,7 +254,7 @@ class LogLoader:
         if self._listing is None and not self._config.keeps_manifest and segment.size:
             return
         if (offset := self._expected.missing_from(segment)) is not None:
-            producers = restore_producers(self._snapshots, self._segments[: number + 1], offset, self._now_ms)
+            producers = restore_producers(self._snapshots, self._segments[: number + 1], offset, self._expiry)
             producers.note_gap(offset, segment.next_offset)
             segment.hole = Hole(offset, producers.gap.start if producers.gap else offset)
 
@@ -286,7 +288,7 @@ class LogLoader:
         """Verify the segments from number `first` on, and truncate the log at the first bad batch."""
         base = self._segments[first].base_offset
         self._snapshots.remove_after(base)
-        producers = restore_producers(self._snapshots, self._segments[:first], base, self._now_ms)
+        producers = restore_producers(self._snapshots, self._segments[:first], base, self._expiry)
         epochs.truncate_end(base)
         for number in range(first, len(self._segments)):
             segment = self._segments[number]
@@ -382,7 +384,7 @@ class LogLoader:
             ):
                 break
             try:
-                aborted = note_stored_batch(producers, segment, position, header, self._now_ms)
+                aborted = note_stored_batch(producers, segment, position, header, self._expiry)
             except KafkaError:
                 break
             if epoch > epochs.latest:

@@ -24,6 +24,7 @@ from logstore.content import LogContent
 from logstore.disk.files import LEFTOVERS
 from logstore.disk.storage import Stamp, Storage
 from logstore.epochs import EpochCache, EpochStart
+from logstore.producers.expiry import expiry_at
 from logstore.producers.producers import ProducerState, ProducerStates, RememberedBatch
 from logstore.recovery.epoch_evidence import contradicts
 from logstore.recovery.recovery import LoadedLog
@@ -203,7 +204,7 @@ def restore(
     files.resume(segments[-1].file)
     producers = ProducerStates(map(_state_of, summary.producers))
     if summary.producers:
-        producers.expire(now_ms, config.producer_id_expiration_ms)
+        producers.expire(expiry_at(now_ms, config))
     epochs, inherited = EpochCache(summary.epochs), list(segments)
     return LoadedLog(
         files, segments, epochs, producers, None, [], inherited, summary.purged_to, summary.epochs_unsaved

@@ -77,7 +77,7 @@ def _keep_producers(log: Log, offset: int) -> bool:
     content = log.integrity.content
     found, states = content.snapshots.load(at_most=offset)
     if is_lost := found != offset:
-        states = restore_producers(content.snapshots, content.segments.all, offset, content.now_ms)
+        states = restore_producers(content.snapshots, content.segments.all, offset, content.producer_expiry)
     try:
         paths = [content.snapshots.save_head(offset, states)] if len(states) else []
     except StorageFullError:

@@ -76,7 +76,9 @@ def _producers_near(log: Log, end: int) -> LogSteps[tuple[int, ProducerStates]]:
     load = partial(load_producers, content.snapshots, content.segments.all, end)
     start, states = yield from log.loads.in_steps(load)
     may_end_early = start > max(log.start_offset, content.purged_to)
-    with closing(replay_range(states, tuple(content.segments.all), start, end, content.now_ms)) as steps:
+    with closing(
+        replay_range(states, tuple(content.segments.all), start, end, content.producer_expiry)
+    ) as steps:
         for count, step in enumerate(steps):
             if count >= MAX_REPLAY_STEPS and may_end_early and step is None:
                 return (yield from log.loads.in_steps(load))

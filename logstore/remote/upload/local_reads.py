@@ -84,5 +84,7 @@ def producers_at(content: LogContent, offset: int) -> LogSteps[ProducerStates]:
         if min(start, offset) < segments.first_offset or content.replacements != replacements:
             raise OvertakenError
 
-    yield from guarded(replay_range(states, tuple(segments.all), start, offset, content.now_ms), check)
+    yield from guarded(
+        replay_range(states, tuple(segments.all), start, offset, content.producer_expiry), check
+    )
     return states
