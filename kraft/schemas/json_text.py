@@ -24,8 +24,8 @@ def read_json(text: str, fraction: Callable[[Decimal], object], budget: Budget) 
     try:
         document = json.loads(
             text,
-            parse_float=lambda digits: fraction(_number(digits)),
-            parse_int=lambda digits: int(_number(digits)),
+            parse_float=lambda digits: fraction(bounded_number(digits)),
+            parse_int=lambda digits: int(bounded_number(digits)),
             parse_constant=_refuse_constant,
         )
     except RecursionError:
@@ -38,7 +38,8 @@ def read_json(text: str, fraction: Callable[[Decimal], object], budget: Budget) 
     return document
 
 
-def _number(digits: str) -> Decimal:
+def bounded_number(digits: str) -> Decimal:
+    """The exact number; raises ArithmeticError if calculating with the number could take long."""
     number = Decimal(digits)
     if len(number.as_tuple().digits) > _MAX_DIGITS or abs(number.adjusted()) > _MAX_DIGITS:
         raise OverflowError

@@ -200,4 +200,6 @@ def _is_declared(sent: Any, arrived: Any) -> bool:
     if isinstance(sent, datetime | time) and isinstance(arrived, datetime | time):
         rounded = sent.replace(microsecond=sent.microsecond // 1000 * 1000)
         return rounded == arrived or _is_same(rounded, arrived)
+    if isinstance(sent, bytes) and isinstance(arrived, Decimal):  # a reader rounds to the schema's precision
+        return Decimal(int.from_bytes(sent, signed=True)).as_tuple().digits == arrived.as_tuple().digits
     return isinstance(sent, int | str | bytes) and isinstance(arrived, _LOGICAL)

@@ -5,38 +5,34 @@ Writing also takes a number for a time or a decimal, and a union as `{"string": 
 
 The *standard* JSON of Avro's specification differs: bytes and decimals are texts in Latin-1, and a label
 always chooses a union's branch.
+
+No conversion guesses. JSON that could stand for two values is refused, with the path of its field.
 """
 
 from __future__ import annotations
 
-import sys
+import json
+import math
+import re
 from base64 import b64decode
-from collections.abc import Callable, Iterable
-from datetime import date, datetime, time
-from decimal import Context, Decimal, Inexact, InvalidOperation
+from collections.abc import Iterable
+from decimal import Decimal
 from difflib import get_close_matches
+from fractions import Fraction
 from io import BytesIO
 from typing import Any, Final
-from uuid import UUID
 
 import fastavro
 import msgspec
-from fastavro.write import LOGICAL_WRITERS
 
 from kraft.schemas.avro.codec import ParsedAvro
-from kraft.schemas.avro.types import (
-    INTEGERS,
-    AvroTypes,
-    Definition,
-    branch_name,
-    logical_family,
-    logical_type,
-    short_name,
-)
+from kraft.schemas.avro.logical_values import described_form, family_of, is_in_range, stored_form
+from kraft.schemas.avro.types import INTEGERS, AvroTypes, Definition, branch_name, short_name
+from kraft.schemas.documents import NOT_FINITE, nearest_float, read_document
 
-_LARGEST: Final = {"float": 3.4028235e38, "double": sys.float_info.max}
 _LONGEST_QUOTE: Final = 40
-_parse: Final = msgspec.json.Decoder(float_hook=Decimal).decode
+_FLOATS: Final = ("float", "double")
+_NUMBER: Final = re.compile(r"[-+]?([0-9]++([.,][0-9]++)*+|\.[0-9]++)([eE][-+]?[0-9]++)?")
 
 
 def read_avro(schema: ParsedAvro, body: bytes) -> str:
@@ -48,7 +44,19 @@ def read_avro(schema: ParsedAvro, body: bytes) -> str:
         raise ValueError("the bytes do not fit the schema") from error
     if rest := len(body) - stream.tell():
         raise ValueError(f"{rest} bytes follow the value")
-    return msgspec.json.encode(document).decode()
+    return msgspec.json.encode(_with_named_floats(document)).decode()
+
+
+def _with_named_floats(value: object) -> object:
+    """Spell out NaN and the infinities, which msgspec would print as null."""
+    match value:
+        case dict():
+            return {key: _with_named_floats(each) for key, each in value.items()}
+        case list():
+            return list(map(_with_named_floats, value))
+        case float() if not math.isfinite(value):
+            return str(Decimal(value))
+    return value
 
 
 def write_avro(schema: ParsedAvro, text: bytes, *, is_standard: bool = False) -> bytes:
@@ -56,7 +64,7 @@ def write_avro(schema: ParsedAvro, text: bytes, *, is_standard: bool = False) ->
     root = schema.types.expand(schema.types.root)
     is_bare = not is_standard and root["type"] in ("string", "enum") and not text.startswith(b'"')
     conversion = _Conversion(schema.types, is_standard=is_standard)
-    value = conversion.of(root, text.decode() if is_bare else _parse(text), "$")
+    value = conversion.of(root, text.decode() if is_bare else read_document(text), "$")
     if schema.is_raw:
         return bytes(value)
     fastavro.schemaless_writer(output := BytesIO(), schema.record, {"$": value})
@@ -96,15 +104,19 @@ class _Conversion:
                 return {
                     key: self.of(schema["values"], each, f"{path}.{key}") for key, each in entries.items()
                 }
-        try:
-            if self._is_standard and isinstance(datum, str) and schema["type"] in ("bytes", "fixed"):
-                return self._scalar(schema, datum.encode("latin-1"))
-            return self._scalar(schema, datum if self._is_default else _stored_form(schema, datum))
-        except (ValueError, TypeError, ArithmeticError):
-            expected = _described(schema).replace(
-                "in base64", "in Latin-1" if self._is_standard else "in base64"
+        is_latin = self._is_standard or self._is_default
+        if self._is_standard and family_of(schema) == "decimal" and _looks_like_number(datum):
+            hint = "Leave out the quotes. If the text does stand for bytes, begin it with \\u0000."
+            raise _MisfitError(
+                f"{_quoted(datum)} may be a number, or a decimal's bytes in Latin-1", path, hint
             )
-            raise _MisfitError(f"expected {expected}, got {_quoted(datum)}", path) from None
+        try:
+            return self._scalar(schema, datum, is_latin=is_latin)
+        except (ValueError, TypeError, ArithmeticError):
+            expected = _described(schema).replace("in base64", "in Latin-1" if is_latin else "in base64")
+            is_inexact = schema["type"] in _FLOATS and type(datum) in (int, Decimal)
+            hint = "The type cannot hold this number." if is_inexact else ""
+            raise _MisfitError(f"expected {expected}, got {_quoted(datum)}", path, hint) from None
 
     def _record(self, schema: Definition, given: dict[str, object], path: str) -> dict[str, object]:
         fields = {each["name"]: each for each in schema["fields"]}
@@ -130,90 +142,102 @@ class _Conversion:
         fitting, misfits = [], []
         for branch in branches:
             try:
-                fitting.append((branch_name(branch), self.of(branch, datum, path)))
+                fitting.append((branch, self.of(branch, datum, path)))
             except _MisfitError as error:
                 misfits += [error] if branch["type"] != "null" else []
-        if len(fitting) > 1 and isinstance(datum, dict) and not self._is_default:
-            names = " and ".join(name for name, _ in fitting)
-            raise _MisfitError(f"the object fits {names}", path, f'Write {{"{fitting[0][0]}": {{…}}}}.')
         if fitting:
-            return fitting[0]
+            branch, value = fitting[0] if self._is_default else _meant_branch(fitting, datum, path)
+            return branch_name(branch), value
         if isinstance(datum, dict) and len(datum) == 1:
             ((label, inner),) = datum.items()
-            for branch in branches:
-                if label in (name := branch_name(branch), short_name(name)):
-                    return name, self.of(branch, inner, path)
+            labelled = [each for each in branches if branch_name(each) == label]
+            labelled = labelled or [each for each in branches if short_name(branch_name(each)) == label]
+            if len(labelled) > 1:
+                names = " and ".join(map(branch_name, labelled))
+                raise _MisfitError(f"the label {label!r} fits {names}", path, "Write the full name.")
+            if labelled:
+                return branch_name(labelled[0]), self.of(labelled[0], inner, path)
         if len(misfits) == 1:
             raise misfits[0]
         unfit = _MisfitError(f"expected {' or '.join(map(_described, branches))}, got {_quoted(datum)}", path)
         raise max([unfit, *misfits], key=lambda each: len(each.path))
 
-    def _scalar(self, schema: Definition, datum: Any) -> object:
-        kind = schema["type"]
-        if kind in ("bytes", "fixed") and isinstance(datum, str | bytes):
-            if isinstance(datum, str):
-                datum = datum.encode("latin-1") if self._is_default else b64decode(datum, validate=True)
-            fits = len(datum) == schema.get("size", len(datum))
-        elif kind in INTEGERS:
-            fits = type(datum) is int and datum in INTEGERS[kind]
-        elif kind in ("float", "double") and (type(datum) in (int, Decimal) or self._is_default):
-            datum = float(datum)
-            fits = self._is_default or abs(datum) <= _LARGEST[kind]
-        elif kind == "enum":
-            fits = datum in schema["symbols"]
-        else:
-            fits = type(datum) is {"null": type(None), "boolean": bool, "string": str}.get(kind)
-        if not fits:
+    def _scalar(self, schema: Definition, datum: Any, *, is_latin: bool) -> object:
+        kind, family = schema["type"], "" if self._is_default else family_of(schema)
+        is_binary, is_text = kind in ("bytes", "fixed"), isinstance(datum, str)
+        if is_binary and is_text and is_latin:
+            datum = datum.encode("latin-1")
+        elif (family and is_text) or (family == "decimal" and type(datum) in (int, Decimal)):
+            datum = stored_form(schema, str(datum))
+        elif is_binary and is_text:
+            datum = b64decode(datum, validate=True)
+        elif kind in _FLOATS:
+            return _float(datum, is_single=kind == "float")
+        elif is_text:
+            datum.encode()  # raises for half of a surrogate pair
+        if not (_has_type(schema, datum) and is_in_range(schema, datum)):
             raise ValueError(kind)
         return datum
 
 
-def _with_zone(text: str) -> datetime:
-    moment = datetime.fromisoformat(text)
-    if moment.tzinfo is None:
-        raise ValueError(text)
-    return moment
+def _looks_like_number(datum: object) -> bool:
+    return isinstance(datum, str) and _NUMBER.fullmatch(datum) is not None
 
 
-_LOGICAL_FORMS: Final[dict[str, tuple[Callable[[str], object], str]]] = {
-    "date": (date.fromisoformat, "a date like 2025-01-31"),
-    "time": (time.fromisoformat, "a time like 14:30:00"),
-    "timestamp": (_with_zone, "a time like 2025-01-31T14:30:00Z"),
-    "local-timestamp": (datetime.fromisoformat, "a time like 2025-01-31T14:30:00"),
-    "uuid": (UUID, "a UUID"),
-    "decimal": (Decimal, "a decimal of {precision} digits, {scale} of them after the point"),
-}
-"""For each logical type without its unit: the parser of its text, and the words for that text."""
-
-
-def _logical_form(schema: Definition) -> tuple[Callable[[str], object], str] | None:
-    is_known = f"{schema['type']}-{logical_type(schema)}" in LOGICAL_WRITERS
-    return _LOGICAL_FORMS.get(logical_family(schema)) if is_known else None
-
-
-def _stored_form(schema: Definition, datum: object) -> object:
-    """The number, text or bytes that stand for the text of a logical type."""
-    form = _logical_form(schema)
-    is_decimal = schema.get("logicalType") == "decimal"
-    if form is None or not (isinstance(datum, str) or (is_decimal and type(datum) in (int, Decimal))):
+def _float(datum: Any, *, is_single: bool) -> float:
+    if type(datum) is float:  # only a schema's default
         return datum
-    value = _fitted(str(datum), schema) if is_decimal else form[0](str(datum))
-    prepare: Any = LOGICAL_WRITERS[f"{schema['type']}-{schema['logicalType']}"]
-    return prepare(value, schema)
+    if type(datum) in (int, Decimal):
+        return nearest_float(datum, is_single=is_single)
+    if datum not in NOT_FINITE:
+        raise ValueError(datum)
+    return NOT_FINITE[datum]
 
 
-def _fitted(text: str, schema: Definition) -> Decimal:
-    """A decimal with the schema's scale. Raises ArithmeticError for rounding, or for too many digits."""
-    exact = Context(prec=schema["precision"], traps=[Inexact, InvalidOperation])
-    number = Decimal(text).quantize(Decimal(1).scaleb(-schema.get("scale", 0)), context=exact)
-    if number.is_nan():
-        raise ValueError(text)
-    return number
+def _has_type(schema: Definition, stored: Any) -> bool:
+    match kind := schema["type"]:
+        case "bytes":
+            return isinstance(stored, bytes)
+        case "fixed":
+            return isinstance(stored, bytes) and len(stored) == schema["size"]
+        case "int" | "long":
+            return type(stored) is int and stored in INTEGERS[kind]
+        case "enum":
+            return stored in schema["symbols"]
+    return type(stored) is {"null": type(None), "boolean": bool, "string": str}.get(kind)
+
+
+def _meant_branch(fitting: list[tuple[Definition, Any]], datum: Any, path: str) -> tuple[Definition, Any]:
+    """Choose among the branches that take a value without a label, each with its stored value.
+
+    The branches must agree about the meaning: an int and a double are both numbers, but a date is not.
+    A number then goes to the first branch that stores it most exactly.
+    """
+    if len({_meaning(branch, datum) for branch, _ in fitting}) > 1:
+        names = [branch_name(branch) for branch, _ in fitting]
+        what, inner = ("the object", "{…}") if isinstance(datum, dict) else (_quoted(datum), _quoted(datum))
+        raise _MisfitError(f"{what} fits {' and '.join(names)}", path, f'Write {{"{names[0]}": {inner}}}.')
+    if len(fitting) == 1 or type(datum) not in (int, Decimal):
+        return fitting[0]
+
+    def rounding_error(choice: tuple[Definition, Any]) -> Fraction:
+        branch, stored = choice
+        return abs(Fraction(stored) - Fraction(datum)) if branch["type"] in _FLOATS else Fraction(0)
+
+    return min(fitting, key=rounding_error)
+
+
+def _meaning(branch: Definition, datum: object) -> str:
+    kind, family = branch["type"], family_of(branch)
+    is_decimal_number = family == "decimal" and not isinstance(datum, str)
+    if is_decimal_number or (not family and kind in (*INTEGERS, *_FLOATS)):
+        return "a number"
+    return "a text" if kind in ("string", "enum") else branch_name(branch)
 
 
 def _described(schema: Definition) -> str:
-    if form := _logical_form(schema):
-        return form[1].format_map({"scale": 0, **schema})
+    if family_of(schema):
+        return described_form(schema)
     match schema["type"]:
         case "enum":
             return _cut(f"one of {', '.join(schema['symbols'])}", 200)
@@ -236,6 +260,5 @@ def _cut(text: str, limit: int) -> str:
 def _quoted(datum: object) -> str:
     if isinstance(datum, dict | list):
         return "an object" if isinstance(datum, dict) else "an array"
-    return _cut(
-        str(datum) if isinstance(datum, Decimal) else msgspec.json.encode(datum).decode(), _LONGEST_QUOTE
-    )
+    text = str(datum) if isinstance(datum, Decimal) else json.dumps(datum, ensure_ascii=False)
+    return _cut(text.encode(errors="backslashreplace").decode(), _LONGEST_QUOTE)

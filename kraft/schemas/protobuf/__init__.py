@@ -8,5 +8,6 @@
 | `printing`, `options`, `spelling` | the text that a registry stores |
 | `proto_text` | the text that the SDK sends for a generated class; needs no compiler |
 | `compatibility`, `value_changes` | refusals and warnings |
+| `json_values`, `exact_values` | messages as JSON |
 | `descriptors`, `fields` | views of descriptors |
 """

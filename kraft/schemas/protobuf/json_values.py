@@ -8,17 +8,18 @@ from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message import DecodeError, EncodeError
 from google.protobuf.message_factory import GetMessageClass
 
+from kraft.schemas.documents import read_document
+from kraft.schemas.protobuf.exact_values import exact_message
+
 
 def write_message(pool: DescriptorPool, name: str, document: bytes) -> bytes:
     """Translate JSON to a bare message. Equal documents get equal bytes, as keys need."""
     message = GetMessageClass(pool.FindMessageTypeByName(name))()
-    # The parser takes `[]` for an empty message. Only the well-known types have other forms than objects.
-    if not document.lstrip().startswith(b"{") and not name.startswith("google.protobuf."):
-        raise ValueError("expected a JSON object")
+    exact = exact_message(message.DESCRIPTOR, read_document(document), "$")
     try:
-        json_format.Parse(document.decode(), message, descriptor_pool=pool)
+        json_format.ParseDict(exact, message, descriptor_pool=pool)
         return message.SerializeToString(deterministic=True)
-    except (json_format.Error, EncodeError) as error:
+    except (json_format.Error, EncodeError, TypeError, AttributeError, LookupError) as error:
         raise ValueError(" ".join(str(error).split()).rstrip(".")) from None
 
 

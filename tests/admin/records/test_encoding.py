@@ -76,7 +76,7 @@ def test_a_record_of_a_union_is_chosen_by_its_name():
         ("int", f"{2**31}", "expected int"),
         ("long", "1.5", "expected long"),
         ("float", "1e39", "expected float"),
-        ("double", "1e999", "expected double"),
+        ("double", "1e399", "expected double"),
         ({"type": "array", "items": STATUS}, '["new","old"]', 'one of new, paid, got "old" - at `$.x[1]`'),
         ({"type": "fixed", "name": "F", "size": 2}, '"AA=="', "expected 2 bytes in base64"),
         ("bytes", '"not base64"', "expected bytes in base64"),

@@ -86,6 +86,9 @@ async def test_an_own_avro_schema_checks_and_resolves(registry) -> None:
     for field in ("count", "typo"):
         with pytest.raises(ValueError, match=field):
             await written(old, {**value, field: 2**31})
+    await written(old, {**value, "price": b"\x04\xe2"})
+    with pytest.raises(ValueError, match="price"):
+        await written(old, {**value, "price": b"12.50"})
 
 
 async def test_an_own_json_schema_checks_values_and_downloads_nothing(small) -> None:
