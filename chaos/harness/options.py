@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib.util
+import math
 import re
 import secrets
 from collections.abc import Sequence
@@ -11,9 +12,9 @@ from enum import StrEnum
 from pathlib import Path
 
 from chaos.harness.clients.tasks import Library
+from kafkawire.durations import DurationError, duration_seconds
 from kraft.launch.local_cluster import MAX_NODES
 
-_UNITS = {"": 1.0, "s": 1.0, "m": 60.0, "h": 3600.0}
 _NEEDED = {Library.CONFLUENT: "confluent_kafka", Library.AIOKAFKA: "aiokafka", Library.KRAFT: "kraft.client"}
 
 
@@ -92,9 +93,11 @@ def parse_nodes(text: str) -> tuple[int, int]:
 
 def parse_duration(text: str, option: str = "--for") -> float:
     """Parse `90`, `90s`, `10m` or `1h` into seconds. Raises OptionError."""
-    match = re.fullmatch(r"(\d{1,9}(?:\.\d{1,3})?)([smh]?)", text.strip(), re.ASCII)
-    seconds = 0.0 if match is None else float(match[1]) * _UNITS[match[2]]
-    if seconds <= 0:
+    try:
+        seconds = duration_seconds(text)
+    except DurationError:
+        seconds = 0
+    if not 0 < seconds < math.inf:
         raise OptionError(f"{option} {text}: is not a positive duration. Write it like 90s, 10m or 1h.")
     return seconds
 

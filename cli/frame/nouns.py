@@ -19,6 +19,7 @@ from cli.frame.patterns import NameKind, for_each
 from cli.frame.stray_secrets import has_stray_secret
 from cli.terminal.documents import OutputFormat
 from cli.terminal.streams import current_terminal
+from kraft.admin.operations.units import parse_duration_ms
 
 _Body = Callable[..., Awaitable[int | None]]
 B = TypeVar("B", bound=_Body)
@@ -119,7 +120,11 @@ def _callback(body: _Body, declaration: _Declaration) -> Callable[..., None]:
             mode = mode._replace(**{name: values[name] for name in _SWITCHES}).checked()
         session = Invocation(current_terminal(), options, output, values.get("confirm"), mode)
 
+        durations = _given_durations(values)
+
         async def work() -> int | None:
+            for text in durations:  # a mistake is refused before any wait for the cluster
+                parse_duration_ms(text)
             if declaration.connect:
                 await session.connect()
             status = await _run(session, body, {each.name: values[each.name] for each in own}, hints)
@@ -146,6 +151,13 @@ def _callback(body: _Body, declaration: _Declaration) -> Callable[..., None]:
     callback.__annotations__ = {**declaration.shared, **hints}
     vars(callback)["__signature__"] = inspect.Signature([*own, *added])
     return callback
+
+
+def _given_durations(values: Mapping[str, object]) -> list[str]:
+    """The texts of the current command's flags that take a DURATION."""
+    parameters = get_current_context().command.params
+    given = (values.get(each.name or "") for each in parameters if each.metavar == "DURATION")
+    return [text for text in given if isinstance(text, str)]
 
 
 async def _run(

@@ -12,6 +12,16 @@ from cli.frame.connection import assignments as assignments  # noqa: PLC0414
 from cli.frame.help import CONNECTION_SECTION
 from cli.frame.patterns import GROUPS, TOPICS
 from cli.terminal.documents import OutputFormat
+from kafkawire.durations import DurationError, duration_seconds
+
+
+def seconds_of(text: str | float) -> float:
+    """Read the value of `--timeout`, in which a number without a unit is seconds. Called by Typer."""
+    try:
+        return duration_seconds(str(text))
+    except DurationError as error:
+        raise typer.BadParameter(str(error)) from None
+
 
 TopicArgument = Annotated[
     str, typer.Argument(metavar="TOPIC", help="The topic's name", autocompletion=complete_topics)
@@ -85,9 +95,10 @@ CONNECTION_OPTIONS: Final[dict[str, object]] = {
         float | None,
         typer.Option(
             "--timeout",
-            metavar="SECONDS",
+            metavar="DURATION",
+            parser=seconds_of,
             envvar="KRAFT_TIMEOUT",
-            help="Time limit of a request with its retries (default: KRAFT_TIMEOUT, 15)",
+            help="Time limit of a request with its retries (default: KRAFT_TIMEOUT, 15s)",
             rich_help_panel=CONNECTION_SECTION,
         ),
     ],

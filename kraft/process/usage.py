@@ -3,12 +3,22 @@
 from __future__ import annotations
 
 import logging
+import re
 from collections.abc import Callable, Sequence
 
 import typer
 
 from kraft.process.complaints import MISUSE, complaint
 from kraft.process.printable import printable
+
+_OWN_WORDS = {
+    r"Input should be a valid integer.*": "expected a whole number",
+    r"Input should be a valid number.*": "expected a number",
+    r"Input should be greater than or equal to": "expected at least",
+    r"Input should be less than or equal to": "expected at most",
+    r"Value error, ": "",
+}
+"""Replacements for the words of pydantic, with which Typer checks values."""
 
 
 class _PrintableWarnings(logging.Formatter):
@@ -37,6 +47,8 @@ def invoke(
         reason = error.format_message()
         if not reason:  # a group without a command, for which Typer has printed the help
             return MISUSE
+        for pattern, words in _OWN_WORDS.items():
+            reason = re.sub(pattern, words, reason)
         context = getattr(error, "ctx", None)
         command = program if context is None else context.command_path
         report(complaint(f"wrong command line: {reason}", f"See `{command} --help`."))

@@ -12,6 +12,7 @@ from cli.commands.backups.age import age_cell
 from cli.frame.execution import DEGRADED, UNAVAILABLE
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
+from cli.frame.options import seconds_of
 from cli.terminal.tables import Block, Cell, Styled, Table, ids, size
 from kraft.admin.operations.cluster.diagnosis import Health
 from kraft.admin.operations.cluster.overview import (
@@ -36,7 +37,13 @@ noun = Noun()
 async def cluster(
     session: Invocation,
     timeout: Annotated[
-        float, typer.Option(min=0.1, envvar="KRAFT_TIMEOUT", help="Seconds to wait for a node's response")
+        float,
+        typer.Option(
+            metavar="DURATION",
+            parser=seconds_of,
+            envvar="KRAFT_TIMEOUT",
+            help="Time to wait for a node's response",
+        ),
     ] = 1.25,
 ) -> int:
     """Show the nodes of a cluster, and diagnose its problems.

@@ -7,32 +7,21 @@ from datetime import UTC, datetime, time, timedelta, tzinfo
 from fractions import Fraction
 from typing import Final
 
+from kafkawire.durations import UNIT_MS, DurationError, duration_ms
 from kraft.admin.operations.errors import invalid
 
 _NUMBER: Final = r"[0-9]{1,19}(?:\.[0-9]{1,9})?"
 _INT64_MAX: Final = 2**63 - 1
-_SPANS: Final = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1}
-_WORDS: Final = {"day": "d", "hour": "h", "minute": "m", "min": "m", "second": "s", "sec": "s"}
-_MILLISECONDS: Final = {
-    **_SPANS,
-    **{word + plural: _SPANS[unit] for word, unit in _WORDS.items() for plural in ("", "s")},
-    **dict.fromkeys(("w", "week", "weeks"), 7 * _SPANS["d"]),
-}
-_SPAN: Final = rf"({_NUMBER}) *({'|'.join(_MILLISECONDS)})(?![a-z]) *"
 _PREFIXES: Final = "KMGTP"
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 
 
 def parse_duration_ms(text: str) -> int:
     """Milliseconds of `90s`, `1h30m` or `2 days`. A number needs a unit, except for 0."""
-    words = text.strip().lower()
-    if re.fullmatch(rf"0|(?:{_SPAN})+", words):
-        total = round(sum(Fraction(count) * _MILLISECONDS[unit] for count, unit in re.findall(_SPAN, words)))
-        if re.search(r"M(?![A-Za-z])", text):
-            raise invalid(f"{text.strip()!r} may mean minutes or months", "Write it like 30min or 180d.")
-        if total <= _INT64_MAX:
-            return total
-    raise invalid(f"{text!r} is not a duration", "Write it like 500ms, 90s, 1h30m or 7d.")
+    try:
+        return duration_ms(text)
+    except DurationError as error:
+        raise invalid(error.reason, error.advice) from None
 
 
 def parse_size(text: str) -> int:
@@ -62,7 +51,7 @@ def format_config_value(key: str, value: str) -> str:
         return str(_INT64_MAX)  # a quota is a double, which rounds Java's Long.MAX_VALUE up
     units: dict[str, int] = {}
     if key.endswith(".ms"):
-        units = {unit: _MILLISECONDS[unit] for unit in ("d", "h", "min", "s")}
+        units = {unit: UNIT_MS[unit[0]] for unit in ("d", "h", "min", "s")}
     elif key.endswith((".bytes", "_byte_rate")):
         units = {f"{_PREFIXES[power - 1]}iB": 1024**power for power in (4, 3, 2, 1)}
     number = int(value) if re.fullmatch("[1-9][0-9]{0,18}", value) else 1
@@ -113,7 +102,7 @@ def format_size(size: float) -> str:
 def format_duration(milliseconds: float) -> str:
     """The largest unit and the next: `250ms`, `1h30m`, `7d`."""
     rest, parts = round(abs(milliseconds)), list[str]()
-    for unit, length in _SPANS.items():
+    for unit, length in UNIT_MS.items():
         count, rest = divmod(rest, length)
         if count or parts:
             parts.append(f"{count}{unit}" if count else "")
