@@ -6,18 +6,20 @@ import hashlib
 import re
 import ssl
 from bisect import bisect
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from pathlib import Path
-from typing import Any, NamedTuple, cast
+from typing import Any, Literal, NamedTuple, TypedDict, cast
 
 from kombu.utils.url import url_to_parts
 
 from kraft.celery.redis_options import positive, translated
 from kraft.client.errors import SettingsError
 from kraft.client.sharing.priorities import split_priority
-from kraft.sdk.queues.options import QueueOptions, queue_settings
+from kraft.sdk.flows.durations import Duration
+from kraft.sdk.queues.options import QueueOptions, queue_options, queue_settings
 from kraft.sdk.settings import ClientSettings, parse_settings
+from kraft.sdk.settings.from_text import options_from_text
 
 DEFAULT_PORT = 9092
 
@@ -50,6 +52,30 @@ _MOST_BYTES = 64 * 1024 * 1024
 _ORDERS = ("round_robin", "priority", "sorted")
 _STEPS = (0, 3, 6, 9)
 _LEAST_URGENT = 9
+
+
+class OwnOptions(TypedDict, total=False):
+    """The transport options beside those of the group and the client. Their types decide how text is read."""
+
+    partitions: int | None
+    replicas: int | None
+    topic_config: Mapping[str, str | float | bool]
+    confirm_publish: bool
+    publish_timeout: Duration | None
+    max_message_bytes: int | None
+    priority_steps: Sequence[int]
+    queue_order_strategy: Literal["round_robin", "priority", "sorted"]
+    deadletter_queue: str | None
+    settings_file: str | Path
+    socket_timeout: Duration | None
+    socket_connect_timeout: Duration | None
+    ack_emulation: bool
+
+
+class _UrlOptions(TypedDict, total=False):
+    """The part of a URL's query that kombu passes on as text, as in `kraft://host?ssl=false`."""
+
+    ssl: bool
 
 
 class TransportOptions(NamedTuple):
@@ -103,13 +129,12 @@ def _legal(name: str) -> str:
 
 def options_of(connection: Any) -> TransportOptions:
     """The options of a `kombu.Connection`; raises SettingsError or UsageError."""
-    given = translated(
-        {key: each for key, each in connection.transport_options.items() if key not in _OF_KOMBU}
-    )
+    given = translated(options_from_text(_without_kombus(connection.transport_options), OwnOptions))
+    use_ssl = options_from_text({"ssl": connection.ssl}, _UrlOptions).get("ssl")
     namespace = (connection.virtual_host or "").strip("/") or "celery"
     if not re.fullmatch("[A-Za-z0-9][A-Za-z0-9_-]{0,49}", namespace):
         raise SettingsError(f"The URL's path {namespace!r} is wrong. Use up to 50 letters, digits, - and _.")
-    group = cast(QueueOptions, {key: given.pop(key) for key in _OF_GROUP if key in given})
+    group = queue_options(cast(QueueOptions, {key: given.pop(key) for key in _OF_GROUP if key in given}))
     partitions, replicas = given.pop("partitions", None), given.pop("replicas", None)
     topic_config, confirms = dict(given.pop("topic_config", {})), bool(given.pop("confirm_publish", True))
     file, sending = given.pop("settings_file", None), _take_sending(given)
@@ -119,9 +144,9 @@ def options_of(connection: Any) -> TransportOptions:
         "sasl_password": connection.password,
         "sasl_mechanism": connection.login_method,
     }
-    keywords = {key: value for key, value in named.items() if value} | _tls_settings(connection.ssl) | given
+    keywords = {key: value for key, value in named.items() if value} | _tls_settings(use_ssl) | given
     settings = _DEFAULTS | parse_settings(Path(file) if file else {}, keywords)
-    if connection.ssl:
+    if use_ssl:
         has_login = any(key.startswith("sasl_") for key in settings)
         if "SSL" not in settings.setdefault("security_protocol", "SASL_SSL" if has_login else "SSL"):
             raise SettingsError("broker_use_ssl contradicts security_protocol. Remove either.")
@@ -133,6 +158,16 @@ def options_of(connection: Any) -> TransportOptions:
     return TransportOptions(
         settings, namespace, group, partitions, replicas, topic_config, confirms, **sending
     )
+
+
+def _without_kombus(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Leave out the options that kombu reads itself. Their text would raise TypeError in the first outage."""
+    for key in _OF_KOMBU:
+        if isinstance(options.get(key), str):
+            raise SettingsError(
+                f"{key}={options[key]!r} is wrong. kombu reads this option, and takes no text."
+            )
+    return {key: value for key, value in options.items() if key not in _OF_KOMBU}
 
 
 def _take_sending(given: dict[str, Any]) -> dict[str, Any]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from datetime import timedelta
 from typing import Any
 
 from kraft.client.errors import SettingsError
@@ -53,6 +54,8 @@ def translated(given: Mapping[str, Any]) -> dict[str, Any]:
 
 def positive(key: str, seconds: object) -> float:
     """Check an option's seconds."""
+    if isinstance(seconds, timedelta):
+        seconds = seconds.total_seconds()
     if not isinstance(seconds, int | float) or not 0 < seconds < 1e6:
         raise SettingsError(f"{key}={seconds!r} is wrong. Pass a positive number of seconds.")
     return seconds

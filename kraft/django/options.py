@@ -6,13 +6,14 @@ import re
 from bisect import bisect_left
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple, TypedDict, cast
 
 from kraft.client.errors import SettingsError
 from kraft.client.sharing.priorities import split_priority
-from kraft.sdk.flows.durations import seconds
-from kraft.sdk.queues.options import QueueOptions, queue_settings
+from kraft.sdk.flows.durations import Duration, seconds
+from kraft.sdk.queues.options import QueueOptions, queue_options, queue_settings
 from kraft.sdk.settings import ClientSettings, parse_settings
+from kraft.sdk.settings.from_text import options_from_text
 
 _OF_GROUP = ("attempts", "lock", "backoff", "dead_letter", "configure")
 _DEFAULTS = ClientSettings(client_id="django", group_protocol="classic", session_timeout_ms=10_000)
@@ -20,6 +21,18 @@ _DEFAULTS = ClientSettings(client_id="django", group_protocol="classic", session
 
 _STEPS = (0, 1, 2, 3, 4, 5, 10, 25, 50, 100)
 """The highest of Django's priorities in each of the SDK's priorities from 0 to 9."""
+
+
+class OwnOptions(TypedDict, total=False):
+    """The keys of `OPTIONS` beside those of the group and the client. Their types decide how text is read."""
+
+    namespace: str
+    partitions: int | None
+    replicas: int | None
+    topic_config: Mapping[str, str | float | bool]
+    send_timeout: Duration
+    import_timeout: Duration
+    settings_file: str | Path
 
 
 class BackendOptions(NamedTuple):
@@ -43,11 +56,11 @@ class BackendOptions(NamedTuple):
 
 def checked_options(alias: str, options: Mapping[str, Any]) -> BackendOptions:
     """Check a backend's `OPTIONS`; raises SettingsError or UsageError."""
-    given = dict(options)
+    given = options_from_text(dict(options), OwnOptions)
     namespace = given.pop("namespace", "django" if alias == "default" else f"django-{alias}")
     if not isinstance(namespace, str) or not re.fullmatch("[A-Za-z0-9][A-Za-z0-9_-]{0,49}", namespace):
         raise SettingsError(f"The namespace {namespace!r} is wrong. Use up to 50 letters, digits, - and _.")
-    group = cast(QueueOptions, {key: given.pop(key) for key in _OF_GROUP if key in given})
+    group = queue_options(cast(QueueOptions, {key: given.pop(key) for key in _OF_GROUP if key in given}))
     partitions, replicas = given.pop("partitions", None), given.pop("replicas", None)
     for word, count in (("partitions", partitions), ("replicas", replicas)):
         if count is not None and (type(count) is not int or count < 1):

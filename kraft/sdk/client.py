@@ -12,6 +12,7 @@ from kraft.sdk.errors import UsageError, explained
 from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.serializers import BYTES, PLAIN_KEY, PlainKey, serializer_for
 from kraft.sdk.settings import ClientSettings, SettingsSource, parse_settings
+from kraft.sdk.settings.from_text import switch_from_text
 from kraft.sdk.topic import AsyncTopic, Topic
 from kraft.sdk.typed_topic import K, V
 
@@ -219,5 +220,6 @@ def connect(
     A `lazy` client needs no block, and may be a module's global. The client connects at its first use, and
     again after a fork, after `close`, and after the end of its event loop.
     """
+    lazy = switch_from_text("lazy", lazy)
     runtime = ClientRuntime(parse_settings(servers, settings), lazy=lazy)
     return _LazyClient(runtime) if lazy else Client(runtime)

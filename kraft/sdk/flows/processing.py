@@ -32,9 +32,10 @@ from kraft.sdk.reading.holders import (
     is_running,
     watched,
 )
-from kraft.sdk.reading.options import FAILURE_OPTIONS, ReadOptions
+from kraft.sdk.reading.options import FAILURE_OPTIONS, ReadOptions, reader_options
 from kraft.sdk.reading.records import Record
 from kraft.sdk.runtime import ClientRuntime
+from kraft.sdk.settings.from_text import switch_from_text
 from kraft.sdk.settings.options import producer_options
 from kraft.sdk.typed_topic import K, TypedTopic, V
 
@@ -148,6 +149,7 @@ class AsyncProcessor(Generic[K, V]):
     def __init__(
         self, topic: TypedTopic[K, V], options: ReadOptions, *, until_end: bool, copies: bool = False
     ) -> None:
+        options = reader_options(options)
         self._copies = copies
         self._runtime = topic.runtime
         self._feed = RecordFeed(topic.runtime, [topic.name], lambda _: topic, options)
@@ -156,7 +158,7 @@ class AsyncProcessor(Generic[K, V]):
         self._policy = FailurePolicy(options, [topic.name], self._feed.settings["group_id"])
         self._needs_handler = not FAILURE_OPTIONS.isdisjoint(options)
         self._options = options
-        self._until_end = until_end
+        self._until_end = switch_from_text("until_end", until_end)
         self._room = producer_options(topic.runtime.settings).buffer_size
         self._flow: RecordFlow[K, V] | None = None
         self._current: RecordTransaction[K, V] | None = None

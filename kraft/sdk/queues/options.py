@@ -10,6 +10,7 @@ from kraft.sdk.errors import UsageError
 from kraft.sdk.flows.durations import Duration, seconds
 from kraft.sdk.queues.priority_topics import checked_priority
 from kraft.sdk.settings import ClientSettings, ConsumerSettings, with_overrides
+from kraft.sdk.settings.from_text import options_from_text
 from kraft.sdk.typed_topic import checked_name
 
 
@@ -59,8 +60,13 @@ class QueueOptions(TypedDict, total=False):
 _OF_GROUP = ("start", "attempts", "lock", "backoff", "dead_letter", "isolation_level")
 
 
+def queue_options(given: QueueOptions) -> QueueOptions:
+    """The keywords of `queue`, with their text read; raises UsageError. Settings are read later."""
+    return options_from_text(given, QueueOptions, UsageError, skipped=ConsumerSettings.__annotations__)
+
+
 def queue_settings(of_client: ClientSettings, topic: str, name: str, options: QueueOptions) -> ClientSettings:
-    """Check the arguments of `queue`, and merge its settings with the client's; raises UsageError."""
+    """Check the result of `queue_options`, and merge its settings with the client's; raises UsageError."""
     if not isinstance(name, str) or not name.strip():
         raise UsageError(f"{name!r} is not the name of a queue. Pass the name that its workers share.")
     if unknown := sorted(options.keys() - QueueOptions.__annotations__.keys()):
@@ -69,8 +75,6 @@ def queue_settings(of_client: ClientSettings, topic: str, name: str, options: Qu
     if not options.get("configure", True) and (given := [each for each in _OF_GROUP if each in options]):
         raise UsageError(f"{given[0]}= is a setting of the group. Leave out either that or configure=False.")
     if (start := options.get("start", "earliest")) not in ("earliest", "latest"):
-        if isinstance(start, str):
-            raise UsageError(f'start={start!r} is wrong. Pass "earliest", "latest" or the age of a task.')
         seconds("start", start)
     if type(attempts := options.get("attempts", 1)) is not int or attempts < 1:
         raise UsageError(f"attempts={attempts!r} is wrong. Pass an int, by default from 2 to 10.")

@@ -12,10 +12,11 @@ from kraft.sdk.errors import CLOSED, ClientClosedError, CommitFailedError, Usage
 from kraft.sdk.flows.durations import Duration, seconds
 from kraft.sdk.queues.feed import TaskFeed
 from kraft.sdk.queues.handling import TaskHandling, checked_limit
-from kraft.sdk.queues.options import QueueOptions
+from kraft.sdk.queues.options import QueueOptions, queue_options
 from kraft.sdk.queues.tasks import QueueTask
 from kraft.sdk.reading.background import BackgroundHandler
 from kraft.sdk.reading.holders import RecordHolder, current_holder, is_running, watched
+from kraft.sdk.settings.from_text import switch_from_text
 from kraft.sdk.typed_topic import K, TypedTopic, V
 
 
@@ -30,6 +31,7 @@ class AsyncQueue(Generic[K, V]):
     def __init__(
         self, topic: TypedTopic[K, V] | Sequence[TypedTopic[K, V]], name: str, options: QueueOptions
     ) -> None:
+        options = queue_options(options)
         self._feed = TaskFeed([topic] if isinstance(topic, TypedTopic) else topic, name, options)
         self.runtime = self._feed.runtime
         self._until_end = options.get("until_end", False)
@@ -128,7 +130,7 @@ class AsyncQueue(Generic[K, V]):
         limit = checked_limit(handler, concurrency, timeout)
         self._check_taking()
         self._handling = TaskHandling(self._feed, handler, concurrency, limit)
-        await self._handling.run(until_end=until_end and not self._until_end)
+        await self._handling.run(until_end=switch_from_text("until_end", until_end) and not self._until_end)
 
     def handle_in_background(
         self,

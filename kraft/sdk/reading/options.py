@@ -17,6 +17,7 @@ from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, ByDuration, O
 from kraft.sdk.errors import UsageError
 from kraft.sdk.flows.durations import Duration
 from kraft.sdk.settings import ClientSettings, ConsumerSettings, with_overrides
+from kraft.sdk.settings.from_text import options_from_text
 from kraft.sdk.settings.options import fetch_options, group_options
 
 RebalanceCallback: TypeAlias = Callable[[tuple[TopicPartition, ...]], Awaitable[object] | None]
@@ -78,6 +79,11 @@ _PROTOCOLS = {
     "consumer": (CONSUMER_PROTOCOL,),
     "classic": (COOPERATIVE_STICKY, RANGE),
 }
+
+
+def reader_options(given: ReadOptions) -> ReadOptions:
+    """The keywords of `read`, with their text read; raises UsageError. Settings are read later."""
+    return options_from_text(given, ReadOptions, UsageError, skipped=ConsumerSettings.__annotations__)
 
 
 def reader_settings(of_client: ClientSettings, options: ReadOptions) -> ClientSettings:

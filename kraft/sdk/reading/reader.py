@@ -33,9 +33,10 @@ from kraft.sdk.reading.holders import (
     watched,
 )
 from kraft.sdk.reading.member import ReadingMember
-from kraft.sdk.reading.options import FAILURE_OPTIONS, ReadOptions
+from kraft.sdk.reading.options import FAILURE_OPTIONS, ReadOptions, reader_options
 from kraft.sdk.reading.records import ConsumerRecord, ConsumerRecords
 from kraft.sdk.runtime import ClientRuntime
+from kraft.sdk.settings.from_text import switch_from_text
 from kraft.sdk.typed_topic import K, TypedTopic, V
 
 T = TypeVar("T")
@@ -61,7 +62,7 @@ class TopicReader(Generic[K, V]):
         options: ReadOptions,
     ) -> None:
         self.runtime = runtime
-        self.options = options
+        self.options = options = reader_options(options)
         self._feed = RecordFeed(runtime, topics, topic_named, options)
         self._handout = self._feed.handout
         self._fetcher = self._feed.consumer.fetcher
@@ -256,7 +257,9 @@ class TopicReader(Generic[K, V]):
         limit = checked_timeout(handler, concurrency, timeout)
         self._give_up_iterating()
         self._handling = KeyedHandling(self.runtime, self._feed, self._policy, handler, concurrency, limit)
-        await self._handling.run(until_end=until_end or self._until_end is not None)
+        await self._handling.run(
+            until_end=switch_from_text("until_end", until_end) or self._until_end is not None
+        )
 
     async def handle_batches(
         self,
@@ -277,7 +280,9 @@ class TopicReader(Generic[K, V]):
         self._handling = BatchHandling(
             self.runtime, self._feed, self._policy, handler, concurrency, limit, most
         )
-        await self._handling.run(until_end=until_end or self._until_end is not None)
+        await self._handling.run(
+            until_end=switch_from_text("until_end", until_end) or self._until_end is not None
+        )
 
     def traced(
         self, records: ConsumerRecord[K, V] | Sequence[ConsumerRecord[K, V]]

@@ -17,6 +17,7 @@ from kraft.client.errors import SettingsError
 from kraft.client.security.options import TokenFunction
 from kraft.client.setting_files import read_setting_file
 from kraft.sdk.settings import dialects
+from kraft.sdk.settings.from_text import NOT_GIVEN, OptionTextError, value_from_text
 from kraft.sdk.settings.keywords import ClientSettings, ConsumerSettings, FilePath, OffsetResetName
 from kraft.sdk.telemetry.providers import Telemetry
 
@@ -69,7 +70,9 @@ def _checked(given: Mapping[str, object]) -> dict[str, object]:
             settings = _checked({"sasl_extensions": pairs or None}) | settings
         elif name in _TYPES or name in dialects.SYNONYMS:
             for keyword, translated in dialects.translated(name, raw, given):
-                value = _converted(written, translated, _TYPES[keyword])
+                value = _understood(written, keyword, translated)
+                if value is NOT_GIVEN:
+                    continue
                 if keyword in spellings and settings[keyword] != value:
                     raise SettingsError(
                         f"{spellings[keyword]} and {written} give one setting two values. Remove either."
@@ -100,6 +103,15 @@ def _check_foreign(written: str, name: str, value: object) -> None:
     raise SettingsError(f"{written} is not a setting. See docs/sdk/settings.md for all settings.")
 
 
+def _understood(written: str, keyword: str, given: object) -> object:
+    """The checked value of a setting, or NOT_GIVEN. `written` is the user's spelling of `keyword`."""
+    try:
+        value = value_from_text(keyword, given, _TYPES[keyword])
+    except OptionTextError as expected:
+        raise SettingsError(f"{written} has an invalid value. Expected {expected}.") from None
+    return value if value is NOT_GIVEN else _converted(written, value, _TYPES[keyword])
+
+
 def _converted(written: str, value: object, kind: object) -> object:
     if get_origin(kind) is Literal:
         for choice in get_args(kind):
@@ -114,10 +126,7 @@ def _converted(written: str, value: object, kind: object) -> object:
     elif kind is SSLContext:
         valid, expected = isinstance(value, SSLContext), "an ssl.SSLContext"
     elif kind == bool | Telemetry:
-        value = (
-            value if isinstance(value, Telemetry) else {"true": True, "false": False}.get(str(value).lower())
-        )
-        valid, expected = value is not None, "True, False or kraft.Telemetry(...)"
+        valid, expected = isinstance(value, bool | Telemetry), "True, False or kraft.Telemetry(...)"
     elif kind == FilePath:
         valid, expected = isinstance(value, str | os.PathLike), "a path"
     elif kind == TokenFunction:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypedDict
 
 from kraft.launch.local_cluster import DEVELOPMENT_SETTINGS, MAX_NODES, PER_NODE_KEYS
+from kraft.sdk.settings.from_text import options_from_text
 
 ConfigValues = Mapping[str, str | float | bool]
 """Kafka's configuration keys and their values."""
@@ -41,10 +42,31 @@ class ClusterLayout(NamedTuple):
     secure: bool = False
 
 
+class ClusterKeywords(TypedDict, total=False):
+    """The arguments of a cluster. Their types decide how text is read."""
+
+    brokers: int
+    controllers: int
+    config: ConfigValues | None
+    host: str
+    secure: bool
+
+
 def checked_layout(
     brokers: int, controllers: int, config: ConfigValues | None, host: str, secure: bool = False
 ) -> ClusterLayout:
     """Check the arguments; raises ValueError. The nodes check the content of `config` when they start."""
+    given = ClusterKeywords(brokers=brokers, controllers=controllers, config=config, host=host, secure=secure)
+    return _layout_of(**options_from_text(given, ClusterKeywords, ValueError))
+
+
+def _layout_of(
+    brokers: int = 1,
+    controllers: int = 1,
+    config: ConfigValues | None = None,
+    host: str = "",
+    secure: bool = False,
+) -> ClusterLayout:
     for name, count in (("brokers", brokers), ("controllers", controllers)):
         if not isinstance(count, int) or not 1 <= count <= MAX_NODES:
             raise ValueError(f"{name}={count!r} is not allowed. Pass a number from 1 to {MAX_NODES}.")

@@ -83,11 +83,11 @@ def simulated(
 
 
 def _seeds(histories: int, seed: int | None) -> range:
-    if SEED_VARIABLE in os.environ:
+    if os.environ.get(SEED_VARIABLE):
         seed = _number(SEED_VARIABLE)
     if seed is not None:
         return range(seed, seed + 1)
-    if HISTORIES_VARIABLE in os.environ:
+    if os.environ.get(HISTORIES_VARIABLE):
         histories = _number(HISTORIES_VARIABLE)
     if histories < 1:
         raise ValueError(f"histories must be at least 1, not {histories}")
@@ -95,7 +95,7 @@ def _seeds(histories: int, seed: int | None) -> range:
 
 
 def _number(variable: str) -> int:
-    text = os.environ[variable]
+    text = os.environ[variable].strip()
     if not text.isdecimal():
         raise ValueError(f"{variable} must be a whole number, not {text!r}")
     return int(text)

@@ -323,7 +323,7 @@ def test_a_task_that_could_not_run_is_refused(project: Project, framework: Any) 
         ({"visibility_timeout": 1}, ["default"], "visibility_timeout"),
         ({"namespace": "a.b"}, ["default"], "namespace 'a.b' is wrong"),
         ({"replicas": 0}, ["default"], "replicas=0 is wrong"),
-        ({"send_timeout": "5"}, ["default"], "send_timeout='5' is wrong"),
+        ({"send_timeout": "soon"}, ["default"], "send_timeout='soon' is wrong"),
         ({"topic_config": "x"}, ["default"], "topic_config='x' is wrong"),
         ({"bootstrap_servers": "kraft://localhost:9092"}, ["default"], "a URL for Celery"),
         ({}, "mail", "QUEUES is a string"),

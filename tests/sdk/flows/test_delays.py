@@ -61,7 +61,7 @@ async def test_a_delay_topic_escapes_patterns_and_goes_with_its_topic(k, orders,
 
 
 async def test_misuse_is_refused_at_send_and_a_past_moment_means_at_once(k, orders, name) -> None:
-    for wrong in ("10m", math.nan, math.inf, datetime.max.replace(tzinfo=UTC)):
+    for wrong in ("10M", math.nan, math.inf, datetime.max.replace(tzinfo=UTC)):
         with pytest.raises(kraft.UsageError, match="after="):
             await orders.send(1, after=wrong)
     with pytest.raises(kraft.UnknownTopicError):

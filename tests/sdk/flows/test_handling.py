@@ -161,7 +161,7 @@ async def test_a_seek_restarts_the_partition(orders) -> None:
 
 
 async def test_misuse_is_explained(k, orders, name) -> None:
-    for wrong in ({"retries": -1}, {"backoff": "1s"}, {"dead_letter": "a b"}, {"dead_letter": name}):
+    for wrong in ({"retries": -1}, {"backoff": "soon"}, {"dead_letter": "a b"}, {"dead_letter": name}):
         with pytest.raises(kraft.UsageError):
             orders.read(group=name, **wrong)
     with pytest.raises(kraft.UsageError, match="group="):

@@ -62,5 +62,5 @@ def test_the_synchronous_client(bootstrap: str, name: str) -> None:
         assert topic.send(b"", timeout=PATIENCE).offset == 2
         with pytest.raises(kraft.UsageError, match="cannot await"):
             topic.send_many(values())
-        with pytest.raises(kraft.UsageError, match="timeout='1' is wrong"):
-            topic.send(b"", timeout="1")
+        with pytest.raises(kraft.UsageError, match="timeout='soon' is wrong"):
+            topic.send(b"", timeout="soon")
