@@ -44,6 +44,9 @@ class AcknowledgementBatch(Protocol):
     @property
     def lock_epoch(self) -> int: ...
 
+    @property
+    def error(self) -> str: ...
+
 
 def ranges_of(batches: Iterable[AcknowledgementBatch], *, may_renew: bool) -> list[Acknowledged]:
     """Ascending ranges without overlap. Raises KafkaError(INVALID_REQUEST)."""

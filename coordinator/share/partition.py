@@ -14,6 +14,8 @@ A new leader knows no locks. So it holds back the records that its predecessor m
 most `CLAIM_GRACE`. A member *claims* such a lock by an acknowledgement that names the delivery count. The
 stored count is one less, unless that delivery has ended.
 
+The error of a record that awaits its dead letter is only in memory. No change depends on that error.
+
 Kafka's `SharePartition` limits the span from the start offset. This class limits the unfinished records, so
 that one long task does not stall the partition.
 """
@@ -57,6 +59,12 @@ REPAIR_PAUSE: Final = 1.0
 CLAIM_GRACE: Final = 5.0
 """Seconds in which the members can claim their locks from a new leader."""
 
+LOCK_EXPIRED: Final = "The task's lock has expired: its worker has died, hangs, or was cut off."
+WORKER_LOST: Final = "The connection to the task's worker was lost: the worker has died, or was cut off."
+WORKER_LEFT: Final = "The task's worker has left without an outcome."
+UNREADABLE: Final = "The broker cannot read the task's record."
+"""The errors of the deliveries that the broker ends."""
+
 _ENDINGS: Final = {
     GAP: Ending.DROPPED,
     ACCEPT: Ending.ACCEPTED,
@@ -74,6 +82,7 @@ class DeadRecord(NamedTuple):
     offset: int
     deliveries: int
     is_rejected: bool
+    error: str = ""
 
 
 class _Write(NamedTuple):
@@ -296,7 +305,7 @@ class SharePartition:
             self.next_deadline = min(self.next_deadline, run.deadline)
         else:
             run.phase, run.count = _ACQUIRED, run.count + 1
-            self._change(run, Ending.EXPIRED)
+            self._change(run, Ending.EXPIRED, UNREADABLE)
 
     def _take_available(self, index: int, end: int) -> Run:
         run = self._available[index]
@@ -418,10 +427,11 @@ class SharePartition:
         """End the member's deliveries. Its pending acknowledgements stay. Returns whether it had either."""
         self._fair_share.forget(member)
         owned = tuple(self._runs.owned.get(member, ()))
+        ending, error = (Ending.ABANDONED, WORKER_LOST) if is_lost else (Ending.RETURNED, WORKER_LEFT)
         for run in owned:
             self._runs.disown(run)
             if run.phase is _ACQUIRED:
-                self._change(run, Ending.ABANDONED if is_lost else Ending.RETURNED)
+                self._change(run, ending, error)
         return bool(owned)
 
     def expire(self, now: float) -> None:
@@ -438,11 +448,11 @@ class SharePartition:
                 self.next_deadline = min(self.next_deadline, run.deadline)
             elif run.phase is _ACQUIRED:
                 self._runs.disown(run)
-                self._change(run, Ending.EXPIRED)
+                self._change(run, Ending.EXPIRED, LOCK_EXPIRED)
             else:
                 self._offer(run)
 
-    def _change(self, run: Run, ending: Ending) -> None:
+    def _change(self, run: Run, ending: Ending, error: str = "") -> None:
         if run.phase is not _ACQUIRED and run.phase is not Phase.ARCHIVING:
             violated("only a delivery or a dead letter ends", key=self.key, run=run)
         if ending in _FINISHING:
@@ -452,16 +462,26 @@ class SharePartition:
         else:
             run.stored = AVAILABLE
         run.phase, run.ending = _WRITING, ending
+        run.error = error if run.stored == ARCHIVING else ""
         self._changed.append(run)
 
     # -- dead letters -----------------------------------------------------------------------------
+
+    def note_error(self, member: str, first: int, end: int, error: str) -> None:
+        """Keep the error of a member's acknowledgement for the records that it makes dead letters.
+
+        Call this right after `acknowledge`. Only records whose acknowledgement awaits its write are changed.
+        """
+        for run in self._runs.overlapping(first, end):
+            if run.phase is _WRITING and run.owner == member and run.stored == ARCHIVING:
+                run.error = error
 
     def dead_records(self, first: int = 0) -> Iterator[DeadRecord]:
         """The records from offset `first` on that await a dead letter. Any change ends the iterator's use."""
         for run in self._runs.overlapping(first, self.end):
             if run.phase is Phase.ARCHIVING:
                 for offset in range(max(first, run.first), run.end):
-                    yield DeadRecord(offset, run.count, run.ending is Ending.REJECTED)
+                    yield DeadRecord(offset, run.count, run.ending is Ending.REJECTED, run.error)
 
     def archive(self, offset: int, *, has_dead_letter: bool) -> None:
         """Finish one of `dead_records`."""

@@ -69,6 +69,8 @@ class Run(msgspec.Struct, eq=False, gc=False):
     ending: Ending = Ending.RELEASED
     stored: int = 0
     """While WRITING: the delivery state to store."""
+    error: str = ""
+    """While ARCHIVING: the error that has ended the last delivery, if that error is known."""
 
 
 class Runs:

@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from kraft.celery.intake import Intake
     from kraft.celery.letters import LetterFeed
     from kraft.celery.polling import Poller
+from kafkawire.task_errors import ERROR_HEADER
+from kraft.sdk.queues.error_text import error_text
 
 _log = logging.getLogger(__name__)
 
@@ -55,6 +57,7 @@ class Worker(Protocol):
     def most_locks(self) -> int | None: ...
     def resume(self) -> None: ...
     def eta_of(self, message: Any) -> tuple[str, float] | None: ...
+    def refusal_text(self, error: BaseException) -> str: ...
     def mark_as_failed(self, message: Any, reason: str, *, may_be_marked: bool = False) -> bool: ...
 
 
@@ -257,11 +260,13 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
             message = decode(delivery.value, self, tag, redelivered=attempt > 1)
         except ValueError as error:
             _log.error("offset %d of %s-%d is rejected: %s", delivery.offset, *delivery.partition, error)
+            delivery.error = error_text(error)
             source.settle(delivery, Outcome.REJECT)
             return None
         if attempt > delivery.count and attempt > source.attempts:  # the brokers count only a copy's attempts
             if worker is not None:
                 worker.mark_as_failed(message, _NO_ATTEMPT_LEFT)
+            delivery.error = "The task has used all its attempts, and its workers have died or were cut off."
             source.settle(delivery, Outcome.REJECT)
             return None
         if source is self._intake and self._moves(message, delivery):
@@ -290,6 +295,8 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
     def basic_reject(self, delivery_tag: int, requeue: bool = False) -> None:
         """Send a task to the dead letter topic, or with `requeue` to its next attempt."""
         task, worker = self._unacknowledged.get(delivery_tag), self._worker
+        if (error := sys.exception()) is not None:
+            self.note_error(delivery_tag, error_text(error) if worker is None else worker.refusal_text(error))
         if requeue and worker is not None and isinstance(task, _Task):
             (source, delivery), has_letters = task, self._letters is not None
             if not has_letters and attempt_of(source.latest(delivery)) >= source.attempts:
@@ -341,6 +348,11 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
         """Record that a task has begun, so that its return costs an attempt."""
         self._waiting.discard(tag)
 
+    def note_error(self, tag: int, error: str) -> None:
+        """Keep a task's first error, in case the task becomes a dead letter."""
+        if isinstance(task := self._unacknowledged.get(tag), _Task) and not task.delivery.error:
+            task.delivery.error = error
+
     def give_back(self, tag: int) -> None:
         """Return a task that the worker does not run, without using an attempt."""
         self._settle(tag, None)
@@ -364,6 +376,8 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
             letter, is_marked = letters.ready.popleft(), True
             is_rejected = not has_used_all_attempts(letter)
             reason = "a worker has rejected it" if is_rejected else _NO_ATTEMPT_LEFT
+            if error := dict(letter.headers).get(ERROR_HEADER):
+                reason += f" ({error.decode(errors='replace')})"
             with suppress(ValueError):  # a record of another format
                 message = decode(letter.value, self, 0, redelivered=True)
                 is_marked = not letter.is_lost and worker.mark_as_failed(

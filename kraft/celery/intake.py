@@ -186,7 +186,9 @@ class Intake:
     def _settle(self, delivery: Delivery | None, outcome: Outcome) -> None:
         while delivery is not None:
             self._member.settle(delivery, outcome)
-            delivery = self._successors.pop(delivery, None)
+            error, delivery = delivery.error, self._successors.pop(delivery, None)
+            if delivery is not None:
+                delivery.error = error
         self._settled.set()
 
     def _set_limit(self) -> None:
@@ -259,6 +261,7 @@ class Intake:
             self._successors[earlier] = delivery
             self._regain()
         else:
+            delivery.error = earlier.error
             self._settle(delivery, earlier.outcome)
         return True
 

@@ -96,7 +96,7 @@ class TaskRunner:
             ):
                 return row  # type: ignore[no-any-return]
         _log.warning("task %s %s is not in the database of backend %r", ticket.task, ticket.id, self._alias)
-        record.reject()
+        record.reject(f"The task is not in the database of backend {self._alias!r}.")
         return None
 
     def _postpone(self, row: StoredTask, error: Exception) -> bool:

@@ -98,8 +98,8 @@ class Caller:
         await until(has_all)
         return tasks
 
-    async def finish(self, verb: str, *tasks: Json) -> list[int | None]:
-        body = {"receipts": [each["receipt"] for each in tasks]}
+    async def finish(self, verb: str, *tasks: Json, **fields: str) -> list[int | None]:
+        body = {"receipts": [each["receipt"] for each in tasks], **fields}
         status, (document,) = await self.lines(f"/queues/{split_priority(tasks[0]['topic'])[0]}/{verb}", body)
         codes = [each["error_code"] for each in document["results"]]
         assert (status == 200) == (not any(codes))

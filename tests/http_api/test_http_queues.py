@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import threading
 from typing import Any
 from uuid import UUID
@@ -41,6 +42,16 @@ async def test_each_outcome(start: Start) -> None:
     assert await api.finish("accept", b, again, c) == [LOST, None, LOST]
     assert await api.finish("renew", a) == [LOST]
     assert await api.ask("/queues/q/take", b"") == {"tasks": [], "lock_ms": 30_000}
+
+
+async def test_a_dead_letter_gets_the_error_of_the_caller(start: Start) -> None:
+    node, api = await start(OPEN)
+    await api.produce("q", "a")
+    await command(node, "queues create q --topic q --dead-letters dlq.q")
+    assert await api.finish("reject", *await api.take("q"), error="no stock\n  at pack()") == [None]
+    page = await api.ask("/topics/dlq.q/partitions/0/records?offset=0&timeout_ms=30000")
+    error, traceback = (base64.b64decode(each["value"]) for each in page["records"][0]["headers"][-2:])
+    assert (error, traceback) == (b"no stock", b"  at pack()")
 
 
 async def test_waiting_workers_get_one_task_each(start: Start) -> None:

@@ -205,14 +205,14 @@ def plan_view(plan: QueuePlan, *, executed: bool) -> Iterator[Block]:
 
 
 def dead_letters_view(page: DeadLetterPage) -> Iterator[Block]:
-    """A row for each dead letter."""
+    """A row for each dead letter, and the traceback of the latest dead letter."""
     text = RecordLayout(None).value
     rows = (
         (
             format_time(each.timestamp),
             f"{each.topic}-{each.partition}@{each.offset}" if each.topic else None,
             count(each.deliveries),
-            each.reason,
+            each.error or each.reason,
             text(each.key),
             text(each.value),
         )
@@ -220,6 +220,9 @@ def dead_letters_view(page: DeadLetterPage) -> Iterator[Block]:
     )
     header = ("time", "task", "deliveries", "reason", "key", "value")
     yield Table(header, rows, Remark("no dead letters"), ("time", "deliveries", "key"))
+    if page.letters and (latest := page.letters[-1]).traceback:
+        yield Heading(f"Traceback of the latest task, {latest.topic}-{latest.partition}@{latest.offset}")
+        yield from latest.traceback.splitlines()
 
 
 def replay_view(plan: LetterReplay, *, executed: bool) -> Iterator[Block]:

@@ -341,9 +341,9 @@ async def show_dead_letters(
     *,
     last: Annotated[int, typer.Option(metavar="N", help="The number of dead letters")] = 20,
 ) -> None:
-    """Show a queue's latest failed tasks, with the reasons.
+    """Show a queue's latest failed tasks, with their errors.
 
-    `kraft consume` searches and exports the whole topic.
+    `--output json` has all tracebacks. `kraft consume` searches and exports the whole topic.
     """
     max_text = SCREEN_TEXT if session.output is OutputFormat.TABLE else None
     page = await dead_letters.latest_dead_letters(session.target, queue, last, max_text)

@@ -37,6 +37,7 @@ _COLUMNS: Final[Sequence[Column[FoundRecord]]] = (
     Column("KEY", lambda each: _brief(each.key)),
     Column("VALUE", lambda each: _brief(each.value)),
 )
+_ERROR_COLUMN: Final[Column[FoundRecord]] = Column("ERROR", lambda each: Styled(each.error or "", "red"))
 
 
 class MessagesView(TableView[FoundRecord]):
@@ -78,6 +79,12 @@ class MessagesView(TableView[FoundRecord]):
                 self.navigator.changed()
         self.loaded, self._is_complete = rows, True
         self.empty = "No record matches." if self._search.text else "The topic has no records."
+
+    def sync(self) -> None:
+        """Dead letters get a column for their errors."""
+        if any(each.error for each in self.loaded or ()):
+            self.pane.add_column(_ERROR_COLUMN, after="KEY")
+        super().sync()
 
     def summary(self, width: int) -> list[Strip]:
         """The progress, and the search."""

@@ -8,6 +8,7 @@ to kraft's own client.
 - `is_given_back` marks the release of records whose tasks have not begun.
 - `lock_epoch` marks a claim whose lock has had no confirmation for a whole grace. The value is the leader
   epoch of the last confirmation.
+- `error` says why the tasks were released or rejected; see `kafkawire.task_errors`. Older brokers skip it.
 - `reporter`, in a ShareFetch, is the id of a group member that has nothing left to claim in the partition.
 - `reported_locks` is the number of locks that the reporter counts on there.
 """
@@ -33,6 +34,7 @@ class ShareAcknowledgeRequest(Message):
                 batch_epoch: Annotated[Int32, Tag(10_001)] = 0
                 is_given_back: Annotated[bool, Tag(10_002)] = False
                 lock_epoch: Annotated[Int32, Tag(10_003)] = -1
+                error: Annotated[str, Tag(10_004)] = ""
 
             partition_index: Int32 = 0
             acknowledgement_batches: list[AcknowledgementBatch] = []

@@ -21,6 +21,7 @@ class ShareFetchRequest(Message):
                 batch_epoch: Annotated[Int32, Tag(10_001)] = 0
                 is_given_back: Annotated[bool, Tag(10_002)] = False
                 lock_epoch: Annotated[Int32, Tag(10_003)] = -1
+                error: Annotated[str, Tag(10_004)] = ""
 
             partition_index: Int32 = 0
             acknowledgement_batches: list[AcknowledgementBatch] = []

@@ -16,6 +16,7 @@ from kombu.serialization import prepare_accept_content
 from kraft.celery.consuming import ConsumingChannel, Lock
 from kraft.celery.worker.failures import mark_as_failed
 from kraft.celery.worker.gate import Gate
+from kraft.celery.worker.task_errors import refusal_text, watch_failure
 
 _log = logging.getLogger(__name__)
 
@@ -103,6 +104,10 @@ class Step(bootsteps.StartStopStep):  # type: ignore[misc]
         except (KombuError, AttributeError, LookupError, OverflowError, TypeError, ValueError):
             return None  # Celery reports the message
 
+    def refusal_text(self, error: BaseException) -> str:
+        """The error for the dead letter of a message that Celery rejects while it handles `error`."""
+        return refusal_text(error)
+
     def mark_as_failed(self, message: Any, reason: str, *, may_be_marked: bool = False) -> bool:
         """Mark a dead letter's task, and return whether that has worked."""
         try:
@@ -134,6 +139,8 @@ class Step(bootsteps.StartStopStep):  # type: ignore[misc]
         channel, tag = request.message.channel, request.message.delivery_tag
         if (lock := channel.lock_of(tag)) is Lock.HELD:
             channel.note_begun(tag)
+            if request.task.acks_late:  # any other task is acknowledged before it can fail
+                watch_failure(request)
             if not self._prefetches and not request.task.acks_late:
                 self._early.add(tag)
         elif lock is Lock.LOST:

@@ -76,6 +76,8 @@ class Delivery(msgspec.Struct, eq=False):
     """The leader epoch in which the lock was last confirmed."""
     late_from: float = math.inf
     """The time of `clock` from which the member may have missed a leader's grace. A doubt keeps this time."""
+    error: str = ""
+    """The reason for a release or a rejection, for the dead letter. Set the error before the outcome."""
 
     @property
     def is_held(self) -> bool:

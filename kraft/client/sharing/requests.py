@@ -10,6 +10,7 @@ from uuid import UUID
 
 from kafkawire.protocol.share_groups.share_acknowledge import ShareAcknowledgeRequest
 from kafkawire.protocol.share_groups.share_fetch import ShareFetchRequest
+from kafkawire.task_errors import bounded_error
 from kraft.client.sharing.capacity import Ask
 from kraft.client.sharing.deliveries import Outcome, PartitionId
 from kraft.client.sharing.locks import RENEW, Acknowledgement, Acknowledgements, merged
@@ -17,6 +18,7 @@ from kraft.client.sharing.locks import RENEW, Acknowledgement, Acknowledgements,
 _OPENING, _CLOSING, _LAST_EPOCH = 0, -1, 2**31 - 1
 _NO_REPORT = ("", 0)
 """A report has the id of the group member, and the number of its locks."""
+_FAILURES = (Outcome.RELEASE, Outcome.REJECT)
 _RECORD_LIMIT = 1
 """The acquire mode in which a broker obeys the number of records exactly (KIP-1206)."""
 
@@ -111,22 +113,25 @@ class SessionRequests:
         return ShareAcknowledgeRequest(self._group_id, self._member_id, _CLOSING)
 
 
-def _batches(listed: list[Acknowledgement]) -> Iterator[tuple[int, int, list[int], int, int, bool, int]]:
+def _batches(listed: list[Acknowledgement]) -> Iterator[tuple[int, int, list[int], int, int, bool, int, str]]:
     """The fields of each AcknowledgementBatch. Only a broker that knows the tags gets them."""
     now = next((each.delivery.clock() for each in listed if each.delivery is not None), 0.0)
-    for (count, epoch, lock_epoch), alike in groupby(listed, partial(_claim_of, now)):
+    for (count, epoch, lock_epoch, error), alike in groupby(listed, partial(_tags_of, now)):
         for first, last, kinds in merged(list(alike)):
             if kinds[0] == Outcome.GIVE_BACK:
-                yield first, last, [Outcome.RELEASE], count, epoch, count > 0, lock_epoch
+                yield first, last, [Outcome.RELEASE], count, epoch, count > 0, lock_epoch, ""
             else:
-                yield first, last, kinds, count, epoch, False, lock_epoch
+                yield first, last, kinds, count, epoch, False, lock_epoch, error
 
 
-def _claim_of(now: float, acknowledgement: Acknowledgement) -> tuple[int, int, int]:
+def _tags_of(now: float, acknowledgement: Acknowledgement) -> tuple[int, int, int, str]:
+    """The three fields of a claim, and the error."""
     delivery = acknowledgement.delivery
     if delivery is None or not delivery.can_claim:
-        return 0, 0, -1
-    return delivery.count, delivery.batch_epoch, delivery.lock_epoch if now >= delivery.late_from else -1
+        return 0, 0, -1, ""
+    lock_epoch = delivery.lock_epoch if now >= delivery.late_from else -1
+    error = bounded_error(delivery.error) if delivery.error and acknowledgement.kind in _FAILURES else ""
+    return delivery.count, delivery.batch_epoch, lock_epoch, error
 
 
 def _by_topic(places: Iterable[PartitionId]) -> Iterable[tuple[UUID, list[PartitionId]]]:

@@ -300,7 +300,7 @@ class TaskFeed(Generic[K, V]):
             _ = task.key, task.value
         except DeserializationError as error:
             _log.error("%r does not fit its type, and %s: %r", task, self.fate, error.__cause__ or error)
-            task.reject()
+            task.reject(error)
             if self.observer is not None:
                 span = self.observer.begin(task, task.delivery_count)
                 span.end(error)

@@ -156,7 +156,7 @@ class TaskHandling(Generic[K, V]):
             call.cancel()
         else:  # such calls would take up all slots, one by one
             attempt.is_stuck, advice = True, "Let CancelledError pass, and give blocking calls a timeout."
-            attempt.task.release()
+            attempt.task.release(attempt.timeout)
             self._feed.fail(
                 HandlerTimeoutError(f"{problem}, and cannot be cancelled. {advice}", attempt.task)
             )
@@ -179,7 +179,7 @@ class TaskHandling(Generic[K, V]):
             if task.outcome != "accepted":
                 self._report(attempt, None)
         else:
-            task.release()
+            task.release(error)
             self._report(attempt, error)
         feed.want(1)
         feed.changed.set()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from typing import Any, Literal, Self, TypeAlias
 
@@ -10,6 +11,7 @@ import msgspec
 from kraft.client.sharing.deliveries import Delivery
 from kraft.client.sharing.priorities import split_priority
 from kraft.sdk.errors import UsageError
+from kraft.sdk.queues.error_text import error_text
 from kraft.sdk.reading.decoded import DecodedTopic
 from kraft.sdk.reading.records import ConsumerRecord
 from kraft.sdk.typed_topic import K, V
@@ -42,7 +44,7 @@ class QueueTask(ConsumerRecord[K, V], eq=False):
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        self._end("accepted" if error is None else "released")
+        self._end("accepted" if error is None else "released", error)
 
     @property
     def priority(self) -> int:
@@ -58,13 +60,16 @@ class QueueTask(ConsumerRecord[K, V], eq=False):
         """Finish the task."""
         self._end("accepted")
 
-    def release(self) -> None:
-        """Give the task back for another attempt. After its last attempt, the task is set aside."""
-        self._end("released")
+    def release(self, error: BaseException | str | None = None) -> None:
+        """Give the task back for another attempt. After its last attempt, the task is set aside.
 
-    def reject(self) -> None:
-        """Set the task aside in the dead letter topic, without another attempt."""
-        self._end("rejected")
+        The dead letter gets `error`, which is by default the exception that is being handled.
+        """
+        self._end("released", sys.exception() if error is None else error)
+
+    def reject(self, error: BaseException | str | None = None) -> None:
+        """Set the task aside in the dead letter topic, without another attempt. See `release` for `error`."""
+        self._end("rejected", sys.exception() if error is None else error)
 
     def _check_outcome(self) -> None:
         """Refuse a loop that goes on without an outcome: the task would be held for ever."""
@@ -74,9 +79,11 @@ class QueueTask(ConsumerRecord[K, V], eq=False):
                 "or write `with task:`. To hold several tasks, use poll()."
             )
 
-    def _end(self, outcome: TaskOutcome) -> None:
+    def _end(self, outcome: TaskOutcome, error: BaseException | str | None = None) -> None:
         if self.outcome is None:
             self.outcome = outcome
+            if error is not None and self._delivery is not None:
+                self._delivery.error = error_text(error)
             if self._on_outcome is not None:
                 self._on_outcome(self)
 

@@ -12,6 +12,7 @@ from msgspec import UNSET, UnsetType
 
 from kafkawire.batches.columns import Columns
 from kafkawire.errors import KafkaError
+from kafkawire.task_errors import dead_letter_error
 from kraft.client.consuming.lazy_records import LazyRecords
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.sdk.arrow.extra import frame_builder
@@ -92,6 +93,11 @@ class ConsumerRecord(msgspec.Struct, Generic[K, V], eq=False):
     def header(self, name: str) -> bytes | None:
         """The content of the last header with this name, or None."""
         return dict(self.headers).get(name)
+
+    @property
+    def dead_letter_error(self) -> str | None:
+        """The error that has made this record a dead letter, of a queue or of a reader; otherwise None."""
+        return dead_letter_error(self.headers)
 
 
 class ConsumerRecords(Sequence[ConsumerRecord[K, V]]):

@@ -143,6 +143,7 @@ async def busy_queue(target: Target, name: str) -> AsyncIterator[Worker]:
     async with worker(target, name, name) as working:
         done, failed, retried, _ = await working.take(4)
         await working.settle(Outcome.ACCEPT, done)
+        failed.error = "KeyError: 7\nin resize"
         await working.settle(Outcome.REJECT, failed)
         await working.settle(Outcome.RELEASE, retried)
         await working.take(1)

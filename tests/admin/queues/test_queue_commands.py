@@ -131,6 +131,10 @@ async def test_dead_letters_are_shown_and_move_back_once(cli, target, queue):
     async with busy_queue(target, queue) as working:
         (shown,) = (await cli.run_json("queues dead-letters", queue))["letters"]
         assert (shown["offset"], shown["deliveries"], shown["value"]["text"]) == (1, 1, "task-1")
+        assert (shown["error"], shown["traceback"]) == ("KeyError: 7", "in resize")
+        table = (await cli.run("queues dead-letters", queue)).stdout
+        assert "KeyError: 7" in table
+        assert table.endswith("in resize\n")
         assert (await cli.run("queues replay", queue)).rows[0] == f"would send 1 task to {queue} again"
         assert len(await stored(target, queue)) == 6
         assert (await cli.run_json("queues replay --execute", queue))["removed"] == 1

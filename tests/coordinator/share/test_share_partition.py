@@ -6,7 +6,7 @@ import pytest
 
 from coordinator.share import acquisition
 from coordinator.share.acknowledgements import ACCEPT, GAP, REJECT, RELEASE, RENEW, ranges_of
-from coordinator.share.partition import MAX_ROUNDING, DeadRecord
+from coordinator.share.partition import MAX_ROUNDING, WORKER_LOST, DeadRecord
 from coordinator.share.runs import Phase
 from coordinator.share_state.values import ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, UNSET
 from kafkawire.errors import ErrorCode, KafkaError
@@ -208,7 +208,7 @@ def test_only_the_task_that_kills_its_worker_is_given_up(limit: int, poison: int
         else:
             bench.core.acknowledge("a", [(first, last + 1, ACCEPT) for first, last, _ in sorted(held)], 0)
         bench.flush()
-    assert list(bench.core.dead_records()) == [DeadRecord(poison, limit, is_rejected=False)]
+    assert list(bench.core.dead_records()) == [DeadRecord(poison, limit, False, WORKER_LOST)]
     assert (deaths, bench.core.counters.accepted) == (limit, 9)
 
 

@@ -142,6 +142,12 @@ class Member:
         response = self.call(ApiKey.SHARE_ACKNOWLEDGE, *acknowledgements, **fields)
         return ErrorCode(response.error_code or response.responses[0].partitions[0].error_code)
 
+    def reject(self, first: int, last: int, error: str) -> ErrorCode:
+        """Reject a range with an error for its dead letters."""
+        batch = {"first_offset": first, "last_offset": last, "acknowledge_types": [3], "error": error}
+        partitions = [{"partition_index": 0, "acknowledgement_batches": [batch]}]
+        return self.acknowledge(topics=[{"topic_id": self.queue.topic_id, "partitions": partitions}])
+
 
 def ranges_of(result: Any) -> list[tuple[int, int, int]]:
     return [(each.first_offset, each.last_offset, each.delivery_count) for each in result.acquired_records]

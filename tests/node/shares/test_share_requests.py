@@ -13,10 +13,12 @@ from uuid import UUID
 import pytest
 
 from coordinator.share.acknowledgements import ACCEPT, REJECT, RELEASE, RENEW
+from coordinator.share.partition import WORKER_LOST
 from kafkawire.apis import ApiKey
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode
 from kafkawire.records import build_batch
+from kafkawire.task_errors import ERROR_HEADER, TRACEBACK_HEADER
 from kraft.admin.operations.groups.listing import describe_group
 from kraft.admin.operations.target import Target
 from kraft.launch.local_cluster import plan_cluster
@@ -381,6 +383,26 @@ def test_20771_a_dead_letter_that_is_too_large_holds_back_no_other(connect: Conn
     assert dead_letters_in(admin, "dlq.small", 3)[2].value == bytes(2000)
 
 
+def test_an_error_is_cut_or_left_out_and_holds_back_no_dead_letter(connect: Connect) -> None:
+    keys = {
+        "errors_deadletterqueue_topic_name": "dlq.errors",
+        "errors_deadletterqueue_copy_record_enable": "true",
+    }
+    queue = Queue(admin := connect(), **keys).start_at(0)
+    create_topic(admin, "dlq.errors", max_message_bytes="6000", **ENABLED)
+    queue.send(b"small", bytes(3000), bytes(5200), headers=[(ERROR_HEADER, b"forged")])
+    member = Member(connect(), queue)
+    member.acquire()
+    assert member.reject(0, 2, "\u20ac" * 5000 + "\n" + "x" * 5000 + "end") is ErrorCode.NONE
+    found = [dict(each.headers) for each in dead_letters_in(admin, "dlq.errors", 3)]
+    error, traceback = ("\u20ac" * 333).encode(), b"x" * 2997 + b"end"
+    assert [(each.get(ERROR_HEADER), each.get(TRACEBACK_HEADER)) for each in found] == [
+        (error, traceback),
+        (error, None),
+        (None, None),
+    ]
+
+
 def test_a_task_that_kills_its_workers_and_a_deleted_record_get_dead_letters(connect: Connect) -> None:
     keys = {"errors_deadletterqueue_topic_name": "dlq.poison", "share_delivery_count_limit": "2"}
     queue = Queue(admin := connect(), **keys).start_at(0)
@@ -391,10 +413,11 @@ def test_a_task_that_kills_its_workers_and_a_deleted_record_get_dead_letters(con
         assert member.acquire() == [expected]
         member.wire.close()
     (dead_letter,) = dead_letters_in(admin, "dlq.poison", 1)
-    assert (dead_letter.value, dead_letter.headers[-1][1]) == (
-        None,
-        b"Offset delivery count exceeded the threshold.",
-    )
+    assert dead_letter.value is None
+    assert dead_letter.headers[-2:] == [
+        ("__dlq.errors.message", b"Offset delivery count exceeded the threshold."),
+        (ERROR_HEADER, WORKER_LOST.encode()),
+    ]
     member = Member(connect(), queue)
     assert member.acquire() == [(1, 1, 2)]
     topics = [{"name": queue.topic, "partitions": [{"offset": 2}]}]

@@ -23,10 +23,11 @@ def test_a_dead_letter_fails_its_result_and_its_chain(
         events: list[dict[str, str]] = []
         receiver = site.app.events.Receiver(connection, {"task-failed": events.append})
         with receiver.consumer_context(wakeup=False) as (listening, *_):
+            error = "" if options else r".*\(Reject: not now\)"
             errback = site.app.signature("note", ["errback"], immutable=True)
             result = site.send("refuse", link_error=errback)
             site.worker("-Pthreads", "-E")
-            with pytest.raises(DeadLetterError, match="has used all its attempts"):
+            with pytest.raises(DeadLetterError, match=r"has used all its attempts" + error):
                 result.get(PATIENCE)
             while not events:
                 listening.drain_events(timeout=PATIENCE)

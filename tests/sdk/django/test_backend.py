@@ -218,6 +218,7 @@ def test_a_dead_letter_fails_and_its_replay_runs(project: Project, k: kraft.sync
     eventually(lambda: row.get().status == "FAILED")
     row.update(task_path=project.tasks.divide.module_path)
     (letter,) = eventually(lambda: records_of(k, f"dlq.{NAMESPACE}", result))
+    assert letter.dead_letter_error.startswith("ImportError: ")
     k.topic(TOPIC).send(letter.value)
     assert [each.exception_class for each in project.reach(result, "SUCCESSFUL").errors] == [TaskLostError]
 

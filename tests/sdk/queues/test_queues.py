@@ -10,6 +10,7 @@ from collections import Counter
 import pytest
 
 import kraft
+from kafkawire.task_errors import TRACEBACK_HEADER
 from tests.sdk.servers.apache import FORBIDDEN, PASSWORD, USER
 from tests.sdk.telemetry.recorded import Recorded
 
@@ -63,14 +64,23 @@ async def test_failing_rejected_and_unreadable_tasks_become_dead_letters(
     async def work(task: kraft.Task) -> None:
         attempts.append((task.value, task.delivery_count))
         if task.value == 1:
-            task.reject()
+            task.reject("too odd \ud800")
         _ = 1 / task.value
 
     async with jobs.queue(name, attempts=3, backoff=0.01) as queue:
+        is_on_kraft_node = await queue._feed.member.is_on_kraft_node()
         await queue.handle(work, until_end=True)
     assert sorted(attempts) == [(0, 1), (0, 2), (0, 3), (1, 1), (2, 1)]
     dead_letters = await dead_letters_of(k, f"dlq.{name}", 3)
     assert {each.value for each in dead_letters} == {jobs.encode_value(0), jobs.encode_value(1), b"no number"}
+    errors = {each.value: each.dead_letter_error for each in dead_letters}
+    if is_on_kraft_node:
+        assert errors[jobs.encode_value(0)] == "ZeroDivisionError: division by zero"
+        assert errors[jobs.encode_value(1)] == "too odd ?"
+        assert errors[b"no number"].startswith("DeserializationError: ")
+        assert any(b"_ = 1 / task.value" in (each.header(TRACEBACK_HEADER) or b"") for each in dead_letters)
+    else:
+        assert all(each.startswith("Offset ") for each in errors.values())
     assert f"<Task {name}-0 at offset 3> does not fit its type, and goes to dlq.{name}" in caplog.text
     assert f"attempt 1 of 3 for <Task {name}-0 at offset 0> failed: ZeroDivisionError" in caplog.text
     assert await k.topic(queue.dead_letter).replay() == 3

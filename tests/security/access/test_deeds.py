@@ -116,6 +116,23 @@ def test_a_dead_letter_waits_for_each_right_of_its_sponsor(node: GuardedNode, mi
         configure(node.admin, "", BROKER, errors_deadletterqueue_auto_create_topics_enable="false")
 
 
+@pytest.mark.parametrize("may_write", [True, False])
+def test_the_error_of_a_worker_needs_its_right_to_write(node: GuardedNode, may_write: bool) -> None:
+    queue = Queue(node.admin).start_at(0)
+    topic = f"dlq.{queue.topic}"
+    create_topic(node.admin, topic, errors_deadletterqueue_group_enable="true")
+    configure(node.admin, queue.group, errors_deadletterqueue_topic_name=topic)
+    queue.send(b"bad")
+    rights = [("READ", "GROUP", queue.group), ("READ", "TOPIC", queue.topic)]
+    member = Member(node.user(*rights, *[("WRITE", "TOPIC", topic)] * may_write)[1], queue)
+    member.acquire()
+    assert member.reject(0, 0, "no stock") is ErrorCode.NONE
+    eventually(lambda: queue.stored() == (1, 0))
+    (dead_letter,) = node.admin.read(topic, max_wait_ms=100)
+    error = dict(dead_letter.headers)["__dlq.errors.error"].decode()
+    assert error == "no stock" if may_write else error.endswith(f"lacks WRITE on {topic}.")
+
+
 def test_whoever_sets_a_key_of_the_dead_letters_becomes_their_sponsor(node: GuardedNode) -> None:
     scene = Sponsored(node)
     create_topic(node.admin, scene.dead_letter_topic, **ENABLED)

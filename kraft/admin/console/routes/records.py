@@ -50,7 +50,7 @@ _Digest = Annotated[str, Meta(pattern="^[0-9a-f]{64}$", max_length=64, descripti
 class OpenRecord(FoundRecord, frozen=True):
     """A whole record. `key_sha256` finds exactly the records with its key, and is None for a null key."""
 
-    key_sha256: str | None
+    key_sha256: str | None = None
 
 
 class _Decoded(RouteArguments, frozen=True, kw_only=True):

@@ -47,7 +47,10 @@ GROUP_HEADER: Final = f"{HEADER_PREFIX}group"
 
 
 class DeadLetter(msgspec.Struct, frozen=True):
-    """A task that has failed. `topic`, `partition` and `offset` name the task, not the dead letter."""
+    """A task that has failed. `topic`, `partition` and `offset` name the task, not the dead letter.
+
+    `reason` is the broker's: rejected, or out of attempts. `error` has ended the last attempt, if known.
+    """
 
     timestamp: int
     topic: str | None
@@ -57,6 +60,8 @@ class DeadLetter(msgspec.Struct, frozen=True):
     reason: str | None
     key: DecodedValue
     value: DecodedValue
+    error: str | None = None
+    traceback: str | None = None
 
 
 class DeadLetterPage(msgspec.Struct, frozen=True):
@@ -123,8 +128,18 @@ def _dead_letter(record: FoundRecord) -> DeadLetter:
         _number(texts.get(name)) for name in ("partition", "offset", "delivery.count")
     )
     source, reason = texts.get("topic"), texts.get("message")
+    error, traceback = texts.get("error"), texts.get("traceback")
     return DeadLetter(
-        record.timestamp, source, partition, offset, deliveries, reason, record.key, record.value
+        record.timestamp,
+        source,
+        partition,
+        offset,
+        deliveries,
+        reason,
+        record.key,
+        record.value,
+        error,
+        traceback,
     )
 
 

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from coordinator.share.partition import LOCK_EXPIRED
 from kafkawire.errors import KafkaError
 from kraft.client.cluster import CachedTopic
 from kraft.client.sharing.deliveries import Delivery, Outcome
@@ -168,7 +169,9 @@ class QueueMember:
         )
 
     def _hold(self, receipt: TaskReceipt, delivery: Delivery) -> None:
-        expiry = self._loop.call_later(self.lock_ms / 1000, self._settle, receipt, Outcome.RELEASE)
+        expiry = self._loop.call_later(
+            self.lock_ms / 1000, self._settle, receipt, Outcome.RELEASE, LOCK_EXPIRED
+        )
         self._held[receipt] = _Held(delivery, expiry)
 
     # -- finishing --------------------------------------------------------------------------------
@@ -178,20 +181,21 @@ class QueueMember:
         for each in filter(self._held.__contains__, receipts):
             self._settle(each, Outcome.GIVE_BACK)
 
-    def _settle(self, receipt: TaskReceipt, outcome: Outcome) -> Delivery:
+    def _settle(self, receipt: TaskReceipt, outcome: Outcome, error: str = "") -> Delivery:
         delivery, expiry = self._held.pop(receipt)
         expiry.cancel()
+        delivery.error = error
         self._member.settle(delivery, outcome)
         self._ask()
         return delivery
 
-    async def finish(self, verb: TaskVerb, receipts: Sequence[TaskReceipt]) -> list[TaskResult]:
+    async def finish(self, verb: TaskVerb, receipts: Sequence[TaskReceipt], error: str) -> list[TaskResult]:
         """Apply the verb, and wait until the outcomes are replicated. Raises TimeoutError."""
         if verb is TaskVerb.RENEW:
             return list(map(self._renew, receipts))
         outcome = Outcome(verb)
         for receipt in filter(self._held.__contains__, receipts):
-            self._finished[receipt] = self._settle(receipt, outcome)
+            self._finished[receipt] = self._settle(receipt, outcome, error)
         deliveries = list(map(self._finished.get, receipts))
         while len(self._finished) > MAX_REMEMBERED:
             self._finished.popitem(last=False)

@@ -19,7 +19,7 @@ _Topic = ShareAcknowledgeRequest.AcknowledgeTopic
 _NO_LOCK = (ErrorCode.INVALID_RECORD_STATE, ErrorCode.INVALID_REQUEST)
 
 
-async def finish_orphan(client: CallerClient, verb: TaskVerb, receipt: TaskReceipt) -> TaskResult:
+async def finish_orphan(client: CallerClient, verb: TaskVerb, receipt: TaskReceipt, error: str) -> TaskResult:
     """Acknowledge at the leader, across failovers and without a time limit. Raises one of FAILURES."""
     cluster, backoff = client.cluster, Backoff()
     purpose = cluster.new_purpose("orphan")
@@ -29,7 +29,8 @@ async def finish_orphan(client: CallerClient, verb: TaskVerb, receipt: TaskRecei
             check_partition(topic, receipt.partition)
             leader = await cluster.leader(receipt.topic, receipt.partition, not_before=leader)
             with suppress(*CONNECTION_FAILURES):
-                code = await _acknowledge(await cluster.connection(leader.node_id, purpose), verb, receipt)
+                connection = await cluster.connection(leader.node_id, purpose)
+                code = await _acknowledge(connection, verb, receipt, error)
                 if not code or code in _NO_LOCK:
                     return LOST if code else DONE
                 if not code.retriable:
@@ -40,7 +41,7 @@ async def finish_orphan(client: CallerClient, verb: TaskVerb, receipt: TaskRecei
         cluster.close_purpose(purpose)  # closing the share session would release the member's other tasks
 
 
-async def _acknowledge(connection: Connection, verb: TaskVerb, receipt: TaskReceipt) -> ErrorCode:
+async def _acknowledge(connection: Connection, verb: TaskVerb, receipt: TaskReceipt, error: str) -> ErrorCode:
     """Send both requests at once, since another request may replace the member's share session."""
     batch = _Topic.AcknowledgePartition.AcknowledgementBatch(
         receipt.offset,
@@ -49,6 +50,7 @@ async def _acknowledge(connection: Connection, verb: TaskVerb, receipt: TaskRece
         receipt.count,
         receipt.batch_epoch,
         lock_epoch=receipt.lock_epoch,
+        error=error,
     )
     topic = _Topic(receipt.topic_id, [_Topic.AcknowledgePartition(receipt.partition, [batch])])
     opening = ShareFetchRequest(receipt.queue, receipt.lock_owner, share_session_epoch=0, max_bytes=0)

@@ -15,6 +15,7 @@ from msgspec import Meta
 from kafkawire.access.acls import AclOperation, ResourceType
 from kafkawire.errors import KafkaError
 from kafkawire.priorities import PRIORITIES, priority_topic
+from kafkawire.task_errors import bounded_error
 from kraft.client.sharing.deliveries import Delivery
 from kraft.server.broker.broker import BrokerServer
 from kraft.server.http_api import FINISH_CALL
@@ -83,6 +84,16 @@ class FinishTasks(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     receipts: Annotated[
         list[Annotated[str, Meta(min_length=32, max_length=2048)]], Meta(max_length=MAX_TASKS)
     ]
+    error: Annotated[
+        str | None,
+        Meta(description="For the dead letters of release and reject: one line, and then any traceback."),
+    ] = None
+
+
+class _PassedReceipt(TaskReceipt, frozen=True):
+    """A receipt in a FINISH_CALL. A broker before 0.10.0 sends no error, and ignores an error."""
+
+    error: str = ""
 
 
 class FinishedTasks(msgspec.Struct, frozen=True):
@@ -144,7 +155,8 @@ class HttpQueues:
 
     async def finish(self, verb: TaskVerb, call: RestCall) -> web.StreamResponse:
         """Serve `accept`, `release`, `reject` or `renew`."""
-        receipts = list(map(parse_receipt, (await call.body(FinishTasks)).receipts))
+        body = await call.body(FinishTasks)
+        receipts, task_error = list(map(parse_receipt, body.receipts)), bounded_error(body.error or "")
         _require_read(call, {each.topic for each in receipts})
         by_member: dict[tuple[int, str], list[TaskReceipt]] = {}
         for each in dict.fromkeys(receipts):
@@ -156,10 +168,12 @@ class HttpQueues:
         for alike in by_member.values():
             try:
                 async with asyncio.timeout_at(deadline):
-                    of_holder = await self._ask_holder(call.principal, verb, alike)
+                    of_holder = await self._ask_holder(call.principal, verb, alike, task_error)
                     for index, each in enumerate(alike):
                         results[each] = (
-                            of_holder[index] if of_holder else await finish_orphan(call.client, verb, each)
+                            of_holder[index]
+                            if of_holder
+                            else await finish_orphan(call.client, verb, each, task_error)
                         )
             except FAILURES as error:
                 results = dict.fromkeys(alike, failed(error)) | results
@@ -168,33 +182,35 @@ class HttpQueues:
         return await call.reply(FinishedTasks(ordered), status_of(code))
 
     async def _ask_holder(
-        self, principal: str, verb: TaskVerb, receipts: Sequence[TaskReceipt]
+        self, principal: str, verb: TaskVerb, receipts: Sequence[TaskReceipt], task_error: str
     ) -> list[TaskResult] | None:
         """None if the holder or its member is gone."""
         if receipts[0].holder == self._broker.context.node_id:
-            return await self._finish_held(principal, verb, receipts)
+            return await self._finish_held(principal, verb, receipts, task_error)
         if (peer := self._broker.broker_links.peer(receipts[0].holder)) is not None:
+            passed = [(*msgspec.structs.astuple(each), task_error) for each in receipts]
             with suppress(PeerUnavailable, PeerTimeout, KafkaError):
                 reply = await peer.call(
-                    FINISH_CALL, msgspec.to_builtins((principal, verb, receipts)), timeout=PATIENCE
+                    FINISH_CALL, msgspec.to_builtins((principal, verb, passed)), timeout=PATIENCE
                 )
                 return None if reply.value is None else msgspec.convert(reply.value, list[TaskResult])
         return None
 
     async def finish_for_peer(self, value: Any) -> Any:
         """Serve FINISH_CALL."""
-        arguments = msgspec.convert(value, tuple[str, TaskVerb, list[TaskReceipt]])
-        return msgspec.to_builtins(await self._finish_held(*arguments))
+        principal, verb, passed = msgspec.convert(value, tuple[str, TaskVerb, list[_PassedReceipt]])
+        receipts = [TaskReceipt(*msgspec.structs.astuple(each)[:-1]) for each in passed]
+        return msgspec.to_builtins(await self._finish_held(principal, verb, receipts, passed[0].error))
 
     async def _finish_held(
-        self, principal: str, verb: TaskVerb, receipts: Sequence[TaskReceipt]
+        self, principal: str, verb: TaskVerb, receipts: Sequence[TaskReceipt], task_error: str
     ) -> list[TaskResult] | None:
         if (member := self._by_id.get(receipts[0].member_id)) is None:
             return None
         if member.principal != principal:
             return [failed(RestError(RestCode.DENIED, "Another user has taken the task."))] * len(receipts)
         try:
-            results = await member.finish(verb, receipts)
+            results = await member.finish(verb, receipts, task_error)
         except TimeoutError as error:
             return [failed(error)] * len(receipts)
         return None if self._running.is_closed else results

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple, Self
 import msgspec
 
 from kafkawire.records import DecodedRecord
+from kafkawire.task_errors import dead_letter_error
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid, translated
 from kraft.admin.operations.records.decoding import values
 from kraft.admin.operations.records.decoding.group_records import GROUPS_FORMAT, translated_record
@@ -51,7 +52,7 @@ class DecodedHeader(msgspec.Struct, frozen=True):
 
 
 class FoundRecord(msgspec.Struct, frozen=True):
-    """A decoded record. `timestamp` is in milliseconds since the epoch."""
+    """A decoded record. `timestamp` is in milliseconds since the epoch. Only a dead letter has an `error`."""
 
     topic: str
     partition: int
@@ -60,6 +61,12 @@ class FoundRecord(msgspec.Struct, frozen=True):
     key: DecodedValue
     value: DecodedValue
     headers: tuple[DecodedHeader, ...]
+    error: str | None = None
+
+
+def _error_of(record: DecodedRecord, max_text: int | None) -> str | None:
+    error = dead_letter_error(record.headers) if record.headers else None
+    return error if error is None or max_text is None else shortened(error, max_text)
 
 
 class _Reader(NamedTuple):
@@ -265,6 +272,7 @@ class RecordDecoder(NamedTuple):
                 self.keys.decode(key_payload(record)).cut(most),
                 self.values.decode(value_payload(record)).cut(most),
                 tuple(DecodedHeader(name, plain_value(data).cut(most)) for name, data in record.headers),
+                _error_of(record, most),
             )
             for partition, record in records
         )

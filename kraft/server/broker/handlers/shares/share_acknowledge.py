@@ -18,15 +18,17 @@ from collections.abc import Mapping, Sequence
 from coordinator.share.acknowledgements import AcknowledgementBatch, ranges_of
 from coordinator.share.partition import CLAIM_GRACE
 from coordinator.share.sessions import ShareSession
-from kafkawire.access.acls import AclOperation
+from kafkawire.access.acls import AclOperation, ResourceType
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.apis import OWN_SOFTWARE
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frequent.share_responses import ShareResult, encode_share_response
+from kafkawire.task_errors import bounded_error
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.records.leader_hints import endpoints_of_hints, leader_hint
 from kraft.server.broker.network.dispatch import Request, close_after
 from kraft.server.broker.network.response_slot import ResponseSlot
+from kraft.server.broker.shares.leader.driver import SharePartitionDriver
 
 Acknowledgements = Mapping[TopicIdPartition, Sequence[AcknowledgementBatch]]
 
@@ -65,8 +67,23 @@ class DelayedAcknowledge:
                 driver = self._manager.find_or_create(group_id, key)
                 if driver.acknowledge(member_id, ranges, driver.claims_in(batches), self):
                     self._awaited_writes += 1
+                    self._note_errors(driver, batches)
             except KafkaError as error:
                 self._refuse(key, error.code, error.message)
+
+    def _note_errors(self, driver: SharePartitionDriver, batches: Sequence[AcknowledgementBatch]) -> None:
+        """Pass on the errors for dead letters. A worker's text gets only into a topic that it may write."""
+        failed = [batch for batch in batches if batch.error]
+        core, rights = driver.core, self._context.rights
+        if not failed or core is None or not (topic := core.settings.dead_letter_topic):
+            return
+        may_write = not rights.enabled or rights.would_allow(
+            self._request, AclOperation.WRITE, ResourceType.TOPIC, topic
+        )
+        refusal = f"The error is left out, because the task's worker lacks WRITE on {topic}."
+        for batch in failed:
+            error = bounded_error(batch.error) if may_write else refusal
+            core.note_error(self._session.member_id, batch.first_offset, batch.last_offset + 1, error)
 
     def write_ended(self, key: TopicIdPartition, code: ErrorCode) -> None:
         """A driver has stored the acknowledgements of one partition, or has failed with `code`."""

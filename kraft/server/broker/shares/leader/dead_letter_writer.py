@@ -134,7 +134,7 @@ class DeadLetterWriter:
                 self._replica, core.key.group_id, dead, copies=copies, read_committed=committed
             )
             for group in grouped(await self._read(reader), limit - BATCH_OVERHEAD):
-                batch = await self._build(group, limit)
+                batch = await self._fit(group, limit)
                 if len(batch) <= limit:
                     await self._send(topic, group, batch)
                 elif problem is None:
@@ -164,6 +164,15 @@ class DeadLetterWriter:
         except StorageError as error:
             self._broker.on_failure(error)
             raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, str(error)) from error
+
+    async def _fit(self, group: list[DeadLetter], limit: int) -> bytes:
+        """Like `_build`, but no dead letter waits because of its error. Only a group of one is too large."""
+        batch = await self._build(group, limit)
+        for shorter in group[0].shorter_forms():
+            if len(batch) <= limit:
+                break
+            batch = await self._build([shorter, *group[1:]], limit)
+        return batch
 
     async def _build(self, group: list[DeadLetter], limit: int) -> bytes:
         """A batch of dead letters. A record that needed compression in its topic is compressed again."""

@@ -13,6 +13,7 @@ from kafkawire.batches.reader import parse_records
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, DecodedRecord, RawRecord, check_crc, read_header
+from kafkawire.task_errors import ERROR_HEADER, TRACEBACK_HEADER, error_headers
 from kraft.server.broker.shares.leader.stored_batches import is_aborted
 from kraft.server.broker.shares.leader.unreadable import can_be_repaired, end_of_unreadable
 from logstore.segments.stored_records import visit_records
@@ -42,6 +43,14 @@ class DeadLetter(NamedTuple):
     size: int
     compression: Compression
     """The codec of the record's batch."""
+
+    def shorter_forms(self) -> Iterator[DeadLetter]:
+        """The dead letter without its traceback, and then without its error too. `size` stays a bound."""
+        headers = self.headers
+        for name in (TRACEBACK_HEADER, ERROR_HEADER):
+            if headers[-1][0] == name:
+                headers = headers[:-1]
+                yield self._replace(headers=headers)
 
 
 class DeadLetterReader:
@@ -136,7 +145,7 @@ class DeadLetterReader:
             self._add(None, None)
 
     def _add(self, record: DecodedRecord | None, batch: BatchHeader | None) -> None:
-        offset, deliveries, is_rejected = self._dead.popleft()
+        offset, deliveries, is_rejected, error = self._dead.popleft()
         self.next_offset = offset + 1
         facts = {
             "topic": self._replica.topic,
@@ -150,6 +159,7 @@ class DeadLetterReader:
             facts["record.missing"] = "true"
         headers = [each for each in record.headers if not each[0].startswith(PREFIX)] if record else []
         headers += [(PREFIX + name, str(value).encode()) for name, value in facts.items()]
+        headers += error_headers(error)
         key, value = (record.key, record.value) if record and self._copies else (None, None)
         size = _RECORD_OVERHEAD + len(key or b"") + len(value or b"")
         size += sum(_HEADER_OVERHEAD + len(name.encode()) + len(text or b"") for name, text in headers)

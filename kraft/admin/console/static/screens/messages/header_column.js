@@ -1,24 +1,18 @@
-/** A column with one header of each record, such as the reason of a dead letter. */
+/** A column with one header of each record. By default, dead letters have their errors there. */
 
 /** @import { Column } from "../../parts/table.js" */
 import { visibleName } from "../../core/format.js";
 import { amend, param } from "../../core/route.js";
 import { select } from "../../parts/controls.js";
-import { valueLine } from "./values.js";
+import { textLine, valueLine } from "./values.js";
 
-/** The headers in which this SDK, Kafka Connect and Spring give the reason of a dead letter. */
-const REASONS = [
-  "kraft.failure.message",
-  "__connect.errors.exception.message",
-  "kafka_dlt-exception-message",
-];
 const MAX_CHOICES = 100;
-/** The parameter `column` is NONE, or a header's name after NAMED. A header may have any name. */
-const [NONE, NAMED] = ["none", "header:"];
+/** The parameter `column` is NONE, ERRORS, or a header's name after NAMED. A header may have any name. */
+const [NONE, ERRORS, NAMED] = ["none", "error", "header:"];
 
 /** @param {Api.FoundRecord[]} records */
 export function headerChoice(records) {
-  const chosen = chosenHeader(records);
+  const chosen = chosenHeader();
   const names = [...new Set([...(chosen === null ? [] : [chosen]), ...headerNames(records)])];
   if (!names.length) return null;
   /** @type {[string, string][]} */
@@ -26,17 +20,20 @@ export function headerChoice(records) {
     .slice(0, MAX_CHOICES)
     .sort()
     .map((name) => [NAMED + name, `Column: ${visibleName(name)}`]);
+  if (hasErrors(records)) options.unshift([ERRORS, "Column: Error"]);
   return select("column", [[NONE, "No header column"], ...options], {
     class: "small",
     "aria-label": "Header column",
-    value: chosen === null ? NONE : NAMED + chosen,
+    value: chosen !== null ? NAMED + chosen : showsErrors(records) ? ERRORS : NONE,
     onchange: (event) => amend({ column: event.target.value }),
   });
 }
 
 /** @type {(records: Api.FoundRecord[]) => Column<Api.FoundRecord>[]} */
 export function headerColumns(records) {
-  const name = chosenHeader(records);
+  if (showsErrors(records))
+    return [{ title: "Error", class: "record-header", cell: ({ error }) => error && textLine(error) }];
+  const name = chosenHeader();
   if (name === null) return [];
   /** @param {Api.FoundRecord} record */
   const cell = ({ headers }) => {
@@ -46,11 +43,19 @@ export function headerColumns(records) {
   return [{ title: visibleName(name), class: "record-header", cell }];
 }
 
-/** @param {Api.FoundRecord[]} records */
-function chosenHeader(records) {
+function chosenHeader() {
   const choice = param("column");
-  if (choice) return choice.startsWith(NAMED) ? choice.slice(NAMED.length) : null;
-  return headerNames(records).find((name) => REASONS.includes(name)) ?? null;
+  return choice.startsWith(NAMED) ? choice.slice(NAMED.length) : null;
+}
+
+/** @param {Api.FoundRecord[]} records */
+function hasErrors(records) {
+  return records.some((record) => record.error);
+}
+
+/** @param {Api.FoundRecord[]} records */
+function showsErrors(records) {
+  return ["", ERRORS].includes(param("column")) && hasErrors(records);
 }
 
 /** @param {Api.FoundRecord[]} records */

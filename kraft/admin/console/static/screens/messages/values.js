@@ -27,6 +27,14 @@ export function valueLine({ format, text, problem, truncated }, sought = "") {
   return h("div.value-line", {}, mark, text ? parts : absence(format), truncated && "…");
 }
 
+/**
+ * Plain text in one line of a table.
+ * @param {string} text
+ */
+export function textLine(text) {
+  return h("div.value-line", { title: text }, marked(text));
+}
+
 /** @type {(value: { format: string, text: string }) => Content} */
 export function valueText({ format, text }) {
   if (!text) return absence(format);
