@@ -17,6 +17,7 @@ from aiohttp.http import HttpProcessingError
 from aiohttp.typedefs import Handler
 
 from kraft.process.line_budget import LineBudget
+from kraft.process.lost_transport import LOST_TRANSPORT
 
 MAX_HEADER_BYTES: Final = 128 * 1024
 """Limit of a URL, and of one header. Fits the largest OAuth token, and the console's longest cursor."""
@@ -165,6 +166,7 @@ class _Connection(web.RequestHandler):
     def connection_lost(self, exc: BaseException | None) -> None:
         self.leave_strangers()
         super().connection_lost(exc)
+        self._socket = LOST_TRANSPORT
 
     def data_received(self, data: bytes) -> None:
         admission, size = self._strangers.admitted.get(self), self._strangers.unanswered.get(self)

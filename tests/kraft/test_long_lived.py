@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import gc
+import weakref
 from collections.abc import Iterator
 
 import pytest
 
-from kraft.server.system.long_lived import LONG_COLLECTION, MOST_EXEMPTIONS, LongLived
+from kraft.server.system.long_lived import LARGE_HEAP, LONG_COLLECTION, THAW_INTERVAL, LongLived
 
 
 @pytest.fixture(autouse=True)
@@ -40,22 +41,40 @@ def test_short_and_partial_collections_exempt_nothing() -> None:
     assert gc.get_freeze_count() == 0
 
 
-def test_cycles_are_looked_for_everywhere_whenever_the_heap_has_grown() -> None:
+class Cycle:
+    def __init__(self) -> None:
+        self.itself = self
+
+
+def frees_a_frozen_cycle(spared: LongLived) -> bool:
+    cycle = Cycle()
+    gc.freeze()
+    seen = weakref.ref(cycle)
+    del cycle
+    gc.callbacks.append(spared.collected)
+    try:
+        gc.collect()
+    finally:
+        gc.callbacks.remove(spared.collected)
+    return seen() is None
+
+
+def test_a_frozen_cycle_is_freed_in_time_although_the_heap_has_not_grown() -> None:
     now = 0.0
+    spared = LongLived(heap_size=lambda: LARGE_HEAP - 1, now=lambda: now)
+    assert not frees_a_frozen_cycle(spared)
+    now += THAW_INTERVAL
+    assert frees_a_frozen_cycle(spared)
+    assert not frees_a_frozen_cycle(spared)
 
-    def later() -> float:
-        nonlocal now
-        now += LONG_COLLECTION * 2
-        return now
 
-    gc.unfreeze()
-    heaps = iter([100, 149, 150, 160, 80, 120])
-    spared, thawed = LongLived(later, lambda: next(heaps)), []
+def test_a_large_heap_is_thawed_whenever_it_has_grown() -> None:
+    now = 0.0
+    heaps = (LARGE_HEAP * size for size in [100, 149, 150, 160, 80, 120])
+    spared, thawed = LongLived(lambda: 0.0, lambda: next(heaps), lambda: now), []
     for _ in range(6):
-        for number in range(1, MOST_EXEMPTIONS + 1):
-            collect(spared)
-            assert spared.exemptions == number
-        assert gc.get_freeze_count() > 0
+        gc.freeze()
+        now += THAW_INTERVAL
         collect(spared)
         thawed.append(gc.get_freeze_count() == 0)
     assert thawed == [False, False, True, False, False, True]

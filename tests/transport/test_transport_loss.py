@@ -373,8 +373,9 @@ async def test_a_peer_that_is_closed_while_its_link_ends_leaves_nothing_open(loo
     for passes in range(12):
         peer = await loopback.connect(port)
         connection = peer._connection()
+        socket = connection._socket
         connection.drop(PeerUnavailable("lost"))
         for _ in range(passes):
             await asyncio.sleep(0)
         await peer.close()
-        assert (connection.http.closed, connection._socket.closed) == (True, True), passes
+        assert (connection.http.closed, socket.closed) == (True, True), passes

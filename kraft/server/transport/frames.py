@@ -16,6 +16,7 @@ from struct import Struct
 from typing import Final, cast
 
 from kafkawire.aliases import Buffer
+from kraft.process.lost_transport import LOST_TRANSPORT
 from kraft.server.transport.errors import ProtocolError
 
 BUFFER_SIZE: Final = 16 * 1024
@@ -131,6 +132,7 @@ class FramedSocket(asyncio.BufferedProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._end(None)
+        self._transport = LOST_TRANSPORT
         self._former.connection_lost(exc)  # aiohttp still counts the connection as its own
 
     # -- sending ----------------------------------------------------------------------------------

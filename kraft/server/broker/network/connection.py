@@ -17,6 +17,7 @@ from kafkawire.frames import FrameError
 from kafkawire.messages import LONG_REQUEST
 from kraft.process.events import Events
 from kraft.process.line_budget import LineBudget
+from kraft.process.lost_transport import LOST_TRANSPORT
 from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.flow_control import ENDED_BY_BROKER, WITHOUT_SOCKET, FlowControl, Pause, Turn
 from kraft.server.broker.network.outgoing import Outgoing, ResponsePart
@@ -167,6 +168,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         waiting = tuple(self._waiting)
         self._waiting.clear()
         self._outgoing.close()
+        self._transport = self._outgoing.transport = LOST_TRANSPORT
         for slot in waiting:
             slot.lose()
         while self.on_lost:

@@ -57,7 +57,7 @@ class Outgoing:
     """The write side of one connection. `drained` is called whenever `busy` ends."""
 
     def __init__(self, transport: asyncio.Transport, drained: Callable[[], None]) -> None:
-        self._transport = transport
+        self.transport = transport
         self._drained = drained
         self._loop = asyncio.get_running_loop()
         self._queue: deque[ResponsePart] = deque()
@@ -94,12 +94,12 @@ class Outgoing:
         queued = sum([len(each) for each in self._queue if isinstance(each, bytes)])
         if self._queue and isinstance(self._queue[0], bytes):
             queued -= self._sent
-        return queued + self._transport.get_write_buffer_size()
+        return queued + self.transport.get_write_buffer_size()
 
     def has_progressed(self) -> bool:
         """Whether bytes were sent or queued since the last call."""
         before = self._unsent_before
-        self._unsent_before = (len(self._queue), self._sent, self._transport.get_write_buffer_size())
+        self._unsent_before = (len(self._queue), self._sent, self.transport.get_write_buffer_size())
         return self._unsent_before != before
 
     def write(self, parts: Sequence[ResponsePart]) -> None:
@@ -113,10 +113,10 @@ class Outgoing:
                 and isinstance(first, bytes)
                 and not (self._is_encrypted and len(first) > PIECE)
             ):
-                self._transport.write(first)
+                self.transport.write(first)
                 return
             if (data := _read_if_small(parts)) is not None:
-                self._transport.write(data)
+                self.transport.write(data)
                 return
         if not self._queue:
             self._queued_at = self._loop.time()
@@ -134,7 +134,7 @@ class Outgoing:
                 self._stop_watching()
                 self._next_pass = self._loop.call_soon(self._continue)
                 return
-            is_direct = self.socket is not None and self._transport.get_write_buffer_size() == 0
+            is_direct = self.socket is not None and self.transport.get_write_buffer_size() == 0
             first = self._queue[0]
             if is_direct and not isinstance(first, bytes) and _is_for_sendfile(first):
                 sent = self._send_file(first)
@@ -151,7 +151,7 @@ class Outgoing:
         """Give the rest of a large response to the transport, whose buffer `UnreadResponses` bounds."""
         rest = memoryview(data)[self._sent :]
         self._advance(len(rest))
-        self._transport.write(rest)
+        self.transport.write(rest)
         return len(rest)
 
     def _send_piece(self, *, is_direct: bool) -> int | None:
@@ -172,10 +172,10 @@ class Outgoing:
                 return None
             if sent < count and not self._watch():
                 # No descriptor is free for watching the socket, so the transport buffers this piece.
-                self._transport.write(bytes(piece[sent:]))
+                self.transport.write(bytes(piece[sent:]))
                 sent = count
         else:
-            self._transport.write(piece)
+            self.transport.write(piece)
         cost = sent * PIECE_COST + PART_COST * self._advance(sent)
         return cost if sent == count else None
 
@@ -335,7 +335,7 @@ class Outgoing:
 
     def abort(self) -> None:
         """Close the connection at once."""
-        self._transport.abort()
+        self.transport.abort()
 
     def close(self) -> None:
         """Release the borrowed socket after the connection is lost."""

@@ -164,6 +164,13 @@ class PeerConnection:
         finally:
             self.connector.abort()
             await self._socket.close()
+            self._forget_socket()
+
+    def _forget_socket(self) -> None:
+        """Take the closed transport out of all reference cycles; see `kraft.process.lost_transport`."""
+        if (error := self._socket.exception()) is not None:
+            error.__traceback__ = None
+        del self._socket
 
     def drop(self, reason: PeerError) -> None:
         """Make `run` return."""

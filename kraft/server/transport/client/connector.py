@@ -48,3 +48,4 @@ class AbortableConnector(aiohttp.TCPConnector):
         for transport in self._open:
             transport.abort()
         self._open.clear()
+        self.latest = None

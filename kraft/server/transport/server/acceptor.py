@@ -162,8 +162,7 @@ class Acceptor:
             elif first:
                 opening.hand_over(self._serve())
         finally:
-            if not opening.is_handed_over:
-                opening.transport.abort()
+            opening.transport.abort()  # without effect after `hand_over`
 
 
 async def refuse_kafka(_: Opening) -> str:

@@ -45,6 +45,13 @@ async def _only_http(_: object) -> str:
     return "this port serves only HTTP. Use a port from listeners"
 
 
+class _AbortedWebSocket(web.WebSocketResponse):
+    """The response of a link, whose connection always ends with an abort."""
+
+    async def write_eof(self) -> None:  # type: ignore[override]
+        """Send no closing frame. aiohttp would keep the error, and the transport, in a reference cycle."""
+
+
 class AuthenticationFailures:
     """Counts failed authentications, and logs each reason once a minute. `now` gives monotonic seconds."""
 
@@ -204,7 +211,7 @@ class NodeServer:
             self._limits.frame_for(session.client.incarnation),
             self._limits.outgoing_bytes,
         )
-        socket = web.WebSocketResponse(compress=False, max_msg_size=max_frame, timeout=1.0)
+        socket = _AbortedWebSocket(compress=False, max_msg_size=max_frame, timeout=1.0)
 
         def abort() -> None:
             if request.transport is not None:
