@@ -72,6 +72,6 @@ def test_each_link_leads_to_a_file_and_a_heading() -> None:
     assert broken == []
 
 
-def test_the_index_or_one_of_its_lists_leads_to_each_page() -> None:
-    lists = [DOCS / "README.md", DOCS / "cli.md", DOCS / "sdk/README.md"]
-    assert {*PAGES} - {lists[0]} - {target for page in lists for target, _ in links_of(page)} == set()
+def test_the_index_leads_to_each_page() -> None:
+    index = DOCS / "README.md"
+    assert {*PAGES} - {index} - {target for target, _ in links_of(index)} == set()
