@@ -12,9 +12,11 @@ from cli.frame.help import HelpPage
 from tests.docs.snippets import ROOT
 
 REFERENCE = ROOT / "docs/admin/reference.md"
+TUTORIAL = ROOT / "docs/tutorial.md"
+"""The tutorial starts a cluster of its own, in test_tutorial.py."""
 PAGES = [
     ROOT / "README.md",
-    *sorted({*ROOT.glob("docs/**/*.md"), *ROOT.glob("examples/**/*.md")} - {REFERENCE}),
+    *sorted({*ROOT.glob("docs/**/*.md"), *ROOT.glob("examples/**/*.md")} - {REFERENCE, TUTORIAL}),
 ]
 PROGRAMS = ("kraft", "kraft-node")
 APACHE_NEEDS = ("an authorizer", "Apache Kafka", "Apache Kafka 4", "a hanging one")
