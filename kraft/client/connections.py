@@ -331,6 +331,8 @@ class Connection(asyncio.BufferedProtocol):
         self.was_dropped = self._was_used and self._transport is not None
         self._transport, self._close_cause = None, exc
         self.close()
+        if self.renewal is None:  # otherwise the owner may still await the cancelled renewal
+            self._session = None  # the cycle with the session would keep the buffers of TLS
         self._announce_vacancy()
         in_flight, self._in_flight = self._in_flight, {}
         for each in in_flight.values():

@@ -12,6 +12,7 @@ from typing import Final
 import msgspec
 
 from kraft.admin.console.app import create_console, running
+from kraft.admin.console.garbage import collect_garbage
 from kraft.admin.console.handover import TRUSTED_VARIABLE, ChildSettings
 from kraft.admin.console.login.brokers import BrokerLogin
 from kraft.admin.console.state import ConsoleOptions
@@ -50,10 +51,12 @@ async def _serve(settings: ChildSettings, control: socket.socket) -> None:
     login = BrokerLogin(client, DEFAULT_TIMEOUT) if settings.listener.has_login else None
     options = ConsoleOptions(name=settings.cluster_id, writable=settings.writable, access=None, login=login)
     target = login.nobody if login else Target(client)
+    collecting = asyncio.create_task(collect_garbage())
     async with running(create_console(target, options)) as port:
         while descriptors := (await asyncio.to_thread(socket.recv_fds, control, 1, 1))[1]:
             connection = socket.socket(fileno=descriptors[0])
             await asyncio.get_running_loop().connect_accepted_socket(port.accept, connection)
+    collecting.cancel()
     await target.close(failing=True)
 
 

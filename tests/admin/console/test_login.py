@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import logging
 import ssl
+from asyncio.sslproto import SSLProtocol
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 from pathlib import Path
@@ -16,7 +18,7 @@ from kraft.admin.console.api.route import ApiRoute, Audience
 from kraft.admin.console.guard import ApiError
 from kraft.admin.console.login import attempts, sessions
 from kraft.admin.console.login.attempts import LoginAttempts
-from kraft.admin.console.login.brokers import BrokerLogin
+from kraft.admin.console.login.brokers import BrokerLogin, LoginProbe
 from kraft.admin.console.login.credentials import Credentials
 from kraft.admin.console.login.sessions import SessionStore
 from kraft.admin.console.routes import ROUTES, get_routes
@@ -62,6 +64,25 @@ def test_a_route_must_declare_its_callers() -> None:
         ApiRoute("GET", "/api/new", get_routes, ())
     with pytest.raises(ValueError, match="without a login"):
         ApiRoute("GET", "/api/new", get_routes, Audience.ANYONE)
+
+
+async def test_the_checks_of_a_login_leave_no_connection_to_the_garbage_collector(
+    secured: SecuredCluster,
+) -> None:
+    def count() -> int:
+        return sum(type(each) is SSLProtocol for each in gc.get_objects())
+
+    probe = LoginProbe(secured.target())
+    gc.collect()
+    gc.disable()
+    try:
+        before = count()
+        for _ in range(5):
+            assert await probe.is_accepted()
+        await asyncio.sleep(0)  # a connection ends in the loop's next pass
+        assert count() - before <= 1
+    finally:
+        gc.enable()
 
 
 async def test_only_the_login_itself_is_open(api: ApiClient) -> None:
