@@ -221,6 +221,20 @@ async def alter(
         str | None,
         typer.Option("--normalize", metavar="true|false", help="Store schemas in their normal form"),
     ] = None,
+    validate_new_schemas: Annotated[
+        str | None,
+        typer.Option(
+            "--validate-new-schemas",
+            metavar="true|false",
+            help="Refuse flaws, such as a default of the wrong type",
+        ),
+    ] = None,
+    validate_fields: Annotated[
+        str | None,
+        typer.Option(
+            "--validate-fields", metavar="true|false", help="Refuse the fields that the metadata reserve"
+        ),
+    ] = None,
     inherit: Annotated[bool, typer.Option("--inherit", help="Remove the own config and mode")] = False,
 ) -> None:
     """Set the compatibility level, which new versions must keep, or the mode.
@@ -229,6 +243,7 @@ async def alter(
     """
     await connect_registry(session)
     given = {"compatibility": level, "mode": mode, "policy": policy, "normalize": normalize}
+    given |= {"validateNewSchemas": validate_new_schemas, "validateFields": validate_fields}
     plan = await changes.plan_settings_change(session.target, subject, given, inherits=inherit)
     name = "the registry" if subject == DEFAULT_CONTEXT else subject
     parts = [f"let {name} inherit its settings"] * inherit
@@ -318,6 +333,8 @@ async def import_registry(
         f"the source has {counted(report.versions, 'version')} in {counted(len(report.subjects), 'subject')}"
     )
     session.show(report, lambda: [found, line], report.subjects)
+    if not session.is_preview:
+        importing.require_parsed(report)
 
 
 async def _import_source(

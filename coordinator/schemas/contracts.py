@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Final
 
 import msgspec
@@ -12,6 +13,8 @@ from coordinator.schemas.values import Config, Content, Metadata, RuleSet
 
 VERSION_PROPERTY: Final = "confluent:version"
 """Makes a version differ from an earlier version with the same text."""
+RESERVED_PROPERTY: Final = "confluent:reserved"
+"""Names that no field may have, with commas between them."""
 MAX_BYTES: Final = 64 << 10
 
 
@@ -26,6 +29,25 @@ def check_size(value: object) -> None:
 def properties_of(content: Content) -> dict[str, str]:
     """The properties in a schema's metadata."""
     return (content.metadata.properties if content.metadata else None) or {}
+
+
+def reserved_field_refusals(content: Content, fields: Collection[str], previous: Content | None) -> list[str]:
+    """The check of `validateFields`: a reserved name stays reserved, and no field has such a name."""
+    reserved, earlier = _reserved_names(content), _reserved_names(previous) if previous else set()
+    return [
+        *(
+            f"The new schema has the reserved field {name[:200]} removed from {RESERVED_PROPERTY}."
+            for name in sorted(earlier - reserved)
+        ),
+        *(
+            f"The new schema has a field that conflicts with the reserved field {name[:200]}."
+            for name in sorted(reserved.intersection(fields))
+        ),
+    ]
+
+
+def _reserved_names(content: Content) -> set[str]:
+    return {each.strip() for each in properties_of(content).get(RESERVED_PROPERTY, "").split(",")} - {""}
 
 
 def inherited(content: Content, previous: Content | None, config: Config) -> Content:

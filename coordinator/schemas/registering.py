@@ -76,12 +76,21 @@ class Parsed(Struct, frozen=True):
     text: str
     forms: Forms
     flaw: str = ""
+    field_names: tuple[str, ...] = ()
 
-    def check_flawless(self, config: Config) -> None:
-        """Raise RegistryError unless the text may become a new version. An import keeps its flaws."""
-        if self.flaw and config.validate_new_schemas is not False:
-            remedy = "The config validateNewSchemas=false lets this pass."
-            raise RegistryError(Code.INVALID_SCHEMA, f"Invalid schema: {self.flaw}. {remedy}")
+    def check_flawless(self, config: Config, *, follows_flaw: bool) -> None:
+        """Raise RegistryError unless the text may become a new version.
+
+        An import keeps the flaws that its source has accepted, and that source would accept the next version
+        too. So a subject whose latest version has a flaw takes flaws, unless the config demands the check.
+        """
+        validates = not follows_flaw if config.validate_new_schemas is None else config.validate_new_schemas
+        if self.flaw and validates:
+            remedy = (
+                "The config validateNewSchemas=false lets this pass: "
+                "`kraft schemas alter :.: --validate-new-schemas false`."
+            )
+            raise RegistryError(Code.INVALID_SCHEMA, f"Invalid schema: {self.flaw.rstrip('.')}. {remedy}")
 
 
 def is_descriptor(content: Content) -> bool:
@@ -191,7 +200,10 @@ def register(
             Code.INVALID_SCHEMA, f"Invalid schema: the next version is {number}, not {wanted}."
         )
     for reference in content.references:
-        target_of(shard, context, reference, deleted=False)
+        target = target_of(shard, context, reference, deleted=False)
+        if (kind := shard.schemas[target.schema_id].content.schema_type) != content.schema_type:
+            problem = f"the reference {reference.name[:200]!r} is {kind}, and not {content.schema_type}"
+            raise RegistryError(Code.INVALID_SCHEMA, f"Invalid schema: {problem}.")
     if wanted or contracts.VERSION_PROPERTY in contracts.properties_of(content):
         content = contracts.numbered(content, number)
     references = tuple(sorted(set(content.references))) if plan.normalize else content.references

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from msgspec import Struct
+from msgspec import Struct, ValidationError, convert
 
 MAX_NUMBER: Final = 2**31 - 1
 """The highest id and version."""
@@ -15,14 +15,59 @@ MAX_NUMBER: Final = 2**31 - 1
 Rule = dict[str, str | bool | list[str] | dict[str, str] | None]
 RuleSet = dict[str, list[Rule] | str | None]
 """Lists of rules by their kind. Clients execute the rules."""
+GivenRuleSet = dict[str, Any]
+"""A rule set as a client or another registry sends it. `make_storable` turns that into a RuleSet."""
+
+_RULE_LISTS: Final = ("domainRules", "migrationRules", "encodingRules")
+_RULE_FIELDS: Final = (
+    *("name", "doc", "kind", "mode", "type", "tags", "params", "expr"),
+    *("onSuccess", "onFailure", "disabled"),
+)
+
+
+def make_storable(rule_set: GivenRuleSet | None) -> None:
+    """Drop the unknown fields that a RuleSet cannot hold, such as Java's `"empty": false`.
+
+    Raises ValueError for a known field of the wrong type, since dropping that field could disable a rule.
+    """
+    if rule_set is None:
+        return
+    for rules in (each for each in rule_set.values() if isinstance(each, list)):
+        for rule in (each for each in rules if isinstance(each, dict)):
+            if isinstance(rule.get("params"), dict):
+                _make_texts(rule["params"])
+            _drop_misfits(rule, Rule, _RULE_FIELDS)
+    _drop_misfits(rule_set, RuleSet, _RULE_LISTS)
+
+
+def _drop_misfits(fields: dict[str, Any], shape: Any, known: tuple[str, ...]) -> None:
+    for name, value in list(fields.items()):
+        try:
+            convert({name: value}, shape)
+        except ValidationError:
+            if name in known:
+                raise ValueError(f"`{name}` of the rule set has the wrong type") from None
+            del fields[name]
+
+
+def _make_texts(entries: dict[str, Any]) -> None:
+    """Confluent's registry takes an integer or a boolean for its text."""
+    entries.update({name: str(value).lower() for name, value in entries.items() if isinstance(value, int)})
 
 
 class Metadata(Struct, frozen=True, omit_defaults=True):
     """The annotations of a data contract."""
 
     tags: dict[str, list[str]] | None = None
-    properties: dict[str, str] | None = None
+    properties: dict[str, Any] | None = None
+    """Only texts."""
     sensitive: list[str] | None = None
+
+    def __post_init__(self) -> None:
+        _make_texts(self.properties or {})
+        for name, value in (self.properties or {}).items():
+            if not isinstance(value, str):
+                raise ValueError(f"the property {name[:100]!r} needs a text")  # noqa: TRY004 - bad input
 
 
 class Reference(Struct, frozen=True, order=True):
@@ -54,8 +99,13 @@ class Config(Struct, frozen=True, omit_defaults=True, rename="camel"):
     validate_new_schemas: bool | None = None
     default_metadata: Metadata | None = None
     override_metadata: Metadata | None = None
-    default_rule_set: RuleSet | None = None
-    override_rule_set: RuleSet | None = None
+    default_rule_set: GivenRuleSet | None = None
+    override_rule_set: GivenRuleSet | None = None
+    validate_fields: bool | None = None
+
+    def __post_init__(self) -> None:
+        make_storable(self.default_rule_set)
+        make_storable(self.override_rule_set)
 
     def given(self) -> dict[str, Any]:
         """The fields that are set."""

@@ -50,4 +50,4 @@ def _parsed(schema_type: SchemaType, text: str, referenced: Mapping[str, str], *
         case SchemaType.PROTOBUF:
             from kraft.schemas.protobuf.schema import ProtobufSchema
 
-            return ProtobufSchema(text, referenced)
+            return ProtobufSchema(text, referenced, is_stored=is_stored)

@@ -73,5 +73,9 @@ class Schema(ABC):
         """The full names that the record name strategies can give to this schema's values."""
 
     @abstractmethod
+    def field_names(self) -> tuple[str, ...]:
+        """The names of the fields at the top level of this schema's values."""
+
+    @abstractmethod
     def check(self, old: Self, direction: Direction, *, lenient: bool = False) -> Verdict:
         """Check this schema as the successor of `old`. `lenient` is Confluent's policy for JSON Schema."""

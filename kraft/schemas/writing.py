@@ -36,10 +36,10 @@ def _avro(text: str, referenced: Mapping[str, str]) -> ValueWriter:
 
 def _protobuf(text: str, referenced: Mapping[str, str]) -> ValueWriter:
     """Writes the file's first message, whose indexes are one zero."""
-    from kraft.schemas.protobuf.compiling import compile_schema
+    from kraft.schemas.protobuf.compiling import compile_registered
     from kraft.schemas.protobuf.json_values import write_message
 
-    compiled = compile_schema(text, referenced)
+    compiled, _ = compile_registered(text, referenced, is_stored=True)
     if not compiled.main.message_type:
         raise InvalidSchemaError("the schema has no message")
     name = f"{compiled.main.package}.{compiled.main.message_type[0].name}".removeprefix(".")

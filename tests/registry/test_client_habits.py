@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+from base64 import b64decode
 
 import pytest
+from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
 from interop.clients import prepare
 from interop.registry.run import STEPS, problems, registry_clients, run_client
@@ -97,6 +99,68 @@ def test_a_config_lets_the_flawed_defaults_of_a_connector_pass(rest: Rest) -> No
     rest.put("/config", validateNewSchemas=False)
     assert rest.post("/compatibility/subjects/s/versions", flawed) == {"is_compatible": True}
     assert (rest.register("s", flawed), rest.register("s", "{")) == (1, Refused(42201))
+
+
+def test_a_subject_with_an_imported_flaw_takes_its_next_version(rest: Rest) -> None:
+    first, second, third = (
+        record(*each).replace('"default": 0', '"default": "0"', 1) for each in ("a", "ab", "abc")
+    )
+    rest.put("/mode/s", mode="IMPORT")
+    assert rest.register("s", first, id=7) == 7
+    rest.delete("/mode/s")
+    assert rest.post("/compatibility/subjects/s/versions", second) == {"is_compatible": True}
+    assert (rest.register("s", second), rest.register("other", second)) == (8, Refused(42201))
+    rest.put("/config/s", validateNewSchemas=True)
+    assert rest.register("s", third) == Refused(42201)
+
+
+def test_an_imported_option_that_protoc_refuses_is_left_out_of_the_descriptor(rest: Rest) -> None:
+    text = 'syntax = "proto3"; message Row { string name = 1 [(acme.secret) = true]; }'
+    assert rest.register("s", text, schemaType="PROTOBUF") == Refused(42201)
+    rest.put("/mode/s", mode="IMPORT")
+    assert rest.register("s", text, schemaType="PROTOBUF", id=7) == 7
+    assert rest.get("/schemas/ids/7")["schema"] == text
+    file = FileDescriptorProto.FromString(b64decode(rest.get("/schemas/ids/7?format=serialized")["schema"]))
+    assert file.message_type[0].field[0].name == "name"
+
+
+def test_the_java_client_adds_a_field_to_its_rule_sets(rest: Rest) -> None:
+    rules = {"domainRules": [{"name": "check", "type": "CEL", "expr": "true"}]}
+    rest.register("s", A, ruleSet=rules | {"empty": False}, metadata={"properties": {"major": 2}})
+    stored = rest.get("/subjects/s/versions/1")
+    assert (stored["ruleSet"], stored["metadata"]) == (rules, {"properties": {"major": "2"}})
+    assert rest.put("/config/s", defaultRuleSet=rules | {"empty": False}) == {"defaultRuleSet": rules}
+    assert rest.register("s", A, ruleSet={"domainRules": [{"expr": 1}]}) == Refused(42201)
+
+
+def test_reserved_fields_stay_reserved_and_unused(rest: Rest) -> None:
+    def reserving(names: str) -> dict:
+        return {"metadata": {"properties": {"confluent:reserved": names}}}
+
+    assert rest.register("unchecked", record("email"), **reserving("email")) == 1
+    rest.put("/config", compatibility="NONE", validateFields=True)
+    assert rest.get("/config")["validateFields"] is True
+    texts = {
+        "AVRO": record("email"),
+        "JSON": '{"properties": {"email": {}}}',
+        "PROTOBUF": "message M { optional bool email = 1; }",
+    }
+    for kind, text in texts.items():
+        assert rest.register("s", text, schemaType=kind, **reserving("x, email")) == Refused(40901)
+    assert rest.register("s", record("a"), **reserving("email")) == 2
+    assert rest.register("s", record("email")) == Refused(40901)
+    checked = rest.post("/compatibility/subjects/s/versions?verbose=true", record("b"), **reserving("x"))
+    assert "reserved field email removed" in checked["messages"][0]
+    assert rest.register("s", record("b"), **reserving("x,email")) == 3
+
+
+def test_empty_requests_and_foreign_references_get_confluents_answers(rest: Rest) -> None:
+    rest.register("s", A)
+    assert rest.put("/config") == {"compatibility": "BACKWARD"}
+    assert rest.post("/subjects/s", "") == Refused(40403)
+    assert rest.register("t", '{"$ref": "a"}', schemaType="JSON", references=reference("a", "s")) == Refused(
+        42201
+    )
 
 
 def test_the_json_converter_names_a_recursive_type_as_draft_4_does(rest: Rest) -> None:

@@ -48,6 +48,11 @@ class AvroSchema(Schema):
         names = map(branch_name, root if isinstance(root, list) else [root])
         return tuple(each for each in names if each in self._types.named)
 
+    def field_names(self) -> tuple[str, ...]:
+        """The fields of a record."""
+        root = self._types.expand(self._types.root)
+        return tuple(each["name"] for each in root.get("fields", ()))
+
     def check(self, old: Self, direction: Direction, *, lenient: bool = False) -> Verdict:  # noqa: ARG002
         """Check this schema as the successor of `old`."""
         reader, writer = (self, old) if direction == Direction.BACKWARD else (old, self)

@@ -44,6 +44,12 @@ class JsonSchema(Schema):
         """The title of the schema, and the titles of a union's branches."""
         return self._titles
 
+    def field_names(self) -> tuple[str, ...]:
+        """The properties of the schema, with those of its `allOf` and its `$ref`."""
+        return tuple(
+            dict.fromkeys(name for part in self._parts for name in part.keywords.get("properties", ()))
+        )
+
     def check(self, old: Self, direction: Direction, *, lenient: bool = False) -> Verdict:
         """Check this schema as the successor of `old`. With `lenient`, properties may come and go."""
         reader, writer = (self, old) if direction == Direction.BACKWARD else (old, self)

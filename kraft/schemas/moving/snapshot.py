@@ -14,10 +14,11 @@ from kafkawire.private.registry_values import (
     MAX_NUMBER,
     Config,
     Content,
+    GivenRuleSet,
     Metadata,
     Reference,
-    RuleSet,
     context_of,
+    make_storable,
     qualified,
 )
 
@@ -36,10 +37,13 @@ class ForeignVersion(msgspec.Struct, rename="camel"):
     schema_type: str | None = None
     references: tuple[Reference, ...] | None = None
     metadata: Metadata | None = None
-    rule_set: RuleSet | None = None
+    rule_set: GivenRuleSet | None = None
     guid: str | None = None
     md5: str | None = None
     deleted: bool | None = None
+
+    def __post_init__(self) -> None:
+        make_storable(self.rule_set)
 
     def at(self, subject: str, version: int) -> PutVersion:
         """The change that stores this version. Raises ValueError."""

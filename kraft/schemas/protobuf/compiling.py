@@ -14,6 +14,7 @@ from google.protobuf.message import DecodeError
 from msgspec import Struct
 
 from kraft.schemas.protobuf.built_in import CONFLUENT_IMPORTS
+from kraft.schemas.protobuf.custom_options import without_custom_options
 from kraft.schemas.protobuf.descriptors import messages_of
 from kraft.schemas.protobuf.dialect import Translation, translated
 from kraft.schemas.protobuf.protoc import MAX_REASON_LENGTH, checked_name, run_protoc
@@ -66,6 +67,27 @@ def compile_schema(
             key for key, each in messages_of(files[-1]).items() if each.options.map_entry
         )
     return Compiled(files, _pool_of(files), sources.get(name), entries[name])
+
+
+def compile_registered(text: str, referenced: Mapping[str, str], *, is_stored: bool) -> tuple[Compiled, bool]:
+    """Compile a registry's schema, and tell whether the main file has kept its custom options.
+
+    A file that a registry has stored may lose its custom options, if protoc refuses the schema with them.
+    The referenced files count as stored. Raises InvalidSchemaError or MissingExtraError.
+    """
+    try:
+        return compile_schema(text, referenced), True
+    except InvalidSchemaError as error:
+        refusal = error
+    plain_referenced = {name: without_custom_options(each) for name, each in referenced.items()}
+    if plain_referenced != referenced:
+        try:
+            return compile_schema(text, plain_referenced), True
+        except InvalidSchemaError as error:
+            refusal = error
+    if not is_stored or (plain_text := without_custom_options(text)) == text:
+        raise refusal
+    return compile_schema(plain_text, plain_referenced), False
 
 
 def load_descriptor_set(content: bytes) -> Compiled:

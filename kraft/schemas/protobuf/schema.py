@@ -9,7 +9,7 @@ from typing import Final, Self
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
 from kraft.schemas.protobuf.compatibility import compare
-from kraft.schemas.protobuf.compiling import compile_schema
+from kraft.schemas.protobuf.compiling import compile_registered
 from kraft.schemas.protobuf.descriptors import message_indexes, messages_of
 from kraft.schemas.protobuf.fields import Types
 from kraft.schemas.protobuf.printing import file_text
@@ -22,17 +22,21 @@ _SERIALIZED_NAME: Final = "default"
 class ProtobufSchema(Schema):
     """One file, as .proto text or as a FileDescriptorProto in base64. `referenced` has its imports by name.
 
-    The constructor waits for protoc, and raises InvalidSchemaError or MissingExtraError.
+    The constructor waits for protoc, and raises InvalidSchemaError or MissingExtraError. A stored text
+    with custom options that protoc refuses is its own printed and normalized form.
     """
 
-    def __init__(self, text: str, referenced: Mapping[str, str]) -> None:
+    def __init__(self, text: str, referenced: Mapping[str, str], *, is_stored: bool = False) -> None:
         if not text.strip():
             raise InvalidSchemaError("the schema is empty")
-        self._compiled = compile_schema(text, referenced)
+        self._compiled, has_all_options = compile_registered(text, referenced, is_stored=is_stored)
+        if not has_all_options:  # a printed text would lack the options
+            self._printed = self._normalized = text
+            return
         self._printed = file_text(self._compiled, normalize=False)
         if self._printed != text:
             # A registry keeps only the printed text. That text must compile, and give the same answers later.
-            self._compiled = compile_schema(self._printed, referenced)
+            self._compiled, _ = compile_registered(self._printed, referenced, is_stored=False)
         self._normalized = file_text(self._compiled, normalize=True)
 
     def printed(self) -> str:
@@ -63,6 +67,10 @@ class ProtobufSchema(Schema):
     def record_names(self) -> tuple[str, ...]:
         """The full names of the file's messages, nested messages included."""
         return tuple(message_indexes(self._compiled.main))
+
+    def field_names(self) -> tuple[str, ...]:
+        """The fields of the file's first message."""
+        return tuple(field.name for first in self._compiled.main.message_type[:1] for field in first.field)
 
     def check(self, old: Self, direction: Direction, *, lenient: bool = False) -> Verdict:  # noqa: ARG002
         """Check this schema as the successor of `old`."""

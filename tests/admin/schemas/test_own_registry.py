@@ -132,6 +132,14 @@ def test_an_operator_manages_references_modes_and_deletions(cli):
     assert cli("schemas list --deleted -o name").stdout + cli("schemas list -o name").stdout == ""
 
 
+def test_the_refusal_of_a_flaw_names_the_command_that_lets_it_pass(cli):
+    flawed = avro_record(id=("long", "none"))
+    command = register(cli, "a", flawed, status=2).stderr.split("`kraft ")[1].split("`")[0]
+    cli(command)
+    register(cli, "a", flawed)
+    cli("schemas alter :.: --inherit")
+
+
 def test_a_check_follows_a_transitive_level(kafka, cli):
     register(cli, "a", avro_record(id="long"))
     register(cli, "a", avro_record(id="long", shop=("string", "")))

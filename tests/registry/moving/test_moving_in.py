@@ -89,11 +89,13 @@ async def test_an_import_from_a_topic_and_on_by_the_api(old, new):
     ours, theirs, line = rest_of(new), rest_of(old), f"schemas import --source {old.bootstrap} {PATIENTLY}"
     assert "would import 4 versions and 1 config" in (await new.kraft(line)).stdout
     assert ours.get(EVERYTHING) == []
-    assert "'broken' with id 30 is stored unparsed" in (await new.kraft(f"{line} --execute")).stderr
-    check_log_arrived(ours)
-    assert "nothing is new" in (await new.kraft(f"{line} --execute")).stdout
+    for words in ("imported 4 versions", "nothing is new"):
+        result = await new.kraft(f"{line} --execute", status=1)
+        assert words in result.stdout
+        assert "'broken' with id 30 is stored unparsed" in result.stderr
+        check_log_arrived(ours)
 
-    await old.kraft(f"schemas import --source http://127.0.0.1:{ours.port} --execute {PATIENTLY}")
+    await old.kraft(f"schemas import --source http://127.0.0.1:{ours.port} --execute {PATIENTLY}", status=1)
     check_log_arrived(theirs)
     taken = ours.register("own", '"long"')
     assert 5000 < taken < theirs.register("own", '"long"')
@@ -107,6 +109,9 @@ async def test_an_import_from_a_topic_and_on_by_the_api(old, new):
     await write(old, tombstone("clash", 1), schema("twin", 1, 40, '"bytes"'))
     assert "incomplete" in (await new.kraft(line, status=1)).stderr
     assert ours.get("/schemas/ids/40")["schema"] == '"int"'
+
+    await write(old, tombstone("twin", 1), tombstone("broken", 1))
+    await new.kraft(line)
 
 
 async def test_a_mirror_follows_the_topic_through_a_failover_and_a_conflict(old, tmp_path):

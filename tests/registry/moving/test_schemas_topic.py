@@ -69,9 +69,20 @@ def test_a_log_that_cannot_be_trusted_has_a_problem(records, words):
 
 
 def test_configs_are_replaced_and_removed():
-    full = {"compatibilityLevel": "FULL", "validateFields": True}
+    full = {"compatibilityLevel": "FULL", "validateRules": True}
     reader = replayed(entry("CONFIG", None, full), entry("CONFIG", "a", full), entry("CONFIG", "a", None))
     assert reader.snapshot.configs == {"": Config("FULL"), "a": None}
+
+
+def test_unknown_fields_of_a_rule_set_are_ignored_and_malformed_rules_are_not():
+    rule = {"name": "check", "type": "CEL", "params": {"days": "7", "flush": "true"}}
+    given = {"domainRules": [rule | {"params": {"days": 7, "flush": True}, "rank": 1}], "empty": False}
+    records = schema("a", 1, 7, ruleSet=given), entry("CONFIG", "a", {"defaultRuleSet": given})
+    snapshot = replayed(*records).snapshot
+    assert snapshot.versions["a", 1].content.rule_set == {"domainRules": [rule]}
+    assert snapshot.configs["a"].default_rule_set == {"domainRules": [rule]}
+    for malformed in ({"domainRules": 5}, {"domainRules": [{"expr": 5}]}):
+        assert "has the wrong type" in replayed(schema("a", 1, 7, ruleSet=malformed)).problem()
 
 
 def test_deleted_ids_stay_reserved_and_margins_do_not_add_up_forever():

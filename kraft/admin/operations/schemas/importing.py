@@ -19,6 +19,7 @@ from kafkawire.private.registry_import import (
     PutVersion,
 )
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid, translated
+from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.target import REGISTRY_URL, Target
 from kraft.schemas.moving.snapshot import Snapshot, targets_first
 from kraft.sdk.schemas.errors import RegistryError
@@ -30,13 +31,17 @@ _HELP: Final = "See docs/registry/moving.md#problems."
 
 
 class ImportReport(msgspec.Struct, frozen=True):
-    """The source's `subjects` and `versions`, and the number of things that differ here."""
+    """The source's `subjects` and `versions`, and the number of things that differ here.
+
+    `unparsed_versions` counts the stored versions that the parser refuses. Each has a warning.
+    """
 
     subjects: tuple[str, ...]
     versions: int
     changed_versions: int
     changed_configs: int
     warnings: tuple[str, ...]
+    unparsed_versions: int = 0
 
 
 async def plan_import(target: Target, snapshot: Snapshot) -> tuple[ImportReport, list[Change]]:
@@ -48,12 +53,16 @@ async def plan_import(target: Target, snapshot: Snapshot) -> tuple[ImportReport,
         more = f"{len(refused):,} changes are refused in all. " * (len(refused) > 1)
         raise _refusal(*refused[0], f"{more}Nothing was imported.")
     due = [change for change, outcome in checked if outcome.is_new]
+    unparsed = [
+        _unparsed(change, outcome) for change, outcome in checked if outcome.flaw and not outcome.is_new
+    ]
     report = ImportReport(
         tuple(sorted(snapshot.numbers)),
         len(snapshot.versions),
         sum(isinstance(each, PutVersion) for each in due),
         sum(isinstance(each, PutConfig) for each in due),
-        tuple(snapshot.warnings),
+        (*snapshot.warnings, *unparsed),
+        len(unparsed),
     )
     return report, due
 
@@ -61,9 +70,9 @@ async def plan_import(target: Target, snapshot: Snapshot) -> tuple[ImportReport,
 async def apply_import(
     target: Target, plan: ImportReport, due: Sequence[Change], on_progress: Callable[[int], None]
 ) -> ImportReport:
-    """Make the changes up to the first refusal. Warns of each schema that the parser refuses."""
+    """Make the changes up to the first refusal. A schema that the parser refuses is stored too."""
     target.require_unlocked()
-    warnings, done = list(plan.warnings), 0
+    unparsed, done = list[str](), 0
     for chunk in _chunks(due):
         for change, outcome in await _send(target, chunk, is_preview=False):
             if outcome.refusal:
@@ -71,9 +80,25 @@ async def apply_import(
                     change, outcome, "The import is incomplete, and the same command continues it."
                 )
             if outcome.flaw:
-                warnings.append(f"{change} is stored unparsed. {outcome.flaw}")
+                unparsed.append(_unparsed(change, outcome))
         on_progress(done := done + len(chunk))
-    return replace(plan, warnings=tuple(warnings))
+    return replace(
+        plan, warnings=(*plan.warnings, *unparsed), unparsed_versions=plan.unparsed_versions + len(unparsed)
+    )
+
+
+def require_parsed(report: ImportReport) -> None:
+    """Fail an import that has stored schemas which this registry can neither check nor convert."""
+    if report.unparsed_versions:
+        raise OperationError(
+            FailureKind.CONFLICT,
+            f"this registry cannot parse {counted(report.unparsed_versions, 'imported version')}",
+            f"Everything is imported, but readers and new versions of those schemas may fail. {_HELP}",
+        )
+
+
+def _unparsed(change: Change, outcome: Outcome) -> str:
+    return f"{change} is stored unparsed. {outcome.flaw}"
 
 
 def _refusal(change: Change, outcome: Outcome, state: str) -> OperationError:

@@ -15,10 +15,11 @@ from kraft.sdk.schemas.api import DEFAULT_CONTEXT, ScopeConfig
 from kraft.sdk.schemas.errors import RegistryError
 from kraft.sdk.schemas.framing import Compatibility
 
+_SWITCHES: Final = ("normalize", "validateNewSchemas", "validateFields")
 CHOICES: Final[Mapping[str, tuple[str, ...]]] = {
     "compatibility": get_args(Compatibility),
     "policy": ("STRICT", "LENIENT"),
-    "normalize": ("true", "false"),
+    **dict.fromkeys(_SWITCHES, ("true", "false")),
     "mode": ("READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"),
 }
 CONFIG_DEFAULTS: Final = {"compatibility": "BACKWARD", "policy": "STRICT", "normalize": "false"}
@@ -70,9 +71,9 @@ async def store_settings(target: Target, scope: str, values: Mapping[str, str]) 
     """Store checked values. A read-only mode refuses configs, so that mode begins last and ends first."""
     target.require_unlocked()
     fields = {
-        "compatibilityPolicy" if key == "policy" else key: value == "true" if key == "normalize" else value
+        "compatibilityPolicy" if key == "policy" else key: value == "true" if key in _SWITCHES else value
         for key, value in values.items()
-        if key in CONFIG_DEFAULTS
+        if key != "mode"
     }
     mode = values.get("mode", "")
     with translated():

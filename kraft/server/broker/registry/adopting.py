@@ -89,7 +89,9 @@ class Adoption:
         """
         shard, content = self._shard, change.content
         forms, flaw = Forms(digest(content.schema), digest(content.schema)), ""
-        if (known := shard.schemas.get(schema_id)) is not None and known.content == content:
+        known = shard.schemas.get(schema_id)
+        # A refused schema has these plain forms. Each further import parses it again, and names its flaw.
+        if known is not None and known.content == content and known.forms != forms:
             forms = known.forms
         elif known is not None or not is_preview:
             try:

@@ -107,9 +107,8 @@ def _result(job: Job) -> Parsed | Findings | WrittenValues | str:
             text = normalized if job.normalize else schema.printed()
             checked_size(text)  # a later check must be able to parse the stored text
             resolved = _resolved_digest(schema) if job.source.referenced else ""
-            return Parsed(
-                text, Forms(digest(text), digest(normalized), schema.record_names(), resolved), flaw
-            )
+            forms = Forms(digest(text), digest(normalized), schema.record_names(), resolved)
+            return Parsed(text, forms, flaw, schema.field_names())
         case Check():
             verdicts = _verdicts(schema, job)
             return Findings(

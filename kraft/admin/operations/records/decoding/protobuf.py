@@ -7,7 +7,7 @@ from pathlib import Path
 
 from kafkawire.codec.varints import zigzag
 from kafkawire.errors import KafkaError
-from kraft.schemas.protobuf.compiling import Compiled, compile_schema, load_descriptor_set
+from kraft.schemas.protobuf.compiling import Compiled, compile_registered, compile_schema, load_descriptor_set
 from kraft.schemas.protobuf.descriptors import message_indexes
 from kraft.schemas.protobuf.json_values import read_message, write_message
 from kraft.sdk.schemas.framing import SchemaText
@@ -80,4 +80,5 @@ async def local_messages(path: Path, source: str | None, message: str | None) ->
 
 async def registered_messages(source: str, imports: dict[str, str], message: str | None) -> ProtobufMessages:
     """Compile a registry's schema. `imports` has the texts of its references."""
-    return ProtobufMessages(await asyncio.to_thread(compile_schema, source, imports), message, source)
+    compiled, _ = await asyncio.to_thread(compile_registered, source, imports, is_stored=True)
+    return ProtobufMessages(compiled, message, source)

@@ -94,7 +94,7 @@ async def config(call: Call, name: str = "") -> Config:
 
 
 async def put_config(call: Call, name: str = "") -> dict[str, Any]:
-    """Change the given fields, and return them. A null removes its field."""
+    """Change the given fields, and return them, or else the level that applies. A null removes its field."""
     check_writable(call.shard, scope := _scope(call, name, _ALTER_CONFIGS))
     body = call.decoded(_ConfigBody, Code.INVALID_LEVEL)
     level = body.compatibility_level if body.compatibility is None else body.compatibility
@@ -103,11 +103,11 @@ async def put_config(call: Call, name: str = "") -> dict[str, Any]:
     changed = {field: getattr(given, field) for key, field in _CONFIG_FIELDS.items() if key in named}
     merged = checked_config(replace(call.shard.configs.get(scope, Config()), **changed))
     words = (f"{key}={each}" if isinstance(each, str | bool | None) else key for key, each in changed.items())
-    if changed:
-        change = f"configure {_shown(scope)}: {', '.join(words)}"
-        call.change(
-            _ALTER_CONFIGS, scope, change, [record_of(Kind.CONFIG, scope, merged if merged.given() else None)]
-        )
+    if not changed:
+        return {"compatibility": config_in(call.shard, scope).compatibility_level}
+    change = f"configure {_shown(scope)}: {', '.join(words)}"
+    record = record_of(Kind.CONFIG, scope, merged if merged.given() else None)
+    call.change(_ALTER_CONFIGS, scope, change, [record])
     return {key.removesuffix("Level"): each for key, each in msgspec.to_builtins(given).items()}
 
 

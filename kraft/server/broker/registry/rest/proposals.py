@@ -13,14 +13,16 @@ from coordinator.schemas import contracts, registering
 from coordinator.schemas.errors import Code, RegistryError
 from coordinator.schemas.finding import find_version, find_versions, holder_in, versions_of
 from coordinator.schemas.names import checked_subject, context_of
-from coordinator.schemas.references import MAX_REFERENCES
+from coordinator.schemas.references import MAX_REFERENCES, source_of
 from coordinator.schemas.registering import Plan, Proposal, look_up, plan_of
 from coordinator.schemas.settings import check_writable
-from coordinator.schemas.values import LATEST, Content, Metadata, Mode, Reference, RuleSet, SchemaId, Version
+from coordinator.schemas.values import LATEST, Content, Metadata, Mode, Reference, SchemaId, Version
 from kafkawire.access.acls import AclOperation
+from kafkawire.private.registry_values import GivenRuleSet, make_storable
 from kraft.process.events import Events
 from kraft.schemas.limits import MAX_SCHEMA_BYTES
 from kraft.server.broker.registry.adopting import adopted_schema, checked_type
+from kraft.server.broker.registry.jobs import MAX_FINDINGS, Findings
 from kraft.server.broker.registry.parser import guid_of
 from kraft.server.broker.registry.rest.call import Call, version_number
 
@@ -33,13 +35,16 @@ class _Body(msgspec.Struct, rename="camel"):
     schema_type: str | None = None
     references: Annotated[tuple[Reference, ...], msgspec.Meta(max_length=MAX_REFERENCES)] | None = None
     metadata: Metadata | None = None
-    rule_set: RuleSet | None = None
+    rule_set: GivenRuleSet | None = None
     version: int | None = None
     id: int | None = None
     guid: str | None = None
     schema_tags_to_add: list[msgspec.Raw] | None = None
     schema_tags_to_remove: list[msgspec.Raw] | None = None
     propagate_schema_tags: bool | None = None
+
+    def __post_init__(self) -> None:
+        make_storable(self.rule_set)
 
 
 async def _read(call: Call, subject: str) -> tuple[_Body, Proposal]:
@@ -64,6 +69,9 @@ async def find(call: Call, name: str) -> dict[str, Any]:
     _, proposal = await _read(call, call.read_subject(name))
     deleted = call.flag("deleted")
     find_versions(call.shard, proposal.subject, deleted=deleted)
+    given = proposal.content
+    if not given.schema and given.metadata is None and given.rule_set is None:
+        raise RegistryError(Code.NO_SCHEMA, "Schema not found: the field `schema` is empty or missing.")
     plan = plan_of(call.shard, proposal)
     if (found := look_up(call.shard, plan, None, deleted=deleted, loosely=True)) is None:
         forms = (await call.parser.parse(plan.source, normalize=plan.normalize)).forms
@@ -85,8 +93,8 @@ async def check(call: Call, name: str, text: str | None = None) -> dict[str, Any
         versions = [find_version(call.shard, subject, number)]
     else:
         raise RegistryError(Code.NO_VERSION, f"Version {number} not found.")
-    (await call.parser.parse(plan.source)).check_flawless(plan.config)
-    found = await call.parser.check(call.shard, plan, versions)
+    await _check_flaws(call, plan, parsed := await call.parser.parse(plan.source))
+    found = await _findings(call, plan, parsed, versions)
     call.warnings = found.warnings
     return {
         "is_compatible": not found.refusals,
@@ -116,13 +124,40 @@ async def _find_or_add(call: Call, plan: Plan, wanted_id: int | None) -> Version
     if (found := look_up(call.shard, plan, None)) is None:
         parsed = await call.parser.parse(plan.source, normalize=plan.normalize)
         if (found := look_up(call.shard, plan, parsed.forms)) is None:
-            parsed.check_flawless(plan.config)
+            await _check_flaws(call, plan, parsed)
             _check_mode(call, plan, wanted_id)
             return await _add(call, plan, parsed)
     if wanted_id not in (None, found.schema_id.number):
         message = f"The schema has the id {found.schema_id.number}, not {wanted_id}."
         raise RegistryError(Code.ID_MISMATCH, message)
     return found
+
+
+def _latest_content(call: Call, plan: Plan) -> Content | None:
+    live = versions_of(call.shard, plan.proposal.subject)
+    return call.shard.schemas[live[-1].schema_id].content if live else None
+
+
+async def _check_flaws(call: Call, plan: Plan, parsed: registering.Parsed) -> None:
+    follows_flaw = False
+    if parsed.flaw and (latest := _latest_content(call, plan)):
+        try:
+            source = source_of(call.shard, context_of(plan.proposal.subject), latest)
+            follows_flaw = bool((await call.parser.parse(source)).flaw)
+        except RegistryError as error:
+            if error.code is not Code.INVALID_SCHEMA:
+                raise
+            follows_flaw = True
+    parsed.check_flawless(plan.config, follows_flaw=follows_flaw)
+
+
+async def _findings(call: Call, plan: Plan, parsed: registering.Parsed, versions: list[Version]) -> Findings:
+    """Reserved fields count at each level of compatibility, also at NONE."""
+    if plan.config.validate_fields:
+        latest = _latest_content(call, plan)
+        if refusals := contracts.reserved_field_refusals(plan.content, parsed.field_names, latest):
+            return Findings(tuple(refusals[:MAX_FINDINGS]))
+    return await call.parser.check(call.shard, plan, versions)
 
 
 def _check_mode(call: Call, plan: Plan, wanted_id: int | None) -> None:
@@ -138,7 +173,7 @@ def _check_mode(call: Call, plan: Plan, wanted_id: int | None) -> None:
 
 async def _add(call: Call, plan: Plan, parsed: registering.Parsed) -> Version | None:
     subject = plan.proposal.subject
-    found = await call.parser.check(call.shard, plan, registering.predecessors(call.shard, plan))
+    found = await _findings(call, plan, parsed, registering.predecessors(call.shard, plan))
     if found.refusals:
         raise RegistryError(
             Code.INCOMPATIBLE,
