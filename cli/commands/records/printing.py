@@ -19,9 +19,11 @@ MAX_PROBLEMS: Final = 10
 _REMARKS: Final = {
     "null": "a tombstone is printed as null; --output json keeps whole records",
     "binary": "a binary {0} is printed in hexadecimal; {1}",
+    "long": "a binary {0} of 8 bytes is printed in hexadecimal; {1}",
     "framed": "a binary {0} is printed in hexadecimal; {1}, and -X " + REGISTRY_URL + "=URL may decode them",
     "escaped": "control characters in a {0} are printed as escapes; {1}",
 }
+_INT_FLAGS: Final = {"key": "--key-format int", "value": "--format int"}
 _EXACT_FORMS: Final = {
     "key": "--key-format raw writes the bytes",
     "value": "--format raw writes the bytes",
@@ -102,17 +104,19 @@ class DataPrinter(RecordPrinter):
         text = self._layout.unmarked(value)
         if value.problem:
             self._report(part, value.problem)
-        if value.format == "binary":
+        if value.as_long is not None and part in _INT_FLAGS:
+            self._remark("long", part, f"; {_INT_FLAGS[part]} reads it as {value.as_long}")
+        elif value.format == "binary":
             has_id = not value.problem and schema_id_of(data or b"")
             self._remark("framed" if has_id else "binary", part)
         elif not value.is_json and text != value.text:
             self._remark("escaped", part)
         return text
 
-    def _remark(self, kind: str, part: str) -> None:
+    def _remark(self, kind: str, part: str, hint: str = "") -> None:
         if (kind, part) not in self._remarked:
             self._remarked.add((kind, part))
-            self._warn(f"{self._place}: {_REMARKS[kind].format(part, _EXACT_FORMS[part])}")
+            self._warn(f"{self._place}: {_REMARKS[kind].format(part, _EXACT_FORMS[part])}{hint}")
 
     def _report(self, part: str, problem: str) -> None:
         self._problems += 1

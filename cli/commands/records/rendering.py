@@ -76,6 +76,8 @@ class RecordLayout(NamedTuple):
         text = self.unmarked(value)
         if value.format == "binary":
             text = f"{self._paint('<binary>', 'yellow')} {text}"
+        if value.as_long is not None:
+            text += self._paint(f" <as int: {value.as_long}>", "yellow")
         if value.truncated:
             text += self._paint(f"… <cut: {format_size(value.size)} in all>", "yellow")
         return f"{text} {self._paint(f'<{printable(value.problem)}>', 'red')}" if value.problem else text

@@ -55,6 +55,7 @@ async def shown(form: object, *payloads: bytes | None, registry: str = "") -> li
         ("auto", b'{"n":', '{"n": <not json: Input data was truncated>'),
         ("auto", b"\x81\xa1n\x01", '{"n":1}'),
         ("auto", b"\0\0\0\x07", "<binary> 0x00000007"),
+        ("auto", (-2).to_bytes(8, signed=True), "<binary> 0xfffffffffffffffe <as int: -2>"),
         ("int", b"\xff\xff\xff\xfe", "-2"),
         ("int", b"123", "123 <not int: expected 1, 2, 4 or 8 bytes, got 3>"),
         ("hex", b"ab", "6162"),

@@ -13,6 +13,7 @@ MALFORMED: Final = (ValueError, msgspec.MsgspecError, RecursionError, OverflowEr
 
 _BINARY: Final = bytes(set(range(0x20)) - set(b"\a\b\t\n\v\f\r\x1b"))
 """Control characters that mark a value as binary. Even a terminal's log does not contain them."""
+_LONG_BYTES: Final = 8
 _LIKE_JSON: Final = re.compile(rb'\s*(\{\s*"|\[\s*[{"])')
 _MSGPACK_CONTAINERS: Final = frozenset((*range(0x81, 0xA0), *range(0xDC, 0xE0)))
 _check_json: Final = msgspec.json.Decoder(msgspec.Raw).decode
@@ -36,6 +37,16 @@ class DecodedValue(msgspec.Struct, frozen=True):
     def is_json(self) -> bool:
         """Whether the uncut text is a JSON document."""
         return self.format not in ("null", "binary", "text", "hex")
+
+    @property
+    def as_long(self) -> int | None:
+        """The number that 8 binary bytes would be, as the SDK's `int` and Java's Long are stored.
+
+        A double or an id has 8 bytes too, so views show this number only beside the bytes.
+        """
+        if self.format != "binary" or self.size != _LONG_BYTES or self.truncated:
+            return None
+        return int.from_bytes(bytes.fromhex(self.text), signed=True)
 
     def cut(self, characters: int | None) -> DecodedValue:
         """The value with a text of at most this length."""

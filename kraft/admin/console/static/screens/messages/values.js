@@ -24,7 +24,8 @@ export function valueLine({ format, text, problem, truncated }, sought = "") {
     index > 0 && h("mark", {}, sought),
     show(part),
   ]);
-  return h("div.value-line", {}, mark, text ? parts : absence(format), truncated && "…");
+  const number = !truncated && asLong(format, text); // first, since a narrow column cuts the line's end
+  return h("div.value-line", {}, mark, number && [number, " "], text ? parts : absence(format), truncated && "…");
 }
 
 /**
@@ -39,7 +40,7 @@ export function textLine(text) {
 export function valueText({ format, text }) {
   if (!text) return absence(format);
   const plain = text.length > MAX_HIGHLIGHTED;
-  if (!STRUCTURED.has(format)) return plain ? text : marked(text);
+  if (!STRUCTURED.has(format)) return plain ? text : [marked(text), asLong(format, text)];
   const tokens = jsonTokens(unescaped(text));
   if (plain) return tokens.map((token) => token.text).join("");
   return tokens.map((token) => h("span", { class: `json-${token.kind}` }, marked(token.text)));
@@ -59,6 +60,15 @@ export function headerText(value) {
  */
 function withDimmedNames(json) {
   return json.split(MEMBER_NAME).map((part, index) => (index % 2 ? muted(marked(part)) : marked(part)));
+}
+
+/**
+ * The number that 8 binary bytes would be, as the SDK's `int` and Java's Long are stored.
+ * A double or an id has 8 bytes too, so the number stands only beside the bytes.
+ * @type {(format: string, hex: string) => Content}
+ */
+function asLong(format, hex) {
+  return format === "binary" && hex.length === 16 && muted(` as int: ${BigInt.asIntN(64, BigInt(`0x${hex}`))}`);
 }
 
 /** @param {string} format */
