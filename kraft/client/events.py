@@ -16,6 +16,7 @@ from kraft.client.retries import Backoff
 
 BROKERS = logging.getLogger("kraft.client.brokers")
 GROUPS = logging.getLogger("kraft.client.groups")
+TOPICS = logging.getLogger("kraft.client.topics")
 RETRIES = logging.getLogger("kraft.client.retries")
 
 LASTING = 5.0

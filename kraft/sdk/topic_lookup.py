@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections import Counter
 
 from kafkawire.apis import ApiKey
@@ -10,10 +11,15 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frequent.metadata_client import MetadataRequest
 from kraft.client.cluster import Backoff, ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
+from kraft.client.events import TOPICS
 from kraft.sdk.errors import CLOSED, ClientClosedError, UnknownTopicError, explained
 
 _PROPAGATION = 5.0
 """Seconds in which every broker learns of a new topic."""
+_CREATED = (
+    "topic %r was unknown, so the client has asked the cluster to create it. "
+    "To refuse a misspelt name instead, set allow_auto_create_topics=False"
+)
 
 
 class TopicLookup:
@@ -70,12 +76,19 @@ class TopicLookup:
     async def _look_up(self, topic: str, create: bool) -> int:
         now, backoff = asyncio.get_running_loop().time, Backoff(self._cluster.options.retry)
         deadline = now() + self._max_block
+        # The first request creates nothing. So the client knows that the topic was missing, and can say so.
+        asks_to_create = False
         with explained():
             while True:
                 is_last = now() >= deadline
                 try:
-                    if count := await self._ask(topic, create):
+                    if count := await self._ask(topic, create=asks_to_create):
+                        if asks_to_create:
+                            self._cluster.events.log(TOPICS, logging.WARNING, _CREATED, topic)
                         return count
+                    if create and self._may_create and not asks_to_create:
+                        asks_to_create = True
+                        continue
                     deadline = min(deadline, now() + _PROPAGATION)
                 except CONNECTION_FAILURES as failure:
                     if is_last:
@@ -87,9 +100,9 @@ class TopicLookup:
                     )
                 await backoff.pause(until=deadline)
 
-    async def _ask(self, topic: str, create: bool) -> int:
+    async def _ask(self, topic: str, *, create: bool) -> int:
         """The number of partitions, or 0 while the topic is unknown."""
-        request = MetadataRequest((topic,), create and self._may_create)
+        request = MetadataRequest((topic,), create)
         response = await self._cluster.call_any(ApiKey.METADATA, request)
         for each in response.topics:
             code = ErrorCode.of(each.error_code)

@@ -192,7 +192,7 @@ def test_the_page_lists_every_setting() -> None:
     assert not dialects.WITHOUT_EFFECT & ClientSettings.__annotations__.keys()
 
 
-async def test_implicit_creation_of_topics_can_be_turned_off(tmp_path: Path) -> None:
+async def test_implicit_creation_of_topics_can_be_turned_off(tmp_path: Path, caplog) -> None:
     plan = plan_cluster(1, 1, tmp_path)
     async with AsyncExitStack() as stack:
         await OwnNodes(plan, stack, tmp_path, {"auto.create.topics.enable": "true"}).start(plan.nodes)
@@ -202,3 +202,7 @@ async def test_implicit_creation_of_topics_can_be_turned_off(tmp_path: Path) -> 
         async with kraft.connect(plan.bootstrap) as k:
             await k.topic("wanted").send(b"a")
             assert await k.topics() == ["wanted"]
+        async with kraft.connect(plan.bootstrap) as k:
+            await k.topic("wanted").send(b"b")
+    (warning,) = [each.getMessage() for each in caplog.records if each.name == "kraft.client.topics"]
+    assert warning.startswith("topic 'wanted' was unknown")
