@@ -8,6 +8,7 @@ from io import BytesIO
 from pathlib import Path
 from typing import Final
 
+from cli.commands.records.csv_input import CsvDrafts, CsvOptions
 from cli.commands.records.input_records import DraftMaker, InputFormat, array_elements
 from cli.commands.records.input_stream import InputStream, LineSplitter
 from cli.commands.records.sink import RecordSink
@@ -22,25 +23,31 @@ _PROGRESS_UPDATES: Final = 20
 _Take = Callable[[RecordDraft], Awaitable[object]]
 
 
-async def send_input(session: Invocation, sink: RecordSink, maker: DraftMaker, file: Path | None) -> None:
+async def send_input(
+    session: Invocation, sink: RecordSink, maker: DraftMaker | CsvOptions, file: Path | None
+) -> None:
     """Send the records of a file, or else of stdin; raises OperationError, which names the line."""
     stream = _open(session, file)
     is_typed = file is None and session.terminal.stdin.isatty()
     # A progress bar would erase a prompt.
     may_ask = session.context.protected and session.terminal.is_interactive
     if is_typed:
-        session.note("type one record a line; Ctrl-D ends")
-    if maker.format is InputFormat.WHOLE:
+        first = "a header, then " if isinstance(maker, CsvOptions) else ""
+        session.note(f"type {first}one record a line; Ctrl-D ends")
+    if isinstance(maker, DraftMaker) and maker.format is InputFormat.WHOLE:
         await sink.send(maker.of_value(await stream.read_all()))
         return
-    elements = await _elements(stream) if maker.format is InputFormat.ARRAY else None
+    is_array = isinstance(maker, DraftMaker) and maker.format is InputFormat.ARRAY
+    elements = await _elements(stream) if is_array else None
     is_checked_first = not session.is_preview and (elements is not None or stream.size is not None)
     passes: dict[str, _Take] = {"checking": sink.vet} if is_checked_first else {}
     for label, take in (passes | {"producing": sink.send}).items():
         total, unit = (stream.size, "bytes") if elements is None else (len(elements), "records")
         bars = nullcontext(ProgressBar(None)) if is_typed or may_ask else session.progress(label, total, unit)
         with bars as bar:
-            if elements is None:
+            if isinstance(maker, CsvOptions):
+                await _take_rows(CsvDrafts(maker), stream, take, bar)
+            elif elements is None:
                 await _take_lines(maker, stream, take, bar, sink)
             else:
                 await _take_all(maker, elements, take, "element", 0, bar.update)
@@ -56,6 +63,26 @@ def _open(session: Invocation, file: Path | None) -> InputStream:
 async def _elements(stream: InputStream) -> list[bytes]:
     splitter = LineSplitter()
     return array_elements(b"\n".join([*splitter.feed(await stream.read_all()), *splitter.feed(b"")]))
+
+
+async def _take_rows(drafts: CsvDrafts, stream: InputStream, take: _Take, bar: ProgressBar) -> None:
+    if stream.position:
+        stream.rewind()
+    splitter = LineSplitter(keeps_returns=True)
+    while True:
+        chunk = await stream.read()
+        lines = splitter.feed(chunk)
+        try:
+            for line in lines:
+                if (draft := drafts.of_line(line)) is not None:
+                    await take(draft)
+            if not chunk:
+                drafts.finish()
+                return
+        except OperationError as error:
+            error.reason = f"line {drafts.row_start}: {error.reason}"
+            raise
+        bar.update(stream.position)
 
 
 async def _take_lines(

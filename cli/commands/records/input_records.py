@@ -24,6 +24,7 @@ from kraft.admin.operations.records.scanning.fields import FieldCondition, parse
 from kraft.client.producing.outbox import ignore, wall_clock_ms
 
 _LIKE_JSON: Final = re.compile(rb'\s*(\{\s*("|$)|\[\s*(\{|$))')
+_LIKE_CSV_HEADER: Final = re.compile(rb'("?)[A-Za-z_][\w .-]*\1([,;\t])("?)[A-Za-z_][\w .-]*\3(\2.*)?')
 _CSV_HEADERS: Final = tuple(csv_header(with_topic=each).strip().encode() for each in (False, True))
 _ARRAY_ADVICE: Final = "Pass --input array for a record of each element, or --input whole for one record."
 
@@ -35,6 +36,7 @@ class InputFormat(StrEnum):
     LINES = "lines"
     JSON = "json"
     RECORDS = "records"
+    CSV = "csv"
     ARRAY = "array"
     WHOLE = "whole"
 
@@ -69,6 +71,15 @@ class DraftMaker(msgspec.Struct):
             self._is_guessed = True
         if self.format is InputFormat.AUTO:
             self.format, self._is_guessed = _recognised(line, self.key_separator), True
+            if (
+                self.format is InputFormat.LINES
+                and not self.key_separator
+                and _LIKE_CSV_HEADER.fullmatch(line)
+            ):
+                self.on_doubt(
+                    "each line is a value, although the first looks like a CSV header. "
+                    "Pass --input csv for a record of each row, or --input lines."
+                )
             if self.format is InputFormat.JSON and describes_record(line):
                 self.on_doubt(
                     "each line is stored as a value, although the first looks like a dumped record. "

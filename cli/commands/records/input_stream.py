@@ -73,10 +73,12 @@ class LineSplitter:
     """Splits at LF or CRLF, or at CR if the input has no LF.
 
     Bytes stay as they are, unless a byte order mark names UTF-16 or UTF-32. Such text becomes UTF-8.
+    With `keeps_returns`, a line keeps the CR of its CRLF.
     """
 
-    def __init__(self, limit: int = MAX_LINE) -> None:
+    def __init__(self, limit: int = MAX_LINE, *, keeps_returns: bool = False) -> None:
         self._limit = limit
+        self._stripped = b"" if keeps_returns else b"\r"
         self._head: bytes | None = b""
         """The first bytes, which are buffered until the encoding is known."""
         self._decoder: codecs.IncrementalDecoder | None = None
@@ -95,7 +97,7 @@ class LineSplitter:
         if not chunk and (rest := bytes(self._rest).removesuffix(_END_OF_FILE)):
             lines += [rest] if self._has_line_feed else rest.splitlines()
         # Concatenated files have a byte order mark at the start of each part.
-        return [line.rstrip(b"\r").removeprefix(codecs.BOM_UTF8) for line in lines]
+        return [line.rstrip(self._stripped).removeprefix(codecs.BOM_UTF8) for line in lines]
 
     def _transcoded(self, chunk: bytes) -> bytes:
         data = chunk

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import os
+import shlex
 from pathlib import Path
 from typing import Annotated, Final, NamedTuple
 
 import typer
 from msgspec.structs import replace
 
+from cli.commands.records.csv_input import CSV_SUFFIXES, CsvOptions
 from cli.commands.records.input_reading import send_input
 from cli.commands.records.input_records import DraftMaker, InputFormat
 from cli.commands.records.options import (
@@ -25,10 +27,11 @@ from cli.frame.changes import Impact
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.frame.options import TopicArgument
-from kraft.admin.operations.errors import invalid
+from kraft.admin.operations.errors import FailureKind, OperationError, invalid
 from kraft.admin.operations.records.encoders import SchemaChoice, ValueEncoder
 from kraft.admin.operations.records.partitioners import Partitioner, parse_partitioner
 from kraft.admin.operations.records.producing import RecordDraft, TopicWriter
+from kraft.admin.operations.records.query import ValueFormat
 from kraft.admin.operations.records.scanning.fields import FieldCondition
 from kraft.admin.operations.records.write_checks import WriteCheck
 from kraft.admin.operations.safe_text import counted
@@ -49,8 +52,13 @@ _Input = Annotated[
         "--input",
         "-i",
         metavar="FORMAT",
-        help="lines, json (a value a line), records (of consume, kcat or rpk), array, or whole (one record)",
+        help="lines, json (a value a line), records (of consume, kcat or rpk), csv, array, or whole "
+        "(one record)",
     ),
+]
+_Delimiter = Annotated[
+    str | None,
+    typer.Option("--delimiter", metavar="CHARACTER", help=r"Of CSV; \t is a tab (default: as in the header)"),
 ]
 _Key = Annotated[str | None, typer.Option("--key", "-k", metavar="TEXT", help="The key of all records")]
 _Separator = Annotated[
@@ -60,7 +68,8 @@ _Separator = Annotated[
     ),
 ]
 _KeyField = Annotated[
-    str | None, typer.Option("--key-field", metavar="PATH", help="Take the key from this JSON field")
+    str | None,
+    typer.Option("--key-field", metavar="PATH", help="Take the key from this JSON field or CSV column"),
 ]
 _Headers = Annotated[
     list[str] | None, typer.Option("--header", "-H", metavar="NAME=VALUE", help="A header; can be repeated")
@@ -145,6 +154,7 @@ async def produce(
     values: _Values = None,
     file: _File = None,
     form: _Input = InputFormat.AUTO,
+    delimiter: _Delimiter = None,
     key: _Key = None,
     separator: _Separator = None,
     key_field: _KeyField = None,
@@ -165,20 +175,32 @@ async def produce(
 ) -> None:
     """Write records from arguments, from the lines of stdin, or from a file.
 
+    Each row of a .csv or .tsv file becomes a JSON object. Its cells are text, unless a schema types them.
+
     Blank lines are skipped. Arguments and files are checked before the first record is written. In a pipe, a
     bad line stops the command, after the lines before it have been written.
     """
     exclude({"values": values, "--file": file, "--tombstone": tombstone or None})
     exclude({"--key": key, "--key-separator": separator, "--key-field": key_field})
     exclude({"--partition": partition, "--partitioner": partitioner})
-    exclude({"--input array": form is InputFormat.ARRAY or None, "values": values})
+    exclude({f"--input {form}": form in (InputFormat.ARRAY, InputFormat.CSV) or None, "values": values})
+    is_csv = _is_csv(form, file, separator, delimiter)
+    exclude({"CSV": is_csv or None, "values": values, "--key-separator": separator})
     flags = _flags_draft(key, headers or [], partition, timestamp, tombstone=tombstone)
-    split_at, key_path = _separator(form, separator), _key_path(key_field)
+    split_at, key_path = _separator(form, separator), None if is_csv else _key_path(key_field)
+    delimiter = _delimiter(delimiter)
     encodings = (
         _Encoding(key_format, key_subject, None, key_message),
         _Encoding(value_format, subject, version, message),
     )
     sink = await _open_sink(session, topic, rate, partitioner, encodings)
+    file = None if file == Path("-") else file
+    if is_csv and not tombstone:
+        is_guessed, has_integer_keys = form is InputFormat.AUTO, sink.keys.format is ValueFormat.INT
+        types = sink.values.columns()
+        options = CsvOptions(flags, delimiter, key_field, has_integer_keys, types, is_guessed, sink.warn)
+        await _write(session, sink, [], options, file)
+        return
     repartition |= bool(partitioner)
     maker = DraftMaker(form, flags, split_at, key_path, repartition, sink.warn, sink.encoded)
     drafts = [flags] if tombstone else [maker.of_value(os.fsencode(each)) for each in values or ()]
@@ -186,7 +208,7 @@ async def produce(
         sink.allow_tombstones(f"keys of {topic}" if key is None else f"key {key!r} of {topic}")
     if form is InputFormat.AUTO and (name := next(filter(_names_input, values or ()), None)):
         sink.warn(f"the text {name!r} is the value. To read that input, pass --file {name}.")
-    await _write(session, sink, drafts, maker, None if file == Path("-") else file)
+    await _write(session, sink, drafts, maker, file)
 
 
 class _Encoding(NamedTuple):
@@ -220,14 +242,25 @@ async def _open_sink(
     encodings: tuple[_Encoding, _Encoding],
 ) -> RecordSink:
     hashing = Partitioner.MURMUR2 if partitioner is None else parse_partitioner(partitioner)
-    check = await WriteCheck.prepare(session.target, topic, hashing)
+    try:
+        check = await WriteCheck.prepare(session.target, topic, hashing)
+    except OperationError as error:
+        if error.kind is FailureKind.NOT_FOUND:  # producers of Kafka's clients may create a missing topic
+            error.next_step += (
+                f" This command creates no topic: run `kraft topics create {shlex.quote(topic)}`."
+            )
+        raise
     keys = await encodings[0].load(session, f"{topic}-key")
     values = await encodings[1].load(session, f"{topic}-value")
     return RecordSink(session, TopicWriter(session.target, topic, rate, hashing), check, keys, values)
 
 
 async def _write(
-    session: Invocation, sink: RecordSink, drafts: list[RecordDraft], maker: DraftMaker, file: Path | None
+    session: Invocation,
+    sink: RecordSink,
+    drafts: list[RecordDraft],
+    maker: DraftMaker | CsvOptions,
+    file: Path | None,
 ) -> None:
     if not session.is_preview:
         session.proceeds("write records", Impact.ADDS)
@@ -260,6 +293,22 @@ def _flags_draft(
         partition,
         None if timestamp is None else parse_time_ms(timestamp, wall_clock_ms()),
     )
+
+
+def _is_csv(form: InputFormat, file: Path | None, separator: str | None, delimiter: str | None) -> bool:
+    """Whether the flags or the file's name say CSV. With --key-separator, a .csv file is read as lines."""
+    if form is not InputFormat.AUTO:
+        exclude({f"--input {form}": form is not InputFormat.CSV or None, "--delimiter": delimiter})
+        return form is InputFormat.CSV
+    has_suffix = file is not None and file.suffix.lower() in CSV_SUFFIXES
+    return delimiter is not None or (has_suffix and separator is None)
+
+
+def _delimiter(text: str | None) -> str | None:
+    character = "\t" if text == r"\t" else text
+    if character is not None and (len(character) != 1 or character in '"\r\n'):
+        raise invalid(f"--delimiter {text!r} cannot separate cells", r"Pass one character, or \t for a tab.")
+    return character
 
 
 def _separator(form: InputFormat, text: str | None) -> bytes:

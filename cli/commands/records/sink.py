@@ -33,7 +33,7 @@ class RecordSink:
         self.encoded = [part for part, each in (("key", keys), ("value", values)) if each.translates]
         """The parts of a record whose stored bytes differ from the input."""
         self._session = session
-        self._keys, self._values = keys, values
+        self.keys, self.values = keys, values
         self._is_plain = not (keys.checks or values.checks)
         self._is_registered = keys.is_registered and values.is_registered
         self._may_delete = False
@@ -74,13 +74,13 @@ class RecordSink:
         if self._is_plain:
             return draft
         # The schema in an exported header is not that of newly encoded bytes.
-        is_stale = {KEY_ID_HEADER: self._keys.has_prefix, VALUE_ID_HEADER: self._values.has_prefix}
+        is_stale = {KEY_ID_HEADER: self.keys.has_prefix, VALUE_ID_HEADER: self.values.has_prefix}
         headers = tuple(each for each in draft.headers if not is_stale.get(each[0]))
-        key, value = self._keys.encode(draft.key, "key"), self._values.encode(draft.value)
+        key, value = self.keys.encode(draft.key, "key"), self.values.encode(draft.value)
         return replace(draft, key=key, value=value, headers=headers)
 
     async def _register(self) -> None:
-        for encoder in (self._keys, self._values):
+        for encoder in (self.keys, self.values):
             if change := await encoder.register():
                 self._session.done(change)
                 self._session.note(change)

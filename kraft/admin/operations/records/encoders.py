@@ -18,6 +18,7 @@ from kraft.admin.operations.target import REGISTRY_URL, Target
 from kraft.schemas.prefix import prefix_of
 
 if TYPE_CHECKING:
+    from kraft.admin.operations.records.columns import ColumnTypes
     from kraft.admin.operations.records.decoding.schemas import SchemaCodec
 
 _LONGEST_REASON: Final = 400
@@ -60,6 +61,8 @@ class ValueEncoder:
         self.format = form
         self.notes: tuple[str, ...] = ()
         """Warnings about the schema."""
+        self.columns: Callable[[], ColumnTypes] = dict
+        """The types of the schema's fields."""
         self._write = write
         self._prefix = prefix
         self._register: Callable[[], Awaitable[tuple[bytes, str]]] | None = None
@@ -134,7 +137,9 @@ class ValueEncoder:
     def _of_codec(cls, codec: SchemaCodec, decoding: Decoding, prefix: bytes) -> Self:
         if decoding.message and codec.format is not ValueFormat.PROTOBUF:
             raise invalid(f"{codec.format} has no messages to choose from", "Leave out the message's name.")
-        return cls(codec.format, codec.write, prefix)
+        encoder = cls(codec.format, codec.write, prefix)
+        encoder.columns = codec.columns
+        return encoder
 
     @property
     def checks(self) -> bool:

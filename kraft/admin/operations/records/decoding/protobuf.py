@@ -7,6 +7,7 @@ from pathlib import Path
 
 from kafkawire.codec.varints import zigzag
 from kafkawire.errors import KafkaError
+from kraft.admin.operations.records.columns import ColumnTypes, protobuf_columns
 from kraft.schemas.protobuf.compiling import Compiled, compile_registered, compile_schema, load_descriptor_set
 from kraft.schemas.protobuf.descriptors import message_indexes
 from kraft.schemas.protobuf.json_values import read_message, write_message
@@ -43,6 +44,10 @@ class ProtobufMessages:
     def write(self, document: bytes) -> bytes:
         """Translate JSON to a bare message. Equal documents get equal bytes, as keys need."""
         return write_message(self._pool, self._only_name("to write"), document)
+
+    def columns(self) -> ColumnTypes:
+        """The fields of the message that is written."""
+        return protobuf_columns(self._pool.FindMessageTypeByName(self._only_name("to write")))
 
     def written_indexes(self) -> bytes:
         """The indexes that precede a written message, after the schema's id."""

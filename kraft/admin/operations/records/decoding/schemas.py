@@ -9,11 +9,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from kraft.admin.operations.errors import invalid, unusable
+from kraft.admin.operations.records.columns import ColumnTypes, avro_columns, json_schema_columns
 from kraft.admin.operations.records.decoding.values import MALFORMED, json_text
 from kraft.admin.operations.records.query import ValueFormat
 from kraft.admin.operations.schemas.texts import read_schema_file
 from kraft.schemas.json_schema.validation import text_checker
 from kraft.schemas.prefix import prefix_length, schema_key_of
+from kraft.schemas.schema import InvalidSchemaError, SchemaType
 from kraft.sdk.schemas.api import RegistryApi, StoredSchema
 from kraft.sdk.schemas.framing import SchemaText
 
@@ -43,6 +45,8 @@ class SchemaCodec(NamedTuple):
     """Encodes JSON as a bare value."""
     schema: Callable[[], SchemaText]
     """The schema as a registry takes it."""
+    columns: Callable[[], ColumnTypes]
+    """The types of the fields, for the cells of a table."""
     preamble: Callable[[], bytes] = bytes
     """The bytes between a schema id and a bare value."""
 
@@ -89,9 +93,11 @@ async def local_schema(path: Path, form: ValueFormat, message: str | None) -> Sc
             case ValueFormat.AVRO:
                 with _needs_extra("avro"):
                     from kraft.schemas.avro.codec import ParsedAvro
-                return _avro_codec(ParsedAvro(text := read_schema_file(path), {}), text)
+                with _mistakes_named(SchemaType.AVRO, text := read_schema_file(path)):
+                    return _avro_codec(ParsedAvro(text, {}), text)
             case ValueFormat.JSON_SCHEMA:
-                return _checking_codec(read_schema_file(path), {})
+                with _mistakes_named(SchemaType.JSON, text := read_schema_file(path)):
+                    return _checking_codec(text, {})
             case ValueFormat.PROTOBUF:
                 with _needs_extra("protoc"):
                     from kraft.admin.operations.records.decoding.protobuf import local_messages
@@ -117,11 +123,33 @@ async def _imports(registry: RegistryApi, schema: StoredSchema) -> dict[str, str
     return texts
 
 
+@contextmanager
+def _mistakes_named(schema_type: SchemaType, text: str) -> Iterator[None]:
+    """Let the registry's parser name a schema's mistake. The libraries may fail with Python's own errors."""
+    try:
+        yield
+    except (InvalidSchemaError, TypeError):
+        from kraft.schemas.parsing import parse
+
+        try:
+            parse(schema_type, text, {})
+        except InvalidSchemaError as mistake:
+            raise InvalidSchemaError(f"the schema is invalid: {mistake}") from None
+        raise
+
+
 def _avro_codec(schema: ParsedAvro, text: str) -> SchemaCodec:
     from kraft.schemas.avro.json_values import read_avro, write_avro
 
     read, write = partial(read_avro, schema), partial(write_avro, schema)
-    return SchemaCodec(ValueFormat.AVRO, read, read, write, lambda: SchemaText("AVRO", text))
+    return SchemaCodec(
+        ValueFormat.AVRO,
+        read,
+        read,
+        write,
+        lambda: SchemaText("AVRO", text),
+        partial(avro_columns, schema.types),
+    )
 
 
 def _protobuf_codec(messages: ProtobufMessages) -> SchemaCodec:
@@ -131,6 +159,7 @@ def _protobuf_codec(messages: ProtobufMessages) -> SchemaCodec:
         messages.read,
         messages.write,
         messages.schema,
+        messages.columns,
         messages.written_indexes,
     )
 
@@ -142,6 +171,7 @@ def _json_codec(text: str, read: Callable[[bytes], str]) -> SchemaCodec:
         read,
         lambda body: read(body).encode(),
         lambda: SchemaText("JSON", text),
+        partial(json_schema_columns, text),
     )
 
 
