@@ -25,7 +25,14 @@ export function valueLine({ format, text, problem, truncated }, sought = "") {
     show(part),
   ]);
   const number = !truncated && asLong(format, text); // first, since a narrow column cuts the line's end
-  return h("div.value-line", {}, mark, number && [number, " "], text ? parts : absence(format), truncated && "…");
+  return h(
+    "div.value-line",
+    {},
+    mark,
+    number && [number, " "],
+    text ? parts : absence(format),
+    truncated && "…",
+  );
 }
 
 /**
@@ -68,7 +75,8 @@ function withDimmedNames(json) {
  * @type {(format: string, hex: string) => Content}
  */
 function asLong(format, hex) {
-  return format === "binary" && hex.length === 16 && muted(` as int: ${BigInt.asIntN(64, BigInt(`0x${hex}`))}`);
+  const isLong = format === "binary" && hex.length === 16;
+  return isLong && muted(` as int: ${BigInt.asIntN(64, BigInt(`0x${hex}`))}`);
 }
 
 /** @param {string} format */
