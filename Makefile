@@ -24,7 +24,7 @@ SOURCES := $(patsubst %/__init__.py,%,$(wildcard */__init__.py))
 # The processes of a target share the modules that one of them has compiled.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: tools prepare demo lint lint-console bench pictures interop bytecode lock clean \
+.PHONY: tools prepare demo lint lint-console bench docs pictures interop bytecode lock clean \
 	test test-without-lint test-full test-long test-simulations test-long-runs test-properties test-tools \
 	test-lowest test-pythons test-bytecode test-django test-celery compiled test-compiled \
 	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest
@@ -206,6 +206,10 @@ test-celery: $(WITH)test-celery bytecode
 
 bench: tools bytecode
 	$(BIN)/python -m benchmarks $(ARGS)
+
+# The manual as a site with search, in build/docs/site. A broken link fails the build.
+docs: $(WITH)docs
+	$(BIN)/python -m tests.docs.site
 
 # The pictures of README, from a small cluster with live traffic.
 pictures: $(WITH)test-tools bytecode

@@ -1,0 +1,47 @@
+"""Builds the site into build/docs/site. Fails for a broken link, or for a file from another host."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+from tests.docs.site.navigation import INDEX, navigation_of
+from tests.docs.site.sources import gather
+from tests.docs.snippets import ROOT
+
+HERE = Path(__file__).parent
+BUILD = ROOT / "build/docs"
+_FOREIGN_FILE = re.compile(r"<(?:script|link|img|iframe)\b[^>]*\b(?:src|href)=\"?(?:https?:)?//[^>]*>")
+
+
+def prepare() -> Path:
+    """Write the sources and the configuration, and return the configuration's path."""
+    shutil.rmtree(BUILD, ignore_errors=True)
+    gather(ROOT / INDEX, BUILD / "sources")
+    shutil.copy(HERE / "manual.css", BUILD / "sources")
+    settings = (HERE / "settings.yml").read_text(encoding="utf-8")
+    navigation = navigation_of((ROOT / INDEX).read_text(encoding="utf-8"))
+    configuration = BUILD / "mkdocs.yml"
+    configuration.write_text(f"{settings}nav: {json.dumps(navigation)}\n", encoding="utf-8")
+    return configuration
+
+
+def main() -> None:
+    built = subprocess.run(
+        [sys.executable, "-m", "zensical", "build", "--strict", "-f", prepare()], check=False
+    )
+    if built.returncode != 0:
+        sys.exit(built.returncode)
+    site = BUILD / "site"
+    for page in site.rglob("*.html"):
+        for element in _FOREIGN_FILE.findall(page.read_text(encoding="utf-8")):
+            sys.exit(f"{page} loads a file from another host: {element}")
+    print(f"To read the manual: python3 -m http.server -b 127.0.0.1 -d {site.relative_to(ROOT)}")
+
+
+if __name__ == "__main__":
+    main()

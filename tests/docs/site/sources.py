@@ -1,0 +1,80 @@
+"""Gathers the pages, and everything that they link to, in one folder."""
+
+from __future__ import annotations
+
+import re
+import shutil
+from pathlib import Path
+
+from tests.docs.snippets import ROOT
+
+_RELATIVE_LINK = re.compile(r"(?<=\]\()(?!\w+:)[^)#\s]+")
+_LANGUAGES = {".py": "python", ".yml": "yaml", ".yaml": "yaml", ".service": "ini"}
+_DATA_SUFFIXES = {".json", ".ipynb"}
+"""Files that are offered for download, and not shown."""
+
+
+def gather(page: Path, destination: Path) -> None:
+    """Copy `page` and whatever its links lead to. A broken link stays as it is, for Zensical to report."""
+    copy = destination / page.relative_to(ROOT)
+    if copy.exists():
+        return
+    copy.parent.mkdir(parents=True, exist_ok=True)
+    shutil.copyfile(page, copy)
+    if page.suffix != ".md":
+        return
+
+    def follow(link: re.Match[str]) -> str:
+        target = (page.parent / link[0]).resolve()
+        if target.is_dir():
+            _gather_folder(target, destination)
+            return f"{link[0].rstrip('/')}/README.md"
+        if target.exists():
+            gather(target, destination)
+        return link[0]
+
+    text = _RELATIVE_LINK.sub(follow, page.read_text(encoding="utf-8"))
+    copy.write_text(without_github_escapes(text), encoding="utf-8")
+
+
+def without_github_escapes(text: str) -> str:
+    """Rewrite the backslashes that GitHub understands, and that Python-Markdown would print."""
+    lines = []
+    is_fenced = False
+    for line in text.split("\n"):
+        is_fenced ^= line.lstrip().startswith("```")
+        if is_fenced or line.startswith("    "):
+            lines.append(line)
+            continue
+        # Every second part is a code span.
+        parts = re.split(r"(`[^`]*`)", line)
+        parts[::2] = [prose.replace("\\<", "&lt;") for prose in parts[::2]]
+        if line.startswith("|"):
+            parts[1::2] = [_code_in_cell(code) for code in parts[1::2]]
+        lines.append(re.sub(r"\\$", "<br>", "".join(parts)))
+    return "\n".join(lines)
+
+
+def _code_in_cell(code: str) -> str:
+    """A code span with a bar would end its cell, so such a span becomes HTML with character references."""
+    if "\\|" not in code:
+        return code
+    text = code.strip("`").replace("\\|", "|")
+    return "<code>" + re.sub(r"[^A-Za-z0-9 ]", lambda sign: f"&#{ord(sign[0])};", text) + "</code>"
+
+
+def _gather_folder(folder: Path, destination: Path) -> None:
+    """GitHub lists a folder's files. The site shows the folder's README, or else a page with the files."""
+    if (folder / "README.md").exists():
+        gather(folder / "README.md", destination)
+        return
+    name = folder.relative_to(ROOT)
+    blocks = ["---\nsearch:\n  exclude: true\n---", f"# {name}"]
+    for file in sorted(path for path in folder.iterdir() if path.is_file()):
+        gather(file, destination)
+        blocks.append(f"## `{file.name}`")
+        if file.suffix in _DATA_SUFFIXES:
+            blocks.append(f"[Download]({file.name})")
+        else:
+            blocks.append(f"````{_LANGUAGES.get(file.suffix, '')}\n{file.read_text(encoding='utf-8')}````")
+    (destination / name / "README.md").write_text("\n\n".join(blocks), encoding="utf-8")

@@ -1,0 +1,37 @@
+"""The parts of `make docs` that need no generator."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from tests.docs.site.navigation import INDEX, navigation_of
+from tests.docs.site.sources import gather, without_github_escapes
+from tests.docs.snippets import ROOT
+
+
+def pages_in(navigation):
+    for entry in navigation:
+        (target,) = entry.values()
+        yield from [target] if isinstance(target, str) else pages_in(target)
+
+
+def test_the_navigation_has_five_parts_and_the_design_and_each_page_once() -> None:
+    navigation = navigation_of((ROOT / INDEX).read_text(encoding="utf-8"))
+    titles = [title for part in navigation for title in part]
+    assert titles == ["Contents", "Start", "Concepts", "Guides", "Operating", "Reference", "Design"]
+    listed = sorted(ROOT / page for page in pages_in(navigation) if page.startswith("docs/"))
+    assert listed == sorted(ROOT.glob("docs/**/*.md"))
+
+
+def test_a_link_to_a_folder_leads_to_a_page_with_its_files(tmp_path: Path) -> None:
+    gather(ROOT / "docs/deployment.md", tmp_path)
+    assert "](../deploy/README.md)" in (tmp_path / "docs/deployment.md").read_text(encoding="utf-8")
+    compose = (ROOT / "deploy/compose.yaml").read_text(encoding="utf-8")
+    assert compose in (tmp_path / "deploy/README.md").read_text(encoding="utf-8")
+
+
+def test_escapes_are_rewritten_outside_of_code_blocks() -> None:
+    assert without_github_escapes(r"| `a\|b` | x\<2 \| y |") == r"| <code>a&#124;b</code> | x&lt;2 \| y |"
+    assert without_github_escapes("first\\\nsecond") == "first<br>\nsecond"
+    code = "```sh\nkraft \\\n| grep `a\\|b`\n```\n\n    kraft \\\n"
+    assert without_github_escapes(code) == code
