@@ -3,5 +3,5 @@
 `quorum`, `cluster`, `replication`, `damage`, `disks`, `losses`, `mirrors`, `registry` and `operations`
 simulate histories in virtual time, on the parts in `simulation`. Their `mutants` plant bugs that must be
 found. `harness` runs real processes behind a proxy that can cut each connection, on a file system that knows
-what was synced. `judge` judges both kinds of run.
+what was synced. `judge` judges both kinds of run. `soak` looks for growth with age.
 """

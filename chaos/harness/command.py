@@ -21,14 +21,19 @@ from chaos.harness.options import (
 )
 from chaos.harness.trial import run_chaos
 from chaos.report.writing import ReportError
+from chaos.soak.command import run_soak
+from chaos.soak.options import parse_soak_options
 from kraft.process.complaints import MISUSE, complain
 
 RECORDS_A_SECOND = 500
 SECONDS_A_FAILOVER = 60
 """The default limit of time for each failover that a run is asked for, besides the time between faults."""
+FAULT_OPTIONS = ("nemesis", "failovers", "store", "every", "records", "workload", "clients")
+"""The options that mean nothing to a soak."""
 
 
 def run_trial(
+    context: typer.Context,
     nodes: Annotated[str, typer.Option(help="CONTROLLERS+BROKERS")] = "3+3",
     nemesis: Annotated[
         str | None,
@@ -38,7 +43,10 @@ def run_trial(
         ),
     ] = None,
     for_: Annotated[
-        str | None, typer.Option("--for", help="Duration of the fault injection: 90s, 10m, 1h (default: 1m)")
+        str | None,
+        typer.Option(
+            "--for", help="Duration of the faults or the soak: 90s, 10m, 1h (default: 1m; soak: 1h)"
+        ),
     ] = None,
     failovers: Annotated[
         int | None,
@@ -65,15 +73,32 @@ def run_trial(
     ] = None,
     out: Annotated[Path | None, typer.Option(help="Directory of the report; chaos-SEED if not given")] = None,
     keep: Annotated[bool, typer.Option(help="Leave data, logs and journals beside the report")] = False,
+    soak: Annotated[
+        bool,
+        typer.Option(
+            "--soak", help="Inject no faults: churn short-lived things, and fail if a process grows"
+        ),
+    ] = False,
 ) -> None:
     """Run clients against a cluster of real processes, inject faults, read everything back, and judge."""
     console = Console(emoji=False, markup=False)
     text = RunText(nodes, nemesis, for_, every, seed, workload, clients, secure, failovers, store)
     try:
-        status = run_chaos(parse_options(text, records, out, keep=keep), console)
+        if soak:
+            _refuse_fault_options(context)
+            status = run_soak(parse_soak_options(nodes, for_, seed, out, keep=keep), console)
+        else:
+            status = run_chaos(parse_options(text, records, out, keep=keep), console)
     except (OptionError, ReportError, OSError) as error:
         status = complain(str(error), MISUSE)
     raise typer.Exit(status)
+
+
+def _refuse_fault_options(context: typer.Context) -> None:
+    for name in FAULT_OPTIONS:
+        source = context.get_parameter_source(name)
+        if source is not None and source.name != "DEFAULT":
+            raise OptionError(f"--{name}: a soak has its own workload, and injects no faults. Leave it out.")
 
 
 class RunText(NamedTuple):

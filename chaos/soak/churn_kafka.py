@@ -110,7 +110,7 @@ class KafkaChurn:
         """All kinds, at their usual rates. The kind `users` makes ACLs, and so needs an authorizer."""
         return [
             Kind("connections", 15, self._connection),
-            Kind("producers", 24, self._producer),
+            Kind("producers", 34, self._producer),
             Kind("transactions", 2, self._transaction),
             Kind("classic groups", 0.7, lambda number: self._group("range", number)),
             Kind("KIP-848 groups", 0.7, lambda number: self._group("consumer", number)),
@@ -127,6 +127,11 @@ class KafkaChurn:
             TASKS, partitions=1, replication_factor=self._replicas, configs={"retention.ms": "-1"}
         )
         await self._send_one(self._cluster, TASKS)
+
+    async def write_as_new_producers(self, count: int) -> None:
+        """Let `count` producers write one record each to EVENTS, one after the other."""
+        for number in range(count):
+            await self._producer(number)
 
     async def replace_replica(self) -> None:
         """Remove a follower of EVENTS, and add the follower again, so that it copies the whole log.

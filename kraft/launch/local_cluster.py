@@ -45,6 +45,7 @@ class NodePlan(msgspec.Struct, frozen=True):
     """A node's id, roles in Kafka's notation, and ports. `kafka_port` is None on a controller.
 
     `reached_at` optionally gives the advertised (node port, Kafka port), such as a proxy's ports.
+    `plain_port` gives a broker of a secure cluster a second listener, without TLS and logins.
     """
 
     node_id: int
@@ -53,6 +54,7 @@ class NodePlan(msgspec.Struct, frozen=True):
     kafka_port: int | None
     reached_at: tuple[int, int] | None = None
     registry_port: int | None = None
+    plain_port: int | None = None
 
     @property
     def votes(self) -> bool:
@@ -234,7 +236,8 @@ def _arguments(plan: ClusterPlan, node: NodePlan, listener: str, settings: Mappi
     arguments += ["--node-listener", f"{HOST}:{node.node_port}"]
     arguments += ["--log-dirs", ",".join(map(str, plan.log_dirs(node)))]
     if node.kafka_port is not None:
-        arguments += ["--listeners", f"{listener}://{HOST}:{node.kafka_port}"]
+        plain = "" if node.plain_port is None else f",PLAINTEXT://{HOST}:{node.plain_port}"
+        arguments += ["--listeners", f"{listener}://{HOST}:{node.kafka_port}{plain}"]
     if node.registry_port is not None:
         arguments += ["--set", f"schema.registry.listener={HOST}:{node.registry_port}"]
     if node.reached_at is not None:
