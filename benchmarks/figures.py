@@ -27,7 +27,7 @@ class Figure:
     """One measured number.
 
     `bound` is its maximum; None for informational figures. With `at_least`, all bounds are minimums.
-    `benchmark` names the module that has measured the figure.
+    `benchmark` names the module that has measured the figure, and `build` the build of kraft-node.
     """
 
     name: str
@@ -38,6 +38,7 @@ class Figure:
     at_least: bool = False
     beside: tuple[Other, ...] = ()
     benchmark: str = ""
+    build: str = "plain"
 
     def ratio(self, other: float) -> float:
         """This figure divided by another value. Both count as printed, so the ratio follows from its row."""

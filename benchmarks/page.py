@@ -67,16 +67,17 @@ def with_tables(page: str, tables: str) -> str:
 
 def _table(figures: Sequence[Figure], *, with_ratios: bool = True) -> str:
     others = list(dict.fromkeys(other.name for figure in figures for other in figure.beside))
-    head = ["figure", "kraft-node"]
+    head = ["figure", "build", "kraft-node"]
     for name in others:
         head += [name, "ratio"] if with_ratios else [name]
-    rows = [head, ["---", *["---:"] * (len(head) - 1)]]
+    rows = [head, ["---", "---", *["---:"] * (len(head) - 2)]]
     rows += [list(_cells(figure, others, with_ratios=with_ratios)) for figure in figures]
     return "\n".join(f"| {' | '.join(row)} |" for row in rows)
 
 
 def _cells(figure: Figure, others: Sequence[str], *, with_ratios: bool) -> Iterator[str]:
     yield figure.name
+    yield figure.build
     yield f"{shown(figure.value)} {figure.unit}" + _bound(figure, figure.value, figure.bound) * with_ratios
     beside = {other.name: other for other in figure.beside}
     for other in map(beside.get, others):

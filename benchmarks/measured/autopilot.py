@@ -118,5 +118,5 @@ async def _latencies(bench: Bench, target: Target, send: Callable[[float, int], 
     return [
         Figure("acknowledgement before the moves, p99", calm, "ms"),
         Figure("acknowledgement during the moves, p99", moving, "ms", note=note),
-        Figure("p99 during the moves, against before", moving / calm, "x", 2),
+        Figure("p99 during the moves, against before: median of the clusters' ratios", moving / calm, "x", 2),
     ]

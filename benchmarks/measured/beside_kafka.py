@@ -113,7 +113,8 @@ async def measure(bench: Bench) -> Sequence[Figure]:
             run = partial(rivals.running, directory, nodes, write_certificates(directory))
             python = await asyncio.to_thread(compiled_python)
             async with run(None, python) as first, run(jars) as second:
-                figures += await asyncio.to_thread(_loads, bench, size, (first, second), kafka)
+                loaded = await asyncio.to_thread(_loads, bench, size, (first, second), kafka)
+                figures += [replace(figure, build="compiled") for figure in loaded]
     return figures
 
 

@@ -40,7 +40,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
             ):
                 own, other = await asyncio.to_thread(_medians, compiled, plain, bench.rounds(15, 3))
         name, beside = f"{size}, pipelined single records, compiled", Other("the plain build", other, BOUND)
-        figures.append(Figure(name, own, "requests/CPU-s", at_least=True, beside=(beside,)))
+        figures.append(Figure(name, own, "requests/CPU-s", at_least=True, beside=(beside,), build="compiled"))
     return figures
 
 

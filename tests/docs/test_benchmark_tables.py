@@ -18,25 +18,25 @@ from benchmarks.measured import paused_leader, transactions
 from benchmarks.measured.beside_kafka import Outcome, medians
 
 TABLES = """\
-| figure | kraft-node | Kafka |
-| --- | ---: | ---: |
-| one node: idle memory | 71.2 MB | 416 MB |
+| figure | build | kraft-node | Kafka |
+| --- | --- | ---: | ---: |
+| one node: idle memory | plain | 71.2 MB | 416 MB |
 
 Machine: two cores.
 
 ## Beside Apache Kafka
 
-| figure | kraft-node | Kafka | ratio |
-| --- | ---: | ---: | ---: |
-| one node: idle memory | 71.2 MB (≤ 70, **missed**) | 416 MB | 0.171 |
-| CPU | 30 % | 50 % | 0.6 (≤ 0.5, **missed**) |
+| figure | build | kraft-node | Kafka | ratio |
+| --- | --- | ---: | ---: | ---: |
+| one node: idle memory | plain | 71.2 MB (≤ 70, **missed**) | 416 MB | 0.171 |
+| CPU | plain | 30 % | 50 % | 0.6 (≤ 0.5, **missed**) |
 
 ## The SDK beside other Python clients
 
-| figure | kraft-node | aiokafka | ratio | kafka-python | ratio |
-| --- | ---: | ---: | ---: | ---: | ---: |
-| produce | 1,000 records/s | 100 records/s | 10 (≥ 3) |  |  |
-| consume | 7,000 records/s |  |  | 3,500 records/s | 2 |
+| figure | build | kraft-node | aiokafka | ratio | kafka-python | ratio |
+| --- | --- | ---: | ---: | ---: | ---: | ---: |
+| produce | plain | 1,000 records/s | 100 records/s | 10 (≥ 3) |  |  |
+| consume | compiled | 7,000 records/s |  |  | 3,500 records/s | 2 |
 
 ## Transactions
 
@@ -47,7 +47,14 @@ FIGURES = [
     replace(compared("CPU", "%", [30, 20, 90], "Kafka", [40, 50, 60], 0.5), benchmark="beside_kafka"),
     # The ratio of the unrounded values would be 10.1.
     Figure("produce", 1004.9, "records/s", None, "", True, (Other("aiokafka", 99.96, 3),), "clients"),
-    Figure("consume", 7000, "records/s", beside=(Other("kafka-python", 3500),), benchmark="clients"),
+    Figure(
+        "consume",
+        7000,
+        "records/s",
+        beside=(Other("kafka-python", 3500),),
+        benchmark="clients",
+        build="compiled",
+    ),
     Figure("leader killed", 0.2, "s", 1, benchmark="failover"),
 ]
 
@@ -98,7 +105,9 @@ def test_a_run_replaces_all_figures_of_the_page_and_keeps_its_prose(
 def test_kafka_has_a_ratio_only_if_it_keeps_up_in_most_rounds(kept_up: tuple[bool, ...], cells: str) -> None:
     own, theirs = [Outcome({("p50", "ms"): 2})] * 3, [Outcome({("p50", "ms"): 4}, each) for each in kept_up]
     figures = [replace(each, benchmark="beside_kafka") for each in medians("load", "Kafka", own, theirs)]
-    assert page.markdown_tables(figures, ["beside_kafka"], "").endswith(f"| load: p50 | 2 ms | {cells} |")
+    assert page.markdown_tables(figures, ["beside_kafka"], "").endswith(
+        f"| load: p50 | plain | 2 ms | {cells} |"
+    )
 
 
 def test_a_benchmark_that_fails_leaves_the_figures_of_the_others(
