@@ -125,6 +125,11 @@ class SegmentFile:
         self.pinned: FileMapping | None = None
         """Stands in for the descriptor of a file that may have unsynced data."""
 
+    @property
+    def is_closed(self) -> bool:
+        """Whether the file is closed for good."""
+        return self._is_closed
+
     def descriptor(self) -> Descriptor:
         """The descriptor, which stays valid while the caller refers to it. Raises StorageError."""
         held = self.held

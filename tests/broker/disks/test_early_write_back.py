@@ -45,6 +45,20 @@ def test_ranges_are_bounded_and_leave_oldest_first() -> None:
     assert ranges.take() == []
 
 
+def test_deleted_segments_leave_the_ranges_and_make_no_room() -> None:
+    files, ranges = SegmentFiles(MemoryStorage(random.Random(0)), ""), DirtyRanges("data", set())
+    ranges.add(FIRST, 0, PIECE)
+    ranges.measured([DirtyPages(0, 400 * PIECE)])  # room for 100 pieces more
+    for number in range(99):
+        file = files.open(f"deleted-{number}")
+        ranges.add(file, 0, PIECE)
+        file.close()
+    assert ranges.size < 10 * PIECE
+    assert ranges.take() == []
+    ranges.add(SECOND, 0, PIECE)
+    assert ranges.take() == [(FIRST, 0, PIECE)]
+
+
 async def test_only_a_heavy_writer_to_the_slow_disk_waits() -> None:
     waits = DiskWaits()
     waits.behind.add("slow")

@@ -19,6 +19,7 @@ MOST_BYTES: Final = 1 << 30
 """Bytes from which ranges are written in any case. The kernel has usually written the oldest by then."""
 MEASURES_WITHIN: Final = 64 << 20
 """Appended bytes after which the dirty pages are measured again, since other processes write too."""
+_FEW_FILES: Final = 4
 
 
 class DirtyRange(NamedTuple):
@@ -44,9 +45,13 @@ class DirtyRanges:
         self._ranges: dict[SegmentFile, tuple[int, int]] = {}
         self._measures_from = self._writes_from = PIECE
         self._waits_from = 2 * PIECE
+        self._sweeps_from = _FEW_FILES
+        """The number of files at which the closed files are forgotten."""
 
     def add(self, file: SegmentFile, start: int, end: int) -> None:
         """Note an append; see `Log.observe_appends`. A truncation shows as a lower `end`."""
+        if len(self._ranges) >= self._sweeps_from:
+            self._forget_closed_files()
         known_start, known_end = self._ranges.get(file, (start, start))
         start = min(start, known_start)
         self._ranges[file] = start, end
@@ -55,6 +60,16 @@ class DirtyRanges:
             self.has_grown.set()
             if self.size >= self._waits_from:
                 self._behind.add(self.path)
+
+    def _forget_closed_files(self) -> None:
+        """Drop the ranges of deleted segments. The limits fall too, since they count from `size`."""
+        self._ranges = {file: span for file, span in self._ranges.items() if not file.is_closed}
+        self._sweeps_from = 2 * len(self._ranges) + _FEW_FILES
+        dropped = self.size - sum(end - start for start, end in self._ranges.values())
+        self.size -= dropped
+        self._measures_from = max(PIECE, self._measures_from - dropped)
+        self._writes_from = max(PIECE, self._writes_from - dropped)
+        self._waits_from = max(2 * PIECE, self._waits_from - dropped)
 
     def take(self) -> list[DirtyRange]:
         """Remove the oldest PIECE, if that should be written now."""
