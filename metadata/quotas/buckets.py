@@ -8,10 +8,12 @@ from typing import Final, Generic, NamedTuple, TypeVar
 
 import msgspec
 
-B = TypeVar("B")
+B = TypeVar("B", bound="TokenBucket | RateBucket")
 
 MAX_BUCKETS: Final = 20_000
 """Buckets of one kind of quota. Each takes one or two kilobytes."""
+IDLE_EXPIRY: Final = 3600.0
+"""Seconds after which a full bucket is forgotten, as in Kafka."""
 _MAX_THROTTLE_MS: Final = 2**31 - 1
 
 
@@ -33,18 +35,20 @@ def milliseconds(seconds: float) -> int:
 class TokenBucket:
     """Fills at the quota's rate, up to the amount of all windows. The bucket may be overdrawn (KIP-599)."""
 
-    __slots__ = ("_missing", "_span", "_updated")
+    __slots__ = ("_missing", "_span", "_updated", "full_at")
 
     def __init__(self, windows: Windows) -> None:
         self._span = windows.number * windows.seconds
         self._missing = 0.0
         """The amount that a full bucket has more. A changed rate therefore changes the burst at once."""
         self._updated = 0.0
+        self.full_at = 0.0
+        """The time at which all tokens are back, at the rate of the last `record`."""
 
     def record(self, amount: float, rate: float, now: float) -> None:
         """Take tokens."""
         self._missing = self._missing_at(rate, now) + amount
-        self._updated = now
+        self._updated, self.full_at = now, now + self._missing / rate
 
     def wait(self, rate: float, now: float) -> float:
         """Seconds until the bucket is no longer overdrawn; negative while tokens are left."""
@@ -84,6 +88,11 @@ class RateBucket:
         self._total = 0.0
         self._tokens = TokenBucket(windows)
         self._early_starts = 0
+
+    @property
+    def full_at(self) -> float:
+        """See `TokenBucket`."""
+        return self._tokens.full_at
 
     @property
     def is_unused(self) -> bool:
@@ -150,6 +159,12 @@ class Buckets(Generic[B]):
             self._buckets.popitem(last=False)
         bucket = self._buckets[key] = self._make(self._windows)
         return bucket
+
+    def forget_idle(self, now: float) -> None:
+        """Forget the least recently used buckets that have been full for IDLE_EXPIRY."""
+        buckets = self._buckets
+        while buckets and now - next(iter(buckets.values())).full_at >= IDLE_EXPIRY:
+            buckets.popitem(last=False)
 
     def clear(self) -> None:
         """Forget all buckets."""

@@ -127,6 +127,17 @@ def test_the_least_recently_used_bucket_is_forgotten(monkeypatch: pytest.MonkeyP
     assert len(tracked) == 10
 
 
+def test_a_bucket_is_forgotten_an_hour_after_its_debt_is_paid() -> None:
+    tracked = Buckets(RateBucket, DEFAULT_WINDOWS)
+    tracked["modest"].record(10, 10, 1000)
+    tracked["overdrawn"].record(50_000, 10, 1000)
+    sizes = []
+    for now in (4600, 4601, 9599, 9600):
+        tracked.forget_idle(now)
+        sizes.append(len(tracked))
+    assert sizes == [2, 1, 1, 0]
+
+
 def test_lines_and_labels_are_bounded(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO)
     stored = {entity(user=str(each)): {BYTES.value: 1.0} for each in range(1000)}

@@ -78,6 +78,10 @@ class ClientService(Part):
             group.create_task(serve_added_listeners(self.listeners, context.configuration, context.metadata))
             group.create_task(self.listeners.close_idle())
 
+    def tick(self, now: float) -> None:
+        """See `Part`."""
+        self._context.quotas.forget_idle(now)
+
     def metadata_changed(self, delta: MetadataDelta) -> None:
         """Follow quotas, ACLs, deleted topics and revoked logins."""
         self._context.quotas.update(delta.new.client_quotas, self.dispatcher, self.listeners.connections)

@@ -113,6 +113,7 @@ class MutationCharges:
         quota = self._quota
         if quota is None:
             return
+        self._buckets.forget_idle(self._now)
         bucket = self._buckets[quota.bucket]
         if quota.is_strict and (wait := milliseconds(bucket.wait(quota.rate, self._now))):
             self.throttle_ms = wait

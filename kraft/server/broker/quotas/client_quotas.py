@@ -143,6 +143,12 @@ class ClientQuotas:
             for buckets in self.buckets.values():
                 buckets.clear()
 
+    def forget_idle(self, now: float) -> None:
+        """Forget the rates of clients that have been gone for long."""
+        if self._stored:
+            for buckets in self.buckets.values():
+                buckets.forget_idle(now)
+
     # -- requests ---------------------------------------------------------------------------------
 
     def _wrap(self, api: Api, version: int, handler: FrameHandler) -> FrameHandler:  # noqa: ARG002
