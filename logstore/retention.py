@@ -108,11 +108,12 @@ def _by_age(config: LogConfig, now_ms: int, finished_end: int) -> _IsExpired:
             return False
         if config.retention_keep_unfinished_tasks and segment.next_offset > finished_end:
             return False
-        youngest = NO_TIMESTAMP
-        with contextlib.suppress(KafkaError):  # a corrupt segment must still expire
+        try:
             youngest = _largest_timestamp(segment)
-        if youngest == NO_TIMESTAMP:
+        except KafkaError:  # a corrupt segment must still expire, and its repair has the whole retention time
             return now_ms - segment.written_ms > config.retention_ms
+        if youngest == NO_TIMESTAMP:
+            return now_ms - segment.last_write_ms() > config.retention_ms
         if now_ms - youngest <= config.retention_ms:
             return False
         if segment.largest_timestamp[0] != NO_TIMESTAMP:

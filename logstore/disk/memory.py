@@ -320,6 +320,9 @@ class MemoryStorage:
     def exists(self, path: str) -> bool:
         return path in self._files or path in self._directories
 
+    def modified_ms(self, path: str) -> int | None:  # noqa: ARG002 - this storage has no clock
+        return None
+
     def stamp(self, path: str) -> Stamp | None:
         """See `Storage`. A directory's stamp depends on its names only."""
         if (inode := self._files.get(path)) is not None:

@@ -98,6 +98,9 @@ class Storage(Protocol):
     def stamp(self, path: str) -> Stamp | None:
         """None if the path is missing or unreadable. Writes change a stamp; bit rot does not."""
 
+    def modified_ms(self, path: str) -> int | None:
+        """The wall-clock time of a file's last write; None if it is unknown."""
+
     def list(self, directory: str) -> Sequence[str]:
         """Names in `directory`, sorted; empty if the directory is missing."""
 
@@ -303,6 +306,12 @@ class LocalStorage:
         except OSError:
             return None
         return status.st_ino, status.st_size, status.st_ctime_ns
+
+    def modified_ms(self, path: str) -> int | None:
+        try:
+            return os.stat(path).st_mtime_ns // 1_000_000
+        except OSError:
+            return None
 
     def list(self, directory: str) -> Sequence[str]:
         try:

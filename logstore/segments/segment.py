@@ -100,6 +100,12 @@ class Segment:
         """The path of one of the segment's files."""
         return path_of(self._directory, self.base_offset, suffix)
 
+    def last_write_ms(self) -> int:
+        """As `written_ms`, but a restart does not move the time. Asks the disk."""
+        modified_ms = self._storage.modified_ms(self.file.path)
+        # A file from an image or an archive may have the date 0.
+        return min(modified_ms, self.written_ms) if modified_ms else self.written_ms
+
     def relocate(self, directory: str) -> None:
         """See `Log.relocate`."""
         self._directory = directory

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 
 from kafkawire.records import build_batch
+from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
-from logstore.disk.storage import StorageError
+from logstore.disk.storage import LocalStorage, StorageError
 from logstore.log import Log
 
 OpenLog = Callable[..., Log]
@@ -110,6 +113,20 @@ def test_records_without_a_timestamp_age_by_when_they_were_written(open_log: Ope
     fill(log, 4, timestamp=-1)
     assert log.apply_retention(NOW_MS + 6 * HOUR, 4) == 0
     assert log.apply_retention(NOW_MS + 8 * HOUR, 4) == 1
+
+
+def test_a_restart_does_not_renew_records_without_a_timestamp(tmp_path: Path) -> None:
+    config = LogConfig(segment_bytes=202, retention_ms=5 * HOUR)
+    log = Log.open(LocalStorage(), str(tmp_path), config, now_ms=NOW_MS)
+    fill(log, 4, timestamp=-1)
+    log.close()
+    for path, written_ms in zip(
+        sorted(tmp_path.glob("*.log")), (NOW_MS + HOUR, NOW_MS + 3 * HOUR), strict=True
+    ):
+        os.utime(path, ns=(written_ms * 10**6,) * 2)
+    log = Log.open(LocalStorage(), str(tmp_path), config, now_ms=NOW_MS + 6 * HOUR, clean=True)
+    assert [log.apply_retention(NOW_MS + hours * HOUR, 4) for hours in (6, 8)] == [0, 1]
+    log.close()
 
 
 def test_a_lying_time_index_does_not_delete(open_log: OpenLog, memory: MemoryStorage) -> None:
