@@ -31,10 +31,14 @@ _VERSIONS: Final = msgspec.json.Decoder(VersionValue)
 
 
 class RegistryShard:
-    """A `Shard` without timers. Others only read its attributes."""
+    """A `Shard` without timers. Others only read its attributes.
 
-    def __init__(self, fresh_ids: FreshIdsRecord = NEVER_RESTORED) -> None:
+    A context that has had no id yet begins at `first_id`.
+    """
+
+    def __init__(self, fresh_ids: FreshIdsRecord = NEVER_RESTORED, first_id: int = 1) -> None:
         self._fresh_ids = fresh_ids
+        self._first_id = first_id
         self._counter_offsets: dict[str, int] = {}
         self.schemas: dict[SchemaId, StoredSchema] = {}
         self.versions: dict[str, list[Version]] = {}
@@ -65,8 +69,9 @@ class RegistryShard:
         """The id of a context's next new schema."""
         fresh = self._fresh_ids
         is_restored = 0 <= self._counter_offsets.get(context, -1) < fresh.schemas_end
-        last = self.counters.get(context, 0) + (fresh.skipped_schema_ids if is_restored else 0)
-        return SchemaId(context, max(last + 1, fresh.first_schema_id))
+        last = self.counters.get(context, self._first_id - 1)
+        skipped = fresh.skipped_schema_ids if is_restored else 0
+        return SchemaId(context, max(last + skipped + 1, fresh.first_schema_id))
 
     def check_room(self, records: Iterable[LogRecord], limit: int) -> None:
         """Raise RegistryError if the records would let `memory` grow beyond `limit`. Deletes always pass."""

@@ -18,6 +18,14 @@ REGISTRY: Final = (
         "`node.listener`.",
     ),
     broker_setting(
+        "schema.registry.first.id",
+        ConfigType.INT,
+        0,
+        "Ours. The id of the first schema in each context. With 0, each cluster begins at its own number, "
+        "so that an id which a client has kept from a former cluster names no other schema.",
+        Between(0, 1 << 30),
+    ),
+    broker_setting(
         "schema.registry.max.bytes",
         ConfigType.LONG,
         512 << 20,

@@ -13,7 +13,7 @@ from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import plan_cluster
 from tests.forked_nodes import forked_cluster
-from tests.registry.rest_client import Refused, Rest, record, reference
+from tests.registry.rest_client import IDS_FROM_1, Refused, Rest, record, reference
 from tests.waiting import PATIENCE
 
 FOLDER = "registry"
@@ -30,8 +30,10 @@ _SCHEMAS = {
 
 
 @asynccontextmanager
-async def _running(directory: Path) -> AsyncIterator[tuple[Rest, Admin]]:
-    async with forked_cluster(plan_cluster(1, 1, directory / FOLDER), secret="0" * 32) as cluster:
+async def _running(
+    directory: Path, settings: dict[str, str] | None = None
+) -> AsyncIterator[tuple[Rest, Admin]]:
+    async with forked_cluster(plan_cluster(1, 1, directory / FOLDER), settings, secret="0" * 32) as cluster:
         await cluster.start()
         async with ClusterClient(cluster.plan.bootstrap) as client:
             yield Rest(cluster.plan.nodes[0].node_port), Admin(client, PATIENCE)
@@ -41,7 +43,7 @@ async def _running(directory: Path) -> AsyncIterator[tuple[Rest, Admin]]:
 
 async def make(directory: Path) -> None:
     """Write the folder."""
-    async with _running(directory) as (rest, admin):
+    async with _running(directory, IDS_FROM_1) as (rest, admin):
         await admin.create_topic("orders", configs=_VALIDATED)
         assert [rest.register(subject, **body) for subject, body in _SCHEMAS.items()] == [1, 2, 3, 4, 5]
         assert rest.delete("/subjects/hidden") == [1]

@@ -23,7 +23,11 @@ from tests.security.links.test_http_logins import WITHOUT_SASL, basic
 from tests.security.sasl.logins import RunningNode
 from tests.waiting import PATIENCE, until
 
-SMALL = {"offsets.topic.num.partitions": "1", "share.coordinator.state.topic.num.partitions": "1"}
+SMALL = {
+    "offsets.topic.num.partitions": "1",
+    "share.coordinator.state.topic.num.partitions": "1",
+    "schema.registry.first.id": "1",
+}
 NO_LOGINS = WITHOUT_SASL | {"listener.security.protocol.map": "LOGIN:PLAINTEXT,OPEN:PLAINTEXT"}
 OPEN = NO_LOGINS | {"http.api.enable": "true"}
 Json = dict[str, Any]

@@ -36,6 +36,7 @@ SETTINGS = {
     "offsets.topic.num.partitions": "2",
     "transaction.state.log.num.partitions": "1",
     "share.coordinator.state.topic.num.partitions": "1",
+    "schema.registry.first.id": "1",  # the ids of two sides can then collide, as with Confluent's registry
 }
 MIRROR = "old"
 

@@ -10,14 +10,15 @@ import pytest_asyncio
 
 from kraft.launch.local_cluster import LocalCluster, plan_cluster, with_registry
 from tests.forked_nodes import forked_cluster
-from tests.registry.rest_client import Rest
+from tests.registry.rest_client import IDS_FROM_1, Rest
 
 _CONTEXTS = count()
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def node(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[LocalCluster]:
-    async with forked_cluster(with_registry(plan_cluster(1, 1, tmp_path_factory.mktemp("node")))) as cluster:
+    plan = with_registry(plan_cluster(1, 1, tmp_path_factory.mktemp("node")))
+    async with forked_cluster(plan, IDS_FROM_1) as cluster:
         await cluster.start()
         yield cluster
 

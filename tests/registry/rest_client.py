@@ -14,6 +14,9 @@ from typing import Any, NamedTuple
 from kraft.launch.local_cluster import HOST
 from tests.waiting import PATIENCE
 
+IDS_FROM_1 = {"schema.registry.first.id": "1"}
+"""The setting for tests that name schema ids."""
+
 
 def record(*optional: str, name: str = "Order", **required: object) -> str:
     """An Avro record. The optional fields are ints with a default."""

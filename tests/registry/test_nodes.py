@@ -20,7 +20,7 @@ from kraft.server.processes.layout import further_configs
 from metadata.image import SCHEMAS
 from tests.cli.dev_process import dev_cluster
 from tests.forked_nodes import forked_cluster
-from tests.registry.rest_client import Refused, Rest, record
+from tests.registry.rest_client import IDS_FROM_1, Refused, Rest, record
 from tests.waiting import PATIENCE, PatientObserver
 
 
@@ -29,7 +29,7 @@ async def test_the_first_write_makes_a_topic_that_users_cannot_harm(tmp_path: Pa
     """schema-registry 299: the topic had retention, and ids vanished."""
     plan = plan_cluster(1, 1, tmp_path)
     async with (
-        forked_cluster(plan, {"schema.registry.max.bytes": "9000"}) as cluster,
+        forked_cluster(plan, IDS_FROM_1 | {"schema.registry.max.bytes": "9000"}) as cluster,
         ClusterClient(plan.bootstrap) as client,
     ):
         await cluster.start()
@@ -61,7 +61,7 @@ async def test_the_first_write_makes_a_topic_that_users_cannot_harm(tmp_path: Pa
 @pytest.mark.cluster
 async def test_every_broker_answers_through_a_failover(tmp_path: Path) -> None:
     plan = plan_cluster(1, 3, tmp_path)
-    async with forked_cluster(plan) as cluster, ClusterClient(plan.bootstrap) as client:
+    async with forked_cluster(plan, IDS_FROM_1) as cluster, ClusterClient(plan.bootstrap) as client:
         await cluster.start()
         brokers = {each.node_id: Rest(each.node_port) for each in plan.nodes if each.serves}
         assert brokers[1].register("s", record()) == 1

@@ -19,7 +19,7 @@ from kraft.launch.local_cluster import plan_cluster, with_registry
 from kraft.launch.secure.accounts import Accounts, add_accounts, remove_accounts
 from kraft.launch.secure.local_security import ACLS, USERS
 from tests.forked_nodes import forked_cluster
-from tests.registry.rest_client import Refused, Rest, record, reference
+from tests.registry.rest_client import IDS_FROM_1, Refused, Rest, record, reference
 from tests.waiting import FAILED_REQUESTS, PATIENCE, until
 
 pytestmark = pytest.mark.cluster
@@ -76,7 +76,9 @@ def check_reads(reader: Rest, hidden_guid: str) -> None:
 
 
 async def test_the_acls_of_a_topic_cover_its_subjects(tmp_path: Path) -> None:
-    async with forked_cluster(with_registry(plan_cluster(1, 1, tmp_path)), secure=True) as cluster:
+    async with forked_cluster(
+        with_registry(plan_cluster(1, 1, tmp_path)), IDS_FROM_1, secure=True
+    ) as cluster:
         await cluster.start()
         (node,), security = cluster.plan.nodes, cluster.security
         tls, port = ssl.create_default_context(cafile=security.authority), node.registry_port

@@ -13,7 +13,7 @@ import pytest
 from kraft.launch.local_cluster import plan_cluster
 from kraft.server.broker.registry import service, workers
 from tests.own_nodes import OwnNodes
-from tests.registry.rest_client import Refused, Rest, record
+from tests.registry.rest_client import IDS_FROM_1, Refused, Rest, record
 from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
@@ -24,7 +24,7 @@ async def test_the_node_goes_on_beside_its_parsers(tmp_path: Path, monkeypatch: 
     run = workers._Worker.run
     monkeypatch.setattr(workers._Worker, "run", lambda self, job: used.append(self) or run(self, job))
     async with AsyncExitStack() as stack:
-        nodes = OwnNodes(plan_cluster(1, 1, tmp_path), stack, tmp_path)
+        nodes = OwnNodes(plan_cluster(1, 1, tmp_path), stack, tmp_path, IDS_FROM_1)
         await nodes.start(nodes.plan.nodes)
         rest = Rest(nodes.plan.nodes[0].node_port)
 

@@ -552,8 +552,9 @@ class BrokerServer:
             self._start_parts(group, Stage.REGISTERED)
             await self.lifecycle.unfenced.wait()
             self._start_parts(group, Stage.UNFENCED)
+            image = self.metadata.image
             await self._coordination.producer_ids.allocate_above(
-                highest_producer_id(self.replicas), self.metadata.image.next_producer_id
+                highest_producer_id(self.replicas, image), image.next_producer_id
             )
             await apply_tls_configs(base.configuration, self.metadata)
             await self._await_listing()

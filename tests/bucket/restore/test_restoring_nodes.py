@@ -70,11 +70,11 @@ async def take_tasks(machine):
     return taken
 
 
-async def check_schema_ids(machine, schema):
+async def check_schema_ids(machine, schema, old_id):
     """The old schema keeps its id. A new schema gets no id that the origin may have given since."""
-    assert (await ask("schemas", "register", "same-value", schema, *as_admin(machine)))["id"] == 1
+    assert (await ask("schemas", "register", "same-value", schema, *as_admin(machine)))["id"] == old_id
     schema.write_text('"long"')
-    assert (await ask("schemas", "register", "new-value", schema, *as_admin(machine)))["id"] > MARGIN
+    assert (await ask("schemas", "register", "new-value", schema, *as_admin(machine)))["id"] > old_id + MARGIN
     assert '"Ada"' in await kraft("consume", "names", "--exit", "--format=avro", TIMEOUT, *as_admin(machine))
 
 
@@ -109,6 +109,7 @@ async def test_a_secure_cluster_comes_back_with_all_that_it_had(tmp_path):
         ):
             await kraft(*line.split(), TIMEOUT, *as_admin(a))
         before = [await kraft(*each.split(), TIMEOUT, *as_admin(a)) for each in views]
+        old_id = (await ask("schemas", "register", "names-value", schema, *as_admin(a)))["id"]
         await a.kill()
 
         flags = "--init", "--restore", bucket.as_uri(), WITH_KEY
@@ -118,7 +119,7 @@ async def test_a_secure_cluster_comes_back_with_all_that_it_had(tmp_path):
         assert (await kraft(*group, "--template=<%s>", *as_admin(z))).count("<") == 1
         assert await take_tasks(z) == ["second"]
         assert [await kraft(*each.split(), TIMEOUT, *as_admin(z)) for each in views] == before
-        await check_schema_ids(z, schema)
+        await check_schema_ids(z, schema, old_id)
 
         own = (z.data / "clients/admin.properties").read_text()
         own = own.replace(read_membership(str(z.data)).secrets.admin_password, password.read_text())

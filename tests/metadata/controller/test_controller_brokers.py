@@ -24,6 +24,7 @@ from metadata.controller.commands.all_commands import (
     UnregisterBroker,
 )
 from metadata.controller.sessions import MAX_DUPLICATES
+from metadata.first_ids import first_producer_id
 from metadata.image import BrokerState
 from metadata.records import NO_LEADER, Endpoint, PeerEndpoint, ProducerIdsRecord
 from metadata.replay import replay
@@ -361,10 +362,11 @@ def test_producer_ids_come_in_blocks_that_never_repeat(cluster):
     def allocate(broker: int) -> object:
         return cluster.ask(AllocateProducerIds(broker, cluster.epochs[broker]))
 
+    first = first_producer_id(cluster.image.metadata_id)
     assert [allocate(1), allocate(2), allocate(1)] == [
-        AllocateProducerIdsReply(first, 1000) for first in (0, 1000, 2000)
+        AllocateProducerIdsReply(first + used, 1000) for used in (0, 1000, 2000)
     ]
-    assert cluster.image.next_producer_id == 3000
+    assert cluster.image.next_producer_id == first + 3000
 
 
 def test_producer_ids_run_out(cluster):

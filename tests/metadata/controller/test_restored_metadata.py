@@ -14,6 +14,7 @@ from metadata.controller.commands.all_commands import (
     BrokerHeartbeat,
 )
 from metadata.controller.instant import InstantController
+from metadata.first_ids import first_producer_id
 from metadata.image import NO_METADATA_ID, MetadataImage
 from metadata.records import NoOpRecord
 from metadata.replay import replay
@@ -45,13 +46,14 @@ def test_a_broker_with_logs_of_other_metadata_is_refused(cluster, theirs):
 
 
 def test_producer_ids_continue_above_those_that_brokers_know(cluster):
-    """The controllers were restored from a copy: ids up to 7,000 were given out since."""
-    cluster.ask(replace(cluster.registration(4), next_producer_id=7000))
-    cluster.ask(replace(cluster.registration(5), next_producer_id=5000))
+    """The controllers were restored from a copy: 7,000 ids were given out since."""
+    first = first_producer_id(cluster.image.metadata_id)
+    cluster.ask(replace(cluster.registration(4), next_producer_id=first + 7000))
+    cluster.ask(replace(cluster.registration(5), next_producer_id=first + 5000))
     allocate = AllocateProducerIds(1, cluster.epochs[1])
-    assert cluster.ask(allocate) == AllocateProducerIdsReply(7000, 1000)
-    assert cluster.ask(replace(allocate, above=9500)) == AllocateProducerIdsReply(9501, 1000)
-    assert cluster.ask(replace(allocate, above=20)) == AllocateProducerIdsReply(10501, 1000)
+    assert cluster.ask(allocate) == AllocateProducerIdsReply(first + 7000, 1000)
+    assert cluster.ask(replace(allocate, above=first + 9500)) == AllocateProducerIdsReply(first + 9501, 1000)
+    assert cluster.ask(replace(allocate, above=20)) == AllocateProducerIdsReply(first + 10501, 1000)
 
 
 def test_a_broker_that_has_applied_more_than_there_is_must_begin_anew(cluster):

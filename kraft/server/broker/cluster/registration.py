@@ -10,13 +10,11 @@ import msgspec
 from kraft.server.broker.disks.log_directories import LogDirectories
 from metadata.controller.commands.all_commands import RegisterBroker
 from metadata.controller.partitions.reported_logs import log_digest
+from metadata.first_ids import own_producer_ids_end
 from metadata.image import MetadataImage
 from metadata.levels import BROKER_FEATURES
 from metadata.records import Endpoint, PeerEndpoint, SecuredListener
 from replication.partition import LocalReplica
-
-_INVENTED_PRODUCER_IDS = 2**62
-"""Ids from this value up were made up by clients. Allocating above such an id could exhaust all ids."""
 
 
 class BrokerIdentity(msgspec.Struct, frozen=True):
@@ -88,7 +86,8 @@ def unknown_leader_epoch(replicas: Iterable[LocalReplica], image: MetadataImage)
     return highest
 
 
-def highest_producer_id(partitions: Iterable[LocalReplica]) -> int:
-    """The highest id of a producer that any of these logs knows, -1 without one."""
+def highest_producer_id(partitions: Iterable[LocalReplica], image: MetadataImage) -> int:
+    """The highest of this cluster's own producer ids that any of these logs knows, -1 without one."""
+    end = own_producer_ids_end(image)
     known = (state.producer_id for each in partitions for state in each.log.producers)
-    return max((each for each in known if each < _INVENTED_PRODUCER_IDS), default=-1)
+    return max((each for each in known if each < end), default=-1)

@@ -13,6 +13,7 @@ from kraft.server.broker.registry.context import EXECUTE, RegistryContext
 from kraft.server.broker.registry.roll_call import EPOCH, known_epoch
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
+from metadata.first_ids import first_schema_id
 from metadata.image import SCHEMAS
 from replication.replicas import Replicas
 
@@ -30,7 +31,7 @@ class Registry(Part):
         self._context = context
         self.runtime = CoordinatorRuntime(
             SCHEMAS,
-            partial(_make_shard, base.replicas),
+            partial(_make_shard, base.replicas, base.configuration.number("schema.registry.first.id")),
             RuntimeContext(base.clock, led, base.on_failure, is_isolated=context.is_isolated),
         )
         self._service: RegistryService | None = None
@@ -65,7 +66,8 @@ class Registry(Part):
             await self._service.close()
 
 
-def _make_shard(replicas: Replicas, _index: int, _epoch: int) -> RegistryShard:
+def _make_shard(replicas: Replicas, first_id: int, _index: int, _epoch: int) -> RegistryShard:
     from coordinator.schemas.shard import RegistryShard
 
-    return RegistryShard(replicas.image.fresh_ids)
+    image = replicas.image
+    return RegistryShard(image.fresh_ids, first_id or first_schema_id(image.metadata_id))
