@@ -306,6 +306,7 @@ def _coordination(
         on_pending_states=on_pending_states,
     )
     producer_ids = ProducerIds(node_id, base.controller)
+    topics = InternalTopics(base.configuration, base.metadata, base.controller)
     context = TransactionContext(
         node_id,
         base.configuration,
@@ -314,6 +315,7 @@ def _coordination(
         base.replicas,
         base.broker_links,
         base.controller,
+        topics,
         producer_ids,
         groups,
         base.on_failure,
@@ -321,7 +323,6 @@ def _coordination(
         lambda: expiry.is_held,
     )
     growth = InternalTopicGrowth(node_id, base.configuration, base.metadata, base.controller)
-    topics = InternalTopics(base.configuration, base.metadata, base.controller)
     return _Coordination(groups, Transactions(context), producer_ids, growth, topics, lease)
 
 

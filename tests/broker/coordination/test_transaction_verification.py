@@ -30,6 +30,10 @@ from tests.produce_requests import OwnHandler, led_partition
 NOW_MS = 1_700_000_000_000
 
 
+async def topic_exists(name: str) -> None:
+    """Internal topics need no creation here."""
+
+
 class Coordinator:
     """Approves every request, if the coordinator is found."""
 
@@ -75,6 +79,7 @@ def transactional_producer(
         cast(Any, OnePartition(partition)),
         coordinator.leader_of,
         MetadataCache(),
+        topic_exists,
     )
 
     def send(sequence: int) -> ErrorCode:
@@ -117,7 +122,13 @@ class Adding:
 async def test_a_partition_joins_a_transaction_once_its_coordinator_knows_it() -> None:
     coordinator, metadata = Adding(), MetadataCache()
     verification = TransactionVerification(
-        1, cast(Any, coordinator), cast(Any, None), cast(Any, None), coordinator.leaders.get, metadata
+        1,
+        cast(Any, coordinator),
+        cast(Any, None),
+        cast(Any, None),
+        coordinator.leaders.get,
+        metadata,
+        topic_exists,
     )
     check = ["pay", 7, 0, [["new", 0]], True]
     with pytest.raises(KafkaError) as refused:
@@ -163,6 +174,7 @@ async def test_a_partition_that_opens_during_a_verification_is_verified_next() -
         cast(Any, replicas),
         coordinator.leader_of,
         MetadataCache(),
+        topic_exists,
     )
     early, late = led_partition("early", isr=(1,)), led_partition("late", isr=(1,))
     replicas.opened["early"] = early
@@ -183,7 +195,13 @@ async def test_a_request_of_several_producers_is_refused() -> None:
     log = Log.open(MemoryStorage(random.Random(1)), "/data/orders-0", LogConfig(), now_ms=NOW_MS)
     partition = LocalReplica("orders", (b"id", 0), log, 1, ReplicationSettings(), PendingWork(lambda: None))
     verification = TransactionVerification(
-        1, cast(Any, coordinator), cast(Any, None), cast(Any, None), coordinator.leader_of, MetadataCache()
+        1,
+        cast(Any, coordinator),
+        cast(Any, None),
+        cast(Any, None),
+        coordinator.leader_of,
+        MetadataCache(),
+        topic_exists,
     )
     checks = [verification.begin(partition, TransactionOwner(each, 0)) for each in (7, 8)]
     refused = await verification.verify("copier", [each for each in checks if each])
@@ -203,7 +221,7 @@ async def test_a_long_request_is_verified_in_steps_and_once_for_each_partition()
     coordinator, partition = cast(Any, Recording()), led_partition("orders", isr=(1,))
     replicas = cast(Any, OnePartition(partition))
     verification = TransactionVerification(
-        1, coordinator, cast(Any, None), replicas, coordinator.leader_of, MetadataCache()
+        1, coordinator, cast(Any, None), replicas, coordinator.leader_of, MetadataCache(), topic_exists
     )
     handler = OwnHandler(partition, verification=verification)
     for first in (0, 500):  # the second request finds the transaction open
@@ -229,7 +247,7 @@ async def test_thousands_of_verifications_do_not_close_the_link() -> None:
     peer.start()
     broker_links = cast(Any, SimpleNamespace(peer=lambda _: peer))
     verification = TransactionVerification(
-        1, cast(Any, Coordinator()), broker_links, cast(Any, None), lambda _: 2, MetadataCache()
+        1, cast(Any, Coordinator()), broker_links, cast(Any, None), lambda _: 2, MetadataCache(), topic_exists
     )
     check = verification.begin(led_partition("orders"), TransactionOwner(7, 0))
     assert check is not None
@@ -267,6 +285,7 @@ async def test_a_producer_may_retry_until_the_coordinator_knows_the_broker():
         OnePartition(partition),
         lambda _: 2,
         MetadataCache(),
+        topic_exists,
     )
     checks = verification.begin_all(produce(0), lambda _: True, begins_at_zero=False)
     assert await verification.verify("copier", checks) == {("orders", 0): ErrorCode.NETWORK_EXCEPTION}

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext
 from typing import Any, Final, NamedTuple
 
@@ -70,7 +70,8 @@ class PartitionCheck(NamedTuple):
 class TransactionVerification:
     """Sends and answers verifications.
 
-    `local_id` is this broker; `leader_of` locates coordinators by `metadata`.
+    `local_id` is this broker; `leader_of` locates coordinators by `metadata`. `ensure_topic` creates a
+    missing internal topic.
     """
 
     def __init__(
@@ -81,7 +82,9 @@ class TransactionVerification:
         replicas: Replicas,
         leader_of: LeaderOf,
         metadata: MetadataCache,
+        ensure_topic: Callable[[str], Awaitable[None]],
     ) -> None:
+        self._ensure_topic = ensure_topic
         self._local_id = local_id
         self._coordinator = coordinator
         self._broker_links = broker_links
@@ -236,6 +239,9 @@ class TransactionVerification:
             return [_FOR_PRODUCERS.get(error.code, error.code)] * len(checks)
 
     async def _call_coordinator(self, command: VerifyPartitions, add: bool) -> Sequence[ErrorCode]:
+        # A producer from a former cluster at this address has not asked for its coordinator here. Without the
+        # topic there would be no coordinator to refuse that producer, and the producer would retry in vain.
+        await self._ensure_topic(TRANSACTION_STATE)
         index = self._coordinator.partition_for(command.transactional_id)
         broker = self._leader_of((TRANSACTION_STATE, index))
         if broker == self._local_id:

@@ -14,6 +14,7 @@ from kraft.process.clock import Clock
 from kraft.server.broker.cluster.broker_links import BrokerLinks
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.configuration import BrokerConfiguration
+from kraft.server.broker.coordination.internal_topics import InternalTopics
 from kraft.server.broker.coordination.runtime import RuntimeContext
 from kraft.server.broker.groups.wiring import led_partitions
 from kraft.server.broker.metadata.barrier import MetadataBarrier
@@ -39,6 +40,7 @@ class TransactionContext(msgspec.Struct, frozen=True):
     replicas: Replicas
     broker_links: BrokerLinks
     controller: ControllerClient
+    internal_topics: InternalTopics
     producer_ids: ProducerIds
     offsets: TransactionalOffsets
     on_failure: Callable[[BaseException], None]
@@ -78,6 +80,7 @@ class Transactions(Part):
             context.replicas,
             self._leader_of,
             context.metadata,
+            context.internal_topics.ensure,
         )
 
     def register(self, handlers: Handlers) -> None:
