@@ -22,6 +22,7 @@ _INT32 = Struct(">i")
 _UNSUPPORTED = int(ErrorCode.UNSUPPORTED_VERSION)
 _SUPPORTED_FEATURES = 0
 _FINALIZED_FEATURES = 2
+_METADATA_ID = 10_000
 
 
 class ApiVersionsRequest(NamedTuple):
@@ -43,10 +44,12 @@ class ApiVersionsResponse(NamedTuple):
 
 
 class BrokerVersions(ApiVersionsResponse):
-    """A decoded response. `supported_features` is outside the tuple, because callers unpack three items."""
+    """A decoded response. Further fields are outside the tuple, because callers unpack three items."""
 
     supported_features: tuple[tuple[str, int, int], ...] = ()
     """(name, lowest level, highest level)."""
+    metadata_id: str | None = None
+    """The id of the cluster's metadata log. Only kraft-node states that id."""
 
 
 def encode_versions_request(
@@ -93,6 +96,8 @@ def _read(version: int, body: bytes) -> BrokerVersions:
     finalized = tuple((name, level) for name, level, _ in _features(tags.get(_FINALIZED_FEATURES)))
     response = BrokerVersions(error_code, tuple(versions), finalized)
     response.supported_features = _features(tags.get(_SUPPORTED_FEATURES))
+    if _METADATA_ID in tags:
+        response.metadata_id = tags[_METADATA_ID].string()
     return response
 
 

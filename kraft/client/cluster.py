@@ -1,4 +1,16 @@
-"""A client's view of a cluster: brokers, partition leaders and connections."""
+"""A client's view of a cluster: brokers, partition leaders and connections.
+
+A client can outlive its cluster, as a web process outlives `kraft-node dev`. Nothing that the client has
+learnt from one cluster is valid in the next, so a new connection is used only after its broker has shown
+which cluster it belongs to. If that is another cluster:
+
+- At a bootstrap address, the cluster was replaced. The client drops its metadata and connections, counts the
+  replacement in `replacements`, and calls `on_replaced`. Producers, consumers and caches drop their state
+  then.
+- At any other address, the broker counts as unreachable: the address may have been recycled while the
+  client's own cluster lives on. If that cluster is gone, the client comes to the bootstrap addresses by
+  itself.
+"""
 
 from __future__ import annotations
 
@@ -30,6 +42,7 @@ from kraft.client.connections import (
     failure_reason,
     open_connection,
 )
+from kraft.client.errors import REPLACED
 from kraft.client.events import BROKERS, ClientEvents
 from kraft.client.reachability import Address, Reachability
 from kraft.client.retries import FIRST_BACKOFF as FIRST_BACKOFF  # noqa: PLC0414
@@ -146,6 +159,11 @@ class ClusterClient:
         self.topics: dict[str, CachedTopic] = {}
         self.controller_id = -1
         self.cluster_id: str | None = None
+        self.replacements = 0
+        """How often the client has found another cluster in place of the cluster that it knew."""
+        self.on_replaced: list[Callable[[], object]] = []
+        """Called after each replacement, before any request goes to the new cluster."""
+        self._metadata_id: str | None = None
         self.events = ClientEvents(self.options.client_id, is_logged=lambda: self.options.logs_events)
         self.reachability = Reachability(self.events)
         self._refused: dict[str, ErrorCode] = {}
@@ -215,6 +233,10 @@ class ClusterClient:
         twin = ClusterClient(",".join(f"{host}:{port}" for host, port in self._seeds), options, self._dial)
         twin.brokers = self.brokers.copy()
         return twin
+
+    def succeed(self, former: ClusterClient) -> None:
+        """Expect the cluster that `former` knew, so that a replacement between the two clients is noticed."""
+        self.cluster_id, self._metadata_id = former.cluster_id, former._metadata_id
 
     def new_purpose(self, name: str) -> str:
         """Make a unique purpose, which gives its caller dedicated connections (see `connection`)."""
@@ -291,7 +313,11 @@ class ClusterClient:
             self._refuse_if_closed()
             if loss.backoff.left(asyncio.get_running_loop().time()):
                 raise DisconnectedError(failure_reason(loss.failure)) from loss.failure
-        return await self._connect(broker.host, broker.port, purpose)
+        replacements = self.replacements
+        connection = await self._connect(broker.host, broker.port, purpose)
+        if self.replacements != replacements:  # the caller has made its request for the former cluster
+            raise DisconnectedError(REPLACED)
+        return connection
 
     def open_connections(self, broker: Broker | None = None) -> int:
         """The number of open connections, to one broker or to all."""
@@ -324,11 +350,58 @@ class ClusterClient:
             connection = await open_connection(
                 self._dial, *address, options.client_id, options.connect_timeout, options.security
             )
+            await self._check_cluster(connection, address)
         except (KafkaError, *CONNECTION_FAILURES) as failure:
             self.reachability.failed(address, failure, options.reconnect, now())
             raise
         self.reachability.connected(address, now())
         return connection
+
+    async def _check_cluster(self, connection: Connection, address: Address) -> None:
+        """Compare the cluster of a new connection with the known cluster. A failure closes the connection."""
+        try:
+            is_other = await self._is_other_cluster(connection)
+        except BaseException:
+            connection.close()
+            raise
+        if is_other and address not in self._seeds:
+            connection.close()
+            raise DisconnectedError("the broker belongs to another cluster")
+        if is_other:
+            self._forget_cluster()
+        self._metadata_id = connection.metadata_id or self._metadata_id
+
+    async def _is_other_cluster(self, connection: Connection) -> bool:
+        """Whether a broker belongs to another cluster than the known cluster.
+
+        kraft-node names its metadata log in the handshake. That id also tells apart two clusters with the
+        same cluster id. Any other broker is asked for its cluster id. The request is saved while another
+        connection is open, since the known cluster is then still there.
+        """
+        if connection.metadata_id is not None and self._metadata_id is not None:
+            return connection.metadata_id != self._metadata_id
+        if self.cluster_id is None or self._pool.count() or not connection.supports(ApiKey.METADATA):
+            return False
+        response = await connection.call(ApiKey.METADATA, MetadataRequest(()), self.options.request_timeout)
+        return self._names_other_cluster(response)
+
+    def _names_other_cluster(self, response: MetadataResponse) -> bool:
+        return bool(self.cluster_id and response.cluster_id and response.cluster_id != self.cluster_id)
+
+    def _forget_cluster(self) -> None:
+        """Drop everything that the client has learnt from the former cluster."""
+        text = "%s: the client drops its metadata, producer id, positions and schema ids"
+        self.events.log(BROKERS, logging.WARNING, text, REPLACED)
+        self.replacements += 1
+        self.cluster_id = self._metadata_id = None
+        self.brokers, self.controller_id = {}, -1
+        self.topics.clear()
+        self._refused.clear()
+        self._order.unreachable.clear()
+        self.reachability.lost.clear()
+        self._pool.close_connections()
+        for observer in self.on_replaced:
+            observer()
 
     async def refresh(self, topics: Iterable[str] = ()) -> None:
         """Fetch metadata of `topics` and of all topics requested earlier.
@@ -383,6 +456,8 @@ class ClusterClient:
 
     def take_brokers(self, response: MetadataResponse) -> None:
         """Replace `brokers` by the brokers of a response."""
+        if self._names_other_cluster(response):  # as behind a proxy, which keeps its connections open
+            self._forget_cluster()
         self.brokers = {b.node_id: Broker(b.node_id, b.host, b.port, b.rack) for b in response.brokers}
         self.reachability.take_brokers({(each.host, each.port): each.node_id for each in response.brokers})
         self.controller_id = response.controller_id

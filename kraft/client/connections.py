@@ -21,7 +21,8 @@ from kafkawire.apis import APIS, CLIENT_APIS, OWN_SOFTWARE, PRIVATE_APIS, ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frames import FrameError, FrameReader
 from kafkawire.frequent.client_messages import decode_client_response, encode_client_request, throttle_ms_of
-from kafkawire.frequent.client_versions import ApiVersionsRequest, ApiVersionsResponse
+from kafkawire.frequent.client_versions import ApiVersionsRequest, BrokerVersions
+from kafkawire.frequent.client_versions import ApiVersionsResponse as ApiVersionsResponse  # noqa: PLC0414
 from kraft.client.security.options import PLAINTEXT, SaslMechanism, Security
 
 if TYPE_CHECKING:
@@ -108,6 +109,8 @@ class Connection(asyncio.BufferedProtocol):
 
     def __init__(self, client_id: str) -> None:
         self.features: Mapping[str, int] = {}
+        self.metadata_id: str | None = None
+        """The id of the broker's metadata log. Only kraft-node states that id."""
         self.on_lost: list[Callable[[], object]] = []
         """Called when the connection has ended, also without a pending request."""
         self._client_id = client_id
@@ -251,7 +254,7 @@ class Connection(asyncio.BufferedProtocol):
 
     async def negotiate(self) -> None:
         """Ask for the broker's API versions, and select the newest common version of each API."""
-        response: ApiVersionsResponse = await self._send(ApiKey.API_VERSIONS, _NEGOTIATION_VERSION, _SOFTWARE)
+        response: BrokerVersions = await self._send(ApiKey.API_VERSIONS, _NEGOTIATION_VERSION, _SOFTWARE)
         if response.error_code == ErrorCode.UNSUPPORTED_VERSION:
             # The refusal lists the broker's own versions (KIP-511). Features need version 3.
             version = _newest_versions(response.versions).get(ApiKey.API_VERSIONS, 0)
@@ -262,6 +265,7 @@ class Connection(asyncio.BufferedProtocol):
             raise KafkaError(ErrorCode.of(response.error_code), "the broker refused the ApiVersions request")
         self._versions = _newest_versions(response.versions)
         self.features = dict(response.features)
+        self.metadata_id = response.metadata_id
 
     async def negotiate_over_tls(self, context: SSLContext, host: str, port: int) -> None:
         """Start TLS, then `negotiate`: with TLS 1.3, a refused client certificate fails the first request."""

@@ -4,6 +4,13 @@ from __future__ import annotations
 
 from kafkawire.errors import ErrorCode, KafkaError
 
+REPLACED = "a new cluster has replaced the client's cluster"
+
+
+def replaced(subject: str) -> KafkaError:
+    """The error of a record that was made for a cluster that a new cluster has replaced."""
+    return KafkaError(ErrorCode.INCONSISTENT_CLUSTER_ID, f"{subject}: {REPLACED}")
+
 
 class OutcomeUnknownError(KafkaError):
     """A request was sent, and the client cannot find out whether it was executed."""

@@ -46,6 +46,8 @@ class IdempotentProducer:
             cluster, self.options, self.identity, on_acknowledged or ignore, self._failed, clock_ms
         )
         self._identity: asyncio.Task[Producer] | None = None
+        self._issued_after = 0
+        """The cluster's `replacements` when the producer got its id."""
         self._last_failure: KafkaError | None = None
         self._flushed_failure: KafkaError | None = None
 
@@ -118,9 +120,9 @@ class IdempotentProducer:
             raise self._last_failure
 
     async def identity(self) -> Producer:
-        """The producer id and epoch, requested once; raises KafkaError after `delivery_timeout`."""
-        asked = self._identity
-        if asked is None or (asked.done() and (asked.cancelled() or asked.exception())):
+        """The producer id and epoch, once for each cluster; raises KafkaError after `delivery_timeout`."""
+        asked, is_outdated = self._identity, self._issued_after != self.cluster.replacements
+        if asked is None or (asked.done() and (asked.cancelled() or asked.exception() or is_outdated)):
             asked = self._identity = asyncio.create_task(self._init_producer_id())
         if asked.done():
             return asked.result()
@@ -145,6 +147,7 @@ class IdempotentProducer:
                 continue
             code = ErrorCode.of(response.error_code)
             if code is ErrorCode.NONE:
+                self._issued_after = self.cluster.replacements
                 return Producer(response.producer_id, response.producer_epoch)
             if not code.retriable:
                 raise KafkaError(code, "no producer id")

@@ -110,6 +110,8 @@ class TransactionalProducer:
         self._coordinator = Coordinator(cluster, CoordinatorType.TRANSACTION, transactional_id)
         self._groups: dict[str, Coordinator] = {}
         self._producer = requests.NOBODY
+        self._issued_after = 0
+        """The cluster's `replacements` when the producer got its id."""
         self._implicit = False
         """Whether brokers add partitions implicitly, and each transaction has its own epoch."""
         self._begun = False
@@ -143,6 +145,11 @@ class TransactionalProducer:
         finally:
             for coordinator in (self._coordinator, *self._groups.values()):
                 coordinator.close()
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether no transaction is open, and the producer has an id of the client's present cluster."""
+        return isinstance(self.state, Ready) and self._issued_after == self.cluster.replacements
 
     async def init(self) -> None:
         """Take over the transactional id: fence its previous producer, and abort its open transaction."""
@@ -178,6 +185,7 @@ class TransactionalProducer:
                 raise self._dead(error) from error
             raise
         self._producer = Producer(response.producer_id, response.producer_epoch)
+        self._issued_after = self.cluster.replacements
         connection = self._coordinator.connected()
         features = {} if connection is None else connection.features
         self._implicit = min(features.get("transaction.version", 0), self.transactions.version) >= 2

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import os
 import time
 from _thread import RLock
@@ -33,6 +34,9 @@ Closer = Callable[[], Awaitable[None]]
 RENEWING = RLock()
 """Held while a lazy client gets a new runtime or thread. gevent leaves this kind of lock as it is."""
 
+_GENERATIONS = itertools.count(1)
+"""One sequence for all clients, because clients can share a registry and its caches."""
+
 
 def _telemetry(settings: ClientSettings, cluster: ClusterClient) -> ClientTelemetry | None:
     if not (wanted := settings.get("telemetry")):
@@ -58,6 +62,11 @@ class ClientRuntime:
         self.settings = settings
         self.is_lazy = lazy
         self.cluster = ClusterClient(settings["bootstrap_servers"], cluster_options(settings))
+        self.cluster.on_replaced.append(self._enter_new_cluster)
+        self.cluster_generation = 0
+        """Rises when another cluster replaces the client's cluster. Schema ids hold for one generation."""
+        self.has_schema_ids = False
+        """Whether a serializer has got a schema id in this generation."""
         self.lookup = TopicLookup(
             self.cluster,
             settings.get("max_block_ms", 60_000) / 1000,
@@ -87,8 +96,14 @@ class ClientRuntime:
             with RENEWING:
                 if self._newest[0]._is_spent:
                     successor = ClientRuntime(self.settings, lazy=True)
+                    successor._succeed(self._newest[0])
                     successor._newest, self._newest[0] = self._newest, successor
         return self._newest[0]
+
+    def _succeed(self, former: ClientRuntime) -> None:
+        """The topics of a lazy client keep their schema ids, so this runtime must know their cluster."""
+        self.cluster.succeed(former.cluster)
+        self.cluster_generation, self.has_schema_ids = former.cluster_generation, former.has_schema_ids
 
     @property
     def _is_spent(self) -> bool:
@@ -105,6 +120,12 @@ class ClientRuntime:
         from kraft.sdk.telemetry.sending import ObservedSender
 
         return ObservedSender(self.cluster, self.lookup, self.settings, self.telemetry)
+
+    def _enter_new_cluster(self) -> None:
+        self.cluster_generation = next(_GENERATIONS)
+        had_schema_ids, self.has_schema_ids = self.has_schema_ids, False
+        if "sender" in vars(self):
+            self.sender.enter_new_cluster(had_schema_ids=had_schema_ids)
 
     @property
     def admin(self) -> Admin:

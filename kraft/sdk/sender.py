@@ -3,6 +3,10 @@
 Each failure is raised once. `send` and `send_many` raise the failures of their own records. The failure of a
 record that nobody awaits goes to its `on_failure`, or else is raised by its topic's next `send_soon`, or by
 `flush` or `close`.
+
+When another cluster replaces the client's cluster, the buffered records go to the new cluster, as if they
+were sent anew. Records that do not fit there fail with INCONSISTENT_CLUSTER_ID: those for a partition that
+the new topic lacks, and all records if any may carry a schema id of the former cluster.
 """
 
 from __future__ import annotations
@@ -21,7 +25,7 @@ from msgspec.structs import replace
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import NewRecord
 from kraft.client.cluster import ClusterClient
-from kraft.client.errors import OutcomeUnknownError
+from kraft.client.errors import OutcomeUnknownError, replaced
 from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.batches import RECORD_OVERHEAD, Delivery, PendingBatch, headers_size, record_size
 from kraft.client.producing.outbox import HeaderList, wall_clock_ms
@@ -82,6 +86,28 @@ class RecordSender:
         self._close_timeout = settings["close_timeout_ms"] / 1000 if "close_timeout_ms" in settings else None
         self._turn_ends_ms = 0
         self._closed = False
+        self._moving: asyncio.Task[None] | None = None
+        self._outdated_encodings = 0
+        """How often the records that were encoded so far have become invalid."""
+
+    def enter_new_cluster(self, *, had_schema_ids: bool) -> None:
+        """Fail the buffered records that the cluster which has replaced the former cluster cannot take."""
+        if had_schema_ids:
+            self._outdated_encodings += 1
+            for topic, partition in self._outbox.waiting_partitions():
+                self._outbox.fail(topic, partition, replaced(f"{topic}-{partition}"))
+        elif self._moving is None or self._moving.done():
+            self._moving = asyncio.create_task(self._find_waiting_partitions())
+
+    async def _find_waiting_partitions(self) -> None:
+        """Look up or create the topics of the buffered records, as their first record would."""
+        for topic, partition in self._outbox.waiting_partitions():
+            try:
+                count = await self._lookup.partition_count(topic, create=True)
+            except KafkaError:
+                continue  # the records wait for their topic, up to the delivery timeout
+            if partition >= count:
+                self._outbox.fail(topic, partition, replaced(f"{topic}-{partition}"))
 
     async def send(self, record: EncodedRecord) -> RecordMetadata:
         """Send a record without lingering, and wait for its acknowledgement."""
@@ -147,6 +173,7 @@ class RecordSender:
                 f"A record of {size} bytes for topic {topic!r} exceeds the client's limit of "
                 f"{self._max_size}. Send a smaller record, or raise max_request_size and buffer_memory."
             )
+        outdated_encodings = self._outdated_encodings
         count = await self._lookup.partition_count(topic, partition, create=True)
         while self._outbox.is_full:
             try:
@@ -160,6 +187,8 @@ class RecordSender:
             count = await self._lookup.partition_count(topic, partition, create=True)
         if self._closed:
             raise ClientClosedError(CLOSED)
+        if self._outdated_encodings != outdated_encodings:
+            raise explain(replaced(topic))
         if topic not in self._outbox.rotation:  # short-lived clients must not all start at partition 0
             self._outbox.rotation[topic] = wall_clock_ms() % count
         return count
@@ -269,6 +298,8 @@ class RecordSender:
                 async with asyncio.timeout(self._close_timeout if wait else None):
                     await self._producer.close(wait=wait)
         finally:
+            if self._moving is not None:
+                self._moving.cancel()
             self._callbacks.run_due()
             try:
                 self._raise_lost(list(self._lost))

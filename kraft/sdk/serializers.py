@@ -65,12 +65,18 @@ class Serializer(Generic[T]):
         """Return the serializer for the topics of one client."""
         return self
 
+    def _enter_generation(self, generation: int) -> None:
+        """Drop the schema ids of an earlier `ClientRuntime.cluster_generation`."""
+
     def bind(self, topic: str, *, is_key: bool) -> Serializer[T]:  # noqa: ARG002
         """Return the serializer for one topic's keys or values. A subclass may keep state for each topic."""
         return self
 
     async def prepare_encoding(self) -> None:
-        """Run before the first `encode`, and again after a failure. A subclass may register its schema."""
+        """Run before the first `encode`, and again after a failure or when a new cluster has been found.
+
+        A subclass may register its schema.
+        """
 
     async def prepare_decoding(self, payloads: Iterable[bytes]) -> None:
         """Run before `decode` gets these payloads. A subclass may fetch their schemas."""
@@ -99,6 +105,9 @@ class _Nullable(Serializer[Any]):
 
     def _for_client(self, runtime: ClientRuntime) -> Serializer[Any]:
         return _Nullable(self._inner._for_client(runtime))
+
+    def _enter_generation(self, generation: int) -> None:
+        self._inner._enter_generation(generation)
 
     def bind(self, topic: str, *, is_key: bool) -> Serializer[Any]:
         return _Nullable(self._inner.bind(topic, is_key=is_key))

@@ -8,8 +8,9 @@ from contextlib import aclosing
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, TypeAlias, Unpack, cast
 
-from kafkawire.errors import KafkaError
-from kraft.sdk.errors import TopicExistsError, UsageError, explained
+from kafkawire.errors import ErrorCode, KafkaError
+from kraft.client.errors import OutcomeUnknownError, replaced
+from kraft.sdk.errors import TopicExistsError, UsageError, explain, explained
 from kraft.sdk.outgoing import (
     EncodedChunk,
     EncodedRecord,
@@ -82,7 +83,24 @@ class AsyncTopic(TypedTopic[K, V]):
                     after=after,
                     priority=priority,
                 )
-        record = await self.encode(value, key=key, headers=headers, partition=partition, timestamp=timestamp)
+        while True:
+            generation = self.runtime.cluster_generation
+            record = await self.encode(
+                value, key=key, headers=headers, partition=partition, timestamp=timestamp
+            )
+            try:
+                return await self._send_encoded(record, priority, after)
+            except KafkaError as error:
+                is_replaced = self.runtime.cluster_generation != generation
+                is_unsent = error.code is ErrorCode.INCONSISTENT_CLUSTER_ID and not isinstance(
+                    error, OutcomeUnknownError
+                )
+                if not (is_replaced and is_unsent):  # otherwise the record is made anew, for the new cluster
+                    raise
+
+    async def _send_encoded(
+        self, record: EncodedRecord, priority: int, after: Duration | datetime | None
+    ) -> RecordMetadata:
         if priority != 0:
             return await self._priorities().send(record, priority, after)
         if after is not None:
@@ -108,7 +126,7 @@ class AsyncTopic(TypedTopic[K, V]):
         """
         runtime = self.runtime
         runtime.check()
-        if not self.is_prepared:
+        if self._prepared_in != runtime.cluster_generation:
             await self.prepare_encoding()
         # `encode_prepared` is spelled out: its calls and its result would cost a third of the time.
         data: Any = value if self._is_raw and type(value) is bytes else self.encode_value(value)
@@ -142,6 +160,8 @@ class AsyncTopic(TypedTopic[K, V]):
     async def _queue_chunk(
         self, chunk: EncodedChunk, pending: Pending, after: Duration | datetime | None, priority: int
     ) -> None:
+        if self._writes_schema_ids and not self.is_prepared:
+            raise explain(replaced(self.name))
         if priority != 0:
             chunk = await self._priorities().divert(chunk, priority)
         if after is None:

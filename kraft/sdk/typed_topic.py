@@ -51,10 +51,17 @@ class TypedTopic(Generic[K, V]):
         self.name = checked_name(name)
         self.key_serializer = key._for_client(runtime).bind(name, is_key=True)
         self.value_serializer = value._for_client(runtime).bind(name, is_key=False)
-        self.is_prepared = False
+        self._prepared_in: int | None = None
+        """The client's `cluster_generation` in which the serializers have registered their schemas."""
         self._is_raw = self.value_serializer is BYTES
         parts = ((KEY_ID_HEADER, self.key_serializer), (VALUE_ID_HEADER, self.value_serializer))
         self._stale_headers = {name for name, serializer in parts if serializer._reads_id_header}
+        self._writes_schema_ids = bool(self._stale_headers)
+
+    @property
+    def is_prepared(self) -> bool:
+        """Whether the serializers have registered their schemas for the client's present cluster."""
+        return self._prepared_in == self.runtime.cluster_generation
 
     def __repr__(self) -> str:
         return f"<Topic {self.name}>"
@@ -91,13 +98,22 @@ class TypedTopic(Generic[K, V]):
         )
 
     async def prepare_encoding(self) -> None:
-        """Check that the client is open, and let the serializers register their schemas once."""
+        """Check that the client is open, and let the serializers register their schemas in each cluster."""
         self.runtime.check()
-        if not self.is_prepared:
+        while not self.is_prepared:
+            generation = self._enter_generation()
             await self.key_serializer.prepare_encoding()
             await self.value_serializer.prepare_encoding()
-            self.is_prepared = True
+            self._prepared_in = generation
+            self.runtime.has_schema_ids |= self._writes_schema_ids
             self.runtime.check()
+
+    def _enter_generation(self) -> int:
+        generation = self.runtime.cluster_generation
+        if generation:
+            self.key_serializer._enter_generation(generation)
+            self.value_serializer._enter_generation(generation)
+        return generation
 
     def encode_chunks(
         self,
@@ -166,6 +182,7 @@ class TypedTopic(Generic[K, V]):
 
     async def prepare_decoding(self, keys: Iterable[bytes | None], values: Iterable[bytes | None]) -> None:
         """Let the serializers fetch schemas. Only a serializer that needs schemas iterates its payloads."""
+        self._enter_generation()
         await self.key_serializer.prepare_decoding(each for each in keys if each is not None)
         await self.value_serializer.prepare_decoding(each for each in values if each is not None)
 

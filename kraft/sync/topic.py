@@ -80,7 +80,7 @@ class SyncTopic(SyncTypedTopic[K, V]):
         on_failure: Callable[[KafkaError], object] | None = None,
     ) -> None:
         """Queue a record without waiting for its acknowledgement. Waits only while the buffer is full."""
-        loop, sender = self._prepared or self._prepare()
+        loop, sender = self._prepared if self._prepared and self.twin.is_prepared else self._prepare()
         record = self.twin.encode_prepared(value, key, headers, partition, timestamp)
         is_diverted = after is not None or priority != 0
         if not is_diverted and on_failure is None and not loop.runtime.is_forked:

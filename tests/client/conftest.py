@@ -82,6 +82,7 @@ class FakeCluster:
     def __init__(self) -> None:
         self.servers: dict[int, asyncio.Server] = {}
         self.ports: dict[int, int] = {}
+        self.cluster_id = "fake"
         self.topic_id = uuid.UUID(int=1)
         self.partitions = [FakePartition(1), FakePartition(2)]
         self.failures: deque[ErrorCode] = deque()
@@ -134,6 +135,14 @@ class FakeCluster:
         """Delete and recreate the topic."""
         self.topic_id = uuid.UUID(int=self.topic_id.int + 1)
         self.partitions = [FakePartition(1), FakePartition(2)]
+
+    async def replace(self) -> None:
+        """Stop, and start an empty cluster with another id at the same addresses."""
+        await self.stop()
+        self.cluster_id += "-again"
+        self.make_again()
+        for node_id in self.ports:
+            await self.start(node_id)
 
     def respond(self, node_id: int, frame: bytes) -> bytes | None:
         """The response frame; b"" sends nothing, and None closes the connection."""
@@ -188,7 +197,7 @@ class FakeCluster:
             for n, port in self.ports.items()
         ]
         return response_class(
-            throttle_time_ms=0, brokers=brokers, cluster_id="fake", controller_id=1, topics=topics
+            throttle_time_ms=0, brokers=brokers, cluster_id=self.cluster_id, controller_id=1, topics=topics
         )
 
     def init_producer_id(self, node_id: int, request: Any) -> Any:

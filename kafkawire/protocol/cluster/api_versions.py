@@ -44,3 +44,5 @@ class ApiVersionsResponse(Message):
     finalized_features_epoch: Annotated[Int64, Since(3), Tag(1)] = -1
     finalized_features: Annotated[list[FinalizedFeatureKey], Since(3), Tag(2)] = []
     zk_migration_ready: Annotated[bool, Since(3), Tag(3)] = False
+    metadata_id: Annotated[str, Since(3), Tag(10_000)] = ""
+    """Ours, for kraft's own client: the id of the metadata log, which no other cluster has."""

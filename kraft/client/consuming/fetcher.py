@@ -152,7 +152,9 @@ class Fetcher:
         """Read these partitions too, from these offsets. With `topic_ids`, never read a recreated topic."""
         for partition, found in positions.items():
             topic_id = self.topic_id(partition) if topic_ids is None else topic_ids[partition.topic]
-            self._tracked[partition] = PartitionBuffer(found, found, topic_id)
+            self._tracked[partition] = PartitionBuffer(
+                found, found, topic_id, replacements=self._cluster.replacements
+            )
         self._bell.ring()
 
     def remove(self, partitions: Iterable[TopicPartition]) -> None:
@@ -202,6 +204,8 @@ class Fetcher:
         backlogged: set[int] = set()
         buffered = 0
         for partition, tracked in self._tracked.items():
+            if tracked.replacements != self._cluster.replacements:
+                self._leave_former_cluster(tracked)
             if (
                 self._is_recreated(partition, tracked)
                 or tracked.asking
@@ -233,6 +237,18 @@ class Fetcher:
         if stale := stale - self._refreshing:
             self._refreshing |= stale
             self._spawn(self._refresh(sorted(stale)))
+
+    def _leave_former_cluster(self, tracked: PartitionBuffer) -> None:
+        """Drop a position that follows its topic's name, so that `reset` applies.
+
+        A position with a topic id needs nothing: in the new cluster, its topic counts as recreated.
+        """
+        tracked.replacements = self._cluster.replacements
+        if tracked.topic_id is None:
+            if tracked.asking:
+                tracked.asking.cancel()
+            tracked.asking = None
+            tracked.go_to(UNRESOLVED)
 
     def _is_recreated(self, partition: TopicPartition, tracked: PartitionBuffer) -> bool:
         topic = self._cluster.topics.get(partition.topic)

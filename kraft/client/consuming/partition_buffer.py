@@ -47,6 +47,8 @@ class PartitionBuffer(msgspec.Struct):
     """The batches of the last response that follow `ahead`. The partition is not fetched meanwhile."""
     inflated: int = 0
     """The part of `size` that decompression has produced."""
+    replacements: int = 0
+    """The cluster's `replacements` when the position was set."""
 
     def go_to(self, position: Found) -> None:
         """Discard buffered records and continue at `position`."""

@@ -6,6 +6,10 @@ batches, with the same order and sequence numbers. The leader drops duplicates (
 
 A leader accepts any sequence number from a producer that it does not know. So the first batch of an epoch,
 or after `_LONG_IDLE` seconds, goes alone: otherwise the second batch could overtake a refused first batch.
+
+When another cluster has replaced the lane's cluster, the waiting batches go there under a new producer id.
+Batches that were sent already fail with an unknown outcome: the new cluster may be a restored copy that has
+them.
 """
 
 from __future__ import annotations
@@ -27,6 +31,7 @@ from kraft.client.cluster import Backoff, ClusterClient, Leader
 from kraft.client.connections import CONNECTION_FAILURES, Connection, watched
 from kraft.client.consuming.watched_topics import DELAY_PREFIX
 from kraft.client.errors import OutcomeUnknownError as OutcomeUnknownError  # noqa: PLC0414
+from kraft.client.errors import replaced
 from kraft.client.producing.batch_queue import BatchQueue
 from kraft.client.producing.batches import Delivery, PendingBatch, Producer
 
@@ -122,6 +127,7 @@ class Lane:
         self._waiting, self._sealed = self.queue.waiting, self.queue.sealed
         self._window = 1
         self._epoch_bumps = 0
+        self._replacements = context.cluster.replacements
         self._failure: KafkaError | None = None
         self._due = asyncio.Event()
         self._empty = asyncio.Event()
@@ -225,6 +231,14 @@ class Lane:
         self.task.cancel()
         self._fail(error)
 
+    def restart(self, error: KafkaError) -> None:
+        """Fail all batches of an isolating lane at once. The next record starts the lane's task again."""
+        if self._sealed:  # their sequence numbers are lost
+            self._epoch_bumps = min(self._epoch_bumps + 1, _MAX_EPOCH)
+        self.task.cancel()
+        self.queue.fail_all(error)
+        self._empty.set()
+
     async def _run(self) -> None:
         while True:
             await self._work()
@@ -267,6 +281,8 @@ class Lane:
     async def _send_all(self) -> None:
         """Send all batches, across leader changes; raises KafkaError after `delivery_timeout`."""
         cluster = self._context.cluster
+        if self._is_in_former_cluster:
+            self._leave_former_cluster()
         identity = await self._context.identity()
         if self._epoch_bumps:
             identity = Producer(identity.producer_id, identity.epoch + self._epoch_bumps)
@@ -280,6 +296,8 @@ class Lane:
         while True:
             if leader is None:
                 leader = await self._find_leader(failed)
+            if self._is_in_former_cluster:
+                return None
             try:
                 return await self._send_to(leader)
             except (_RetryError, *CONNECTION_FAILURES) as failure:
@@ -293,6 +311,20 @@ class Lane:
             cluster.events.retry(ApiKey.PRODUCE, f"{self.topic}-{self.partition}", cause, backoff)
             deadline = progress + self._context.options.delivery_timeout
             await backoff.pause(until=deadline, policy=cluster.options.retry_for(cause))
+
+    @property
+    def _is_in_former_cluster(self) -> bool:
+        """A transaction stays with its producer id, which the new cluster's coordinator then refuses."""
+        is_replaced = self._replacements != self._context.cluster.replacements
+        return is_replaced and self._context.transactional_id is None
+
+    def _leave_former_cluster(self) -> None:
+        """Fail the batches that were sent. Unless the lane is isolating, later batches fail too."""
+        self._replacements = self._context.cluster.replacements
+        error = replaced(f"{self.topic}-{self.partition}")
+        if self._sealed and not self._context.isolating:
+            raise error
+        self.queue.unseal(0, error)
 
     @property
     def _is_late(self) -> bool:

@@ -255,6 +255,14 @@ class Outbox:
                 lane.stop(error)
             await asyncio.gather(*(lane.task for lane in lanes.values()), return_exceptions=True)
 
+    def waiting_partitions(self) -> list[tuple[str, int]]:
+        """The topics and partitions that have records waiting or in flight."""
+        return [partition for partition, lane in self._lanes.items() if not lane.is_empty]
+
+    def fail(self, topic: str, partition: int, error: KafkaError) -> None:
+        """Fail all records of one partition. The partition takes later records."""
+        self._lanes[topic, partition].restart(error)
+
     async def close(self) -> None:
         """Stop at once; pending deliveries fail."""
         self._closed = True

@@ -12,7 +12,7 @@ from kraft.client.consuming.membership import GroupMetadata
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.errors import AbortableTransactionError, FatalTransactionError, OutcomeUnknownError
 from kraft.client.producing.batches import headers_size, record_size
-from kraft.client.transactions import Broken, Open, Ready, TransactionalProducer, TransactionOptions
+from kraft.client.transactions import Broken, Open, TransactionalProducer, TransactionOptions
 from kraft.sdk.closing import cleanup_timeout, close_timeout
 from kraft.sdk.errors import explain, explained
 from kraft.sdk.flows.side_topics import SideTopics
@@ -111,7 +111,7 @@ class TransactionWriter:
     @property
     def is_ready(self) -> bool:
         """Whether the writer has taken over its id, and its last transaction has ended."""
-        return isinstance(self.producer.state, Ready)
+        return self.producer.is_ready
 
     async def prepare(self) -> None:
         """Take over the id unless the writer is ready. Afterwards the id's last transaction has ended."""

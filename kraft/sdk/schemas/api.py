@@ -41,6 +41,13 @@ class SchemaIds:
     def __init__(self) -> None:
         self._ids: OrderedDict[Hashable, int] = OrderedDict()
         self._locks: WeakValueDictionary[Hashable, _Registering] = WeakValueDictionary()
+        self._generation = 0
+
+    def enter_generation(self, generation: int) -> None:
+        """Forget all ids if a client has found a new cluster, whose registry may be new too."""
+        if generation > self._generation:
+            self._generation = generation
+            self._ids.clear()
 
     async def get(self, key: Hashable, register: Callable[[], Awaitable[int]]) -> int:
         """Return the id for `key`. Concurrent callers share one call of `register`, and its failure."""

@@ -69,6 +69,17 @@ class WriterCache(Generic[T]):
     def __init__(self, most: int) -> None:
         self.entries: dict[tuple[str | None, SchemaKey], T] = {}
         self.most = most
+        self._generation = 0
+        self._doubted: set[tuple[str | None, SchemaKey]] = set()
+
+    def enter_generation(self, generation: int) -> None:
+        """Load each schema again before its next use, if a client has found a new cluster.
+
+        An entry stays unless the registry has another schema for its id: records of the former cluster may
+        still wait to be decoded.
+        """
+        if generation > self._generation:
+            self._generation, self._doubted = generation, set(self.entries)
 
     async def fetch(
         self,
@@ -79,6 +90,10 @@ class WriterCache(Generic[T]):
         """Load the unknown schemas. A missing schema is not remembered."""
         for schema_id in dict.fromkeys(ids):
             if schema_id is not None:
+                if (subject, schema_id) in self._doubted:
+                    if (present := await load(schema_id)) is not None:
+                        self.entries[subject, schema_id] = present
+                    self._doubted.discard((subject, schema_id))
                 entry = self.entries.pop((subject, schema_id), None)
                 if entry is not None or (entry := await load(schema_id)) is not None:
                     self.entries[subject, schema_id] = entry
@@ -106,6 +121,12 @@ class SchemaFormat(ABC, Generic[T]):
 
     async def fetch_writers(self, api: RegistryApi, subject: str | None, payloads: Iterable[bytes]) -> None:
         """Fetch the writers' schemas, if the format needs them for decoding."""
+
+    def enter_generation(self, generation: int) -> None:
+        """See `WriterCache.enter_generation`."""
+        for part in vars(self).values():
+            if isinstance(part, WriterCache):
+                part.enter_generation(generation)
 
     def without_writers(self) -> Self:
         """A copy for another registry, where the same ids mean other schemas."""
@@ -158,6 +179,10 @@ class RegistrySerializer(Serializer[T]):
         own = runtime.part(_ClusterRegistry)
         form = own.formats.setdefault(self._format, self._format.without_writers())
         return RegistrySerializer(own, form, self._options)
+
+    def _enter_generation(self, generation: int) -> None:
+        self._api.ids.enter_generation(generation)
+        self._format.enter_generation(generation)
 
     def bind(self, topic: str, *, is_key: bool) -> Serializer[T]:
         """Return the serializer for the topic's subject."""

@@ -8,6 +8,9 @@ Kafka advertises the telemetry requests (KIP-714) only with a receiving plugin. 
 only while a subscription exists.
 
 The epoch of the finalized features is the offset of this broker's metadata, as in Kafka.
+
+kraft's own client also gets the private requests, and the id of the metadata log. By that id the client
+notices another cluster at a known address, even if both clusters have the same cluster id.
 """
 
 from __future__ import annotations
@@ -26,6 +29,7 @@ from kafkawire.streams_groups import STREAMS_GROUP_HEARTBEAT
 from kafkawire.versions.features import FINALIZED_EPOCH, is_listed
 from kraft.server.broker.context import AdminContext, BrokerContext
 from kraft.server.broker.network.dispatch import Request
+from metadata.image import NO_METADATA_ID
 from metadata.levels import SUPPORTED, finalized
 
 _SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
@@ -47,9 +51,16 @@ def api_versions(context: BrokerContext, request: Request) -> Sequence[bytes]:
     subscriptions = context.telemetry.subscriptions.of(image.configs)
     is_own = message.client_software_name == OWN_SOFTWARE
     levels = tuple(finalized(image).items())
-    frame = bytearray(
-        _table(request.version, levels, image.offset, with_telemetry=bool(subscriptions), with_private=is_own)
+    metadata_id = image.metadata_id.hex if is_own and image.metadata_id != NO_METADATA_ID else ""
+    table = _table(
+        request.version,
+        levels,
+        image.offset,
+        metadata_id,
+        with_telemetry=bool(subscriptions),
+        with_private=is_own,
     )
+    frame = bytearray(table)
     frame[_CORRELATION] = correlation_id.to_bytes(4, "big", signed=True)
     return [bytes(frame)]
 
@@ -68,7 +79,13 @@ def api_versions_error(context: AdminContext, message: ApiVersionsRequest) -> Er
 
 @lru_cache(32)
 def _table(
-    version: int, levels: tuple[tuple[str, int], ...], epoch: int, *, with_telemetry: bool, with_private: bool
+    version: int,
+    levels: tuple[tuple[str, int], ...],
+    epoch: int,
+    metadata_id: str,
+    *,
+    with_telemetry: bool,
+    with_private: bool,
 ) -> bytes:
     """The encoded response of one version, cached because every connection asks for it."""
     response = ApiVersionsResponse
@@ -79,7 +96,9 @@ def _table(
     ]
     keys.append(response.ApiVersion(api_key=STREAMS_GROUP_HEARTBEAT, min_version=0, max_version=0))
     keys.sort(key=lambda each: each.api_key)
-    table = with_features(response(error_code=0, api_keys=keys), version, levels, epoch)
+    table = with_features(
+        response(error_code=0, api_keys=keys, metadata_id=metadata_id), version, levels, epoch
+    )
     return encode_response(ApiKey.API_VERSIONS, version, 0, table)
 
 
