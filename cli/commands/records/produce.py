@@ -183,12 +183,10 @@ async def produce(
     exclude({"values": values, "--file": file, "--tombstone": tombstone or None})
     exclude({"--key": key, "--key-separator": separator, "--key-field": key_field})
     exclude({"--partition": partition, "--partitioner": partitioner})
-    exclude({f"--input {form}": form in (InputFormat.ARRAY, InputFormat.CSV) or None, "values": values})
-    is_csv = _is_csv(form, file, separator, delimiter)
-    exclude({"CSV": is_csv or None, "values": values, "--key-separator": separator})
+    exclude({"--input array": form is InputFormat.ARRAY or None, "values": values})
+    is_csv = _is_csv(form, file, values, separator, delimiter)
     flags = _flags_draft(key, headers or [], partition, timestamp, tombstone=tombstone)
     split_at, key_path = _separator(form, separator), None if is_csv else _key_path(key_field)
-    delimiter = _delimiter(delimiter)
     encodings = (
         _Encoding(key_format, key_subject, None, key_message),
         _Encoding(value_format, subject, version, message),
@@ -196,10 +194,7 @@ async def produce(
     sink = await _open_sink(session, topic, rate, partitioner, encodings)
     file = None if file == Path("-") else file
     if is_csv and not tombstone:
-        is_guessed, has_integer_keys = form is InputFormat.AUTO, sink.keys.format is ValueFormat.INT
-        types = sink.values.columns()
-        options = CsvOptions(flags, delimiter, key_field, has_integer_keys, types, is_guessed, sink.warn)
-        await _write(session, sink, [], options, file)
+        await _write(session, sink, [], _csv_options(sink, form, flags, delimiter, key_field), file)
         return
     repartition |= bool(partitioner)
     maker = DraftMaker(form, flags, split_at, key_path, repartition, sink.warn, sink.encoded)
@@ -295,13 +290,35 @@ def _flags_draft(
     )
 
 
-def _is_csv(form: InputFormat, file: Path | None, separator: str | None, delimiter: str | None) -> bool:
+def _is_csv(
+    form: InputFormat,
+    file: Path | None,
+    values: list[str] | None,
+    separator: str | None,
+    delimiter: str | None,
+) -> bool:
     """Whether the flags or the file's name say CSV. With --key-separator, a .csv file is read as lines."""
-    if form is not InputFormat.AUTO:
-        exclude({f"--input {form}": form is not InputFormat.CSV or None, "--delimiter": delimiter})
-        return form is InputFormat.CSV
-    has_suffix = file is not None and file.suffix.lower() in CSV_SUFFIXES
-    return delimiter is not None or (has_suffix and separator is None)
+    if form not in (InputFormat.AUTO, InputFormat.CSV):
+        exclude({f"--input {form}": True, "--delimiter": delimiter})
+        return False
+    if form is InputFormat.CSV or delimiter is not None:
+        exclude({"CSV": True, "values": values, "--key-separator": separator})
+        return True
+    return file is not None and file.suffix.lower() in CSV_SUFFIXES and separator is None
+
+
+def _csv_options(
+    sink: RecordSink, form: InputFormat, flags: RecordDraft, delimiter: str | None, key_column: str | None
+) -> CsvOptions:
+    return CsvOptions(
+        flags,
+        _delimiter(delimiter),
+        key_column,
+        has_integer_keys=sink.keys.format is ValueFormat.INT,
+        types=sink.values.columns(),
+        is_guessed=form is InputFormat.AUTO,
+        on_doubt=sink.warn,
+    )
 
 
 def _delimiter(text: str | None) -> str | None:

@@ -229,10 +229,20 @@ async def test_files_and_pipes(cli, target, name, tmp_path):
     await cli.run(f"produce {name} --file", file)
     assert not (await cli.run(f"produce {name} --input lines --file", file)).stderr
     assert "Pass --input csv" in (await cli.run(f"produce {name}", input="a;b\n")).stderr
+    await cli.run(f"produce {name} --key-separator ';' --file", file)
+    await cli.run(f"produce {name} --key-separator ';' 'k;v'")
     records = [(key, value) for _, key, value, _ in (await contents(target, name))[0]]
     assert [(key.decode(), json.loads(value)) for key, value in records[:3]] == [
         (row["id"], row) for row in ROWS
     ]
-    assert [value for _, value in records[3:]] == [b'{"a":"1","b":"2"}', b"a;b", b"1;2", b"a;b"]
+    assert [value for _, value in records[3:]] == [
+        b'{"a":"1","b":"2"}',
+        b"a;b",
+        b"1;2",
+        b"a;b",
+        b"b",
+        b"2",
+        b"v",
+    ]
     missing = await cli.run(f"produce {name}x tea", status=1)
     assert f"Did you mean '{name}'? This command creates no topic" in missing.stderr
