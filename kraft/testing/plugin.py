@@ -41,9 +41,7 @@ def _kraft_pool() -> Iterator[ClusterPool]:
 @pytest.fixture
 def kraft_cluster(request: pytest.FixtureRequest, _kraft_pool: ClusterPool) -> ProcessCluster:
     """A healthy `kraft.testing.Cluster` without topics and groups. The session shares its processes."""
-    from kraft.testing.real.cluster import ProcessCluster
-
-    keywords: dict[str, Any] = {"brokers": 3}
+    keywords: dict[str, Any] = {}
     for marker in reversed(_our_markers(request.node)):
         if marker.args or not marker.kwargs.keys() <= set(_KEYWORDS):
             pytest.fail(
@@ -52,7 +50,7 @@ def kraft_cluster(request: pytest.FixtureRequest, _kraft_pool: ClusterPool) -> P
                 pytrace=False,
             )
         keywords.update(marker.kwargs)
-    cluster = _kraft_pool.take(ProcessCluster(**keywords))
+    cluster = _kraft_pool.take(_cluster_of(keywords))
     setattr(request.node, _CLUSTER_ATTRIBUTE, cluster)
     return cluster
 
@@ -66,16 +64,25 @@ def kafka_session_options() -> dict[str, Any]:
 @pytest.fixture(scope="session")
 def kafka_session(kafka_session_options: dict[str, Any]) -> Iterator[ProcessCluster]:
     """One `kraft.testing.Cluster` for the whole run, which is not reset between tests."""
-    from kraft.testing.real.cluster import ProcessCluster
-
     if not isinstance(kafka_session_options, dict) or not kafka_session_options.keys() <= set(_KEYWORDS):
         pytest.fail(
             f"kafka_session_options must return a dictionary with keys of {', '.join(_KEYWORDS)}.",
             pytrace=False,
         )
-    keywords: dict[str, Any] = {"brokers": 3, **kafka_session_options}
-    with ProcessCluster(**keywords) as cluster:  # outside the pool, which resets and evicts its clusters
+    with _cluster_of(
+        kafka_session_options
+    ) as cluster:  # outside the pool, which resets and evicts its clusters
         yield cluster
+
+
+def _cluster_of(keywords: dict[str, Any]) -> ProcessCluster:
+    """A fixture's cluster, which has three brokers by default."""
+    from kraft.sdk.settings.from_text import options_from_text
+    from kraft.testing.real.cluster import ProcessCluster
+    from kraft.testing.real.layout import ClusterKeywords
+
+    understood: dict[str, Any] = {"brokers": 3, **options_from_text(keywords, ClusterKeywords, ValueError)}
+    return ProcessCluster(**understood)
 
 
 class _ShortName:

@@ -7,7 +7,11 @@ import inspect
 import json
 import os
 from collections.abc import Awaitable, Callable, Collection, Mapping
+from datetime import timedelta
+from typing import TypedDict
 
+from kraft.sdk.flows.durations import Duration
+from kraft.sdk.settings.from_text import options_from_text
 from kraft.testing.virtual.forks import Finish, ForkedCall
 from kraft.testing.virtual.server_imports import redirect_server_imports
 from kraft.testing.virtual.simulation import (
@@ -23,13 +27,26 @@ HISTORIES_VARIABLE = "SIMULATION_HISTORIES"
 PARAMETER = "sim"
 
 
+class SimulationKeywords(TypedDict):
+    """The arguments of `simulated`. Their types decide how text is read."""
+
+    histories: int
+    seed: int | None
+    faults: Collection[FaultKind]
+    duration: Duration
+    timeout: Duration
+    brokers: int
+    controllers: int
+    config: Mapping[str, object] | None
+
+
 def simulated(
     *,
     histories: int = 200,
     seed: int | None = None,
     faults: Collection[FaultKind] = ALL_FAULTS,
-    duration: float = 5.0,
-    timeout: float = 300.0,
+    duration: Duration = 5.0,
+    timeout: Duration = 300.0,
     brokers: int = 3,
     controllers: int = 1,
     config: Mapping[str, object] | None = None,
@@ -45,9 +62,33 @@ def simulated(
     The test raises `SimulationError` for the lowest seed that fails. The environment variables
     `SIMULATION_SEED` and `SIMULATION_HISTORIES` override `seed` and `histories`.
     """
+    given = SimulationKeywords(
+        histories=histories,
+        seed=seed,
+        faults=faults,
+        duration=duration,
+        timeout=timeout,
+        brokers=brokers,
+        controllers=controllers,
+        config=config,
+    )
+    if any(isinstance(value, str) for value in given.values()):
+        return simulated(**options_from_text(given, SimulationKeywords, ValueError))
     settings = {key: str(value) for key, value in (config or {}).items()}
-    options = SimulationOptions(frozenset(faults), duration, timeout, brokers, controllers, settings)
+    options = SimulationOptions(
+        frozenset(faults),
+        _seconds(duration),
+        _seconds(timeout),
+        brokers,
+        controllers,
+        settings,
+    )
+    return _decorator(options, histories, seed)
 
+
+def _decorator(
+    options: SimulationOptions, histories: int, seed: int | None
+) -> Callable[[Callable[..., Awaitable[object]]], Callable[..., None]]:
     def decorate(test: Callable[..., Awaitable[object]]) -> Callable[..., None]:
         if not inspect.iscoroutinefunction(test):
             raise TypeError(f"{test!r} cannot be simulated: define the test with `async def`")
@@ -80,6 +121,10 @@ def simulated(
         return run
 
     return decorate
+
+
+def _seconds(duration: Duration) -> float:
+    return duration.total_seconds() if isinstance(duration, timedelta) else float(duration)
 
 
 def _seeds(histories: int, seed: int | None) -> range:

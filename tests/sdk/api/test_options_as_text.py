@@ -1,5 +1,6 @@
 """Each option gives the same result for a value and for its text, as the environment has it."""
 
+import inspect
 import re
 from collections.abc import Collection, Mapping
 from datetime import timedelta
@@ -15,6 +16,7 @@ from kraft.sdk.flows.durations import seconds
 from kraft.sdk.settings import ClientSettings, parse_settings
 from kraft.sdk.settings.from_text import declared_types
 from kraft.testing.real.layout import ClusterKeywords, checked_layout
+from kraft.testing.virtual.histories import SimulationKeywords, simulated
 from tests.docs.snippets import ROOT
 
 OF_GROUP = {name: declared_types(kraft.QueueOptions)[name] for name in celery._OF_GROUP}
@@ -52,12 +54,18 @@ def of_test_kit(**options):
     return checked_layout(**{"brokers": 1, "controllers": 1, "config": None, "host": "a"} | options)
 
 
+def of_simulation(**options):
+    found = inspect.getclosurevars(simulated(**options)).nonlocals
+    return found["options"], found["histories"], found["seed"]
+
+
 OWNERS = {
     of_client: declared_types(ClientSettings),
     of_reader: declared_types(kraft.ReadOptions),
     of_queue: declared_types(kraft.QueueOptions),
     of_celery: {**declared_types(celery.OwnOptions), **OF_GROUP},
     of_django: {**declared_types(django.OwnOptions), **OF_GROUP},
+    of_simulation: declared_types(SimulationKeywords),
     of_test_kit: declared_types(ClusterKeywords),
 }
 
@@ -68,10 +76,12 @@ def spellings(name, kind):
     members = [get_args(each)[0] if get_origin(each) is Annotated else each for each in members]
     if get_origin(kind) in (Mapping, dict) or any(get_origin(each) is Mapping for each in members):
         return {"a=b, c=d": {"a": "b", "c": "d"}, '{"a": "b"}': {"a": "b"}}
+    if name == "faults":
+        return {"node-crash, Node-Pause": ["node-crash", "node-pause"]}
     if isinstance(get_origin(kind), type) and issubclass(get_origin(kind), Collection):
         return {"0,3": [0, 3], "[0, 3]": [0, 3], "3": [3]}
     if timedelta in members:
-        return {"90": 90, "1m30s": 90, "500ms": 0.5, " 2 minutes ": 120}
+        return {"90": 90, "1m30s": 90, "7500ms": 7.5, " 2 minutes ": 120}
     if name == "ack_emulation":
         return {"True": True}
     if bool in members:
