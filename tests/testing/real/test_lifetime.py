@@ -69,9 +69,10 @@ def test_a_broken_installation_fails_the_start_with_its_reason(
     [
         ({"brokers": 0}, "brokers=0 is not allowed"),
         ({"controllers": 101}, "from 1 to 100"),
-        ({"brokers": "3"}, "Pass a number"),
+        ({"brokers": "three"}, "Pass a whole number"),
+        ({"brokers": 1.5}, "Pass a number"),
         ({"config": {"log.dirs": "data"}}, "log.dirs, which the test kit sets"),
-        ({"config": "a=b"}, "not a mapping"),
+        ({"config": ["a=b"]}, "not a mapping"),
         ({"host": ""}, "cannot be advertised"),
     ],
 )
