@@ -52,6 +52,9 @@ class SimulatedSocket:
     def get_extra_info(self, _name: str) -> None:
         """There is no kernel socket; `Streams` reports lost links."""
 
+    def exception(self) -> None:
+        """A simulated socket keeps no error."""
+
     async def ping(self) -> None:
         """Do nothing: simulated links need no keep-alive."""
 
