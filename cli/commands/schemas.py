@@ -172,6 +172,15 @@ async def register(
             help="A type, import or $ref that another subject has; can be repeated",
         ),
     ] = None,
+    import_roots: Annotated[
+        list[Path] | None,
+        typer.Option(
+            "--proto-path",
+            "-I",
+            metavar="FOLDER",
+            help="A root of the imports, as for protoc; can be repeated (default: folders near the file)",
+        ),
+    ] = None,
 ) -> None:
     """Add a schema to a subject. With --dry-run, only check that the schema is compatible."""
     source = decoding_of(file)
@@ -182,7 +191,9 @@ async def register(
         await changes.find_reference(session.target, subject, each)
         for each in map(changes.parse_reference, references or ())
     ]
-    schema = await changes.schema_in_file(session.target, Path(source.schema_file), source.format, found)
+    schema = await changes.schema_in_file(
+        session.target, Path(source.schema_file), source.format, found, import_roots or ()
+    )
     result = plan = await changes.plan_registration(session.target, subject, schema)
     session.warn(*result.notes)
     if not result.is_new:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any
 
 import msgspec
 
@@ -28,10 +27,7 @@ def _avro(text: str, referenced: Mapping[str, str]) -> ValueWriter:
     from kraft.schemas.avro.codec import ParsedAvro
     from kraft.schemas.avro.json_values import write_avro
 
-    named: dict[str, Any] = {}
-    for each in dict.fromkeys(referenced.values()):
-        ParsedAvro(each, named)
-    return partial(write_avro, ParsedAvro(text, named), is_standard=True)
+    return partial(write_avro, ParsedAvro(text, referenced.values()), is_standard=True)
 
 
 def _protobuf(text: str, referenced: Mapping[str, str]) -> ValueWriter:
@@ -49,5 +45,5 @@ def _protobuf(text: str, referenced: Mapping[str, str]) -> ValueWriter:
 def _json(text: str, referenced: Mapping[str, str]) -> ValueWriter:
     from kraft.schemas.json_schema.validation import text_checker
 
-    check = text_checker(text, referenced)
+    check = text_checker(text, referenced, is_stored=True)
     return lambda document: msgspec.json.format(check(document), indent=-1).encode()

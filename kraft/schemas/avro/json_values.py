@@ -39,7 +39,10 @@ def read_avro(schema: ParsedAvro, body: bytes) -> str:
     """Translate a value to JSON; raises ValueError."""
     stream = BytesIO(body)
     try:
-        document = schema.read(stream)
+        try:
+            document = schema.read(stream)
+        except (ValueError, OverflowError):
+            document = schema.read_stored_forms(stream := BytesIO(body))
     except (EOFError, LookupError, ArithmeticError) as error:
         raise ValueError("the bytes do not fit the schema") from error
     if rest := len(body) - stream.tell():

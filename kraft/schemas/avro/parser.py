@@ -51,8 +51,11 @@ class Parser:
         self._used: dict[str, None] = {}
         self._with_defaults: list[tuple[str, Definition]] = []
 
-    def parse(self, text: str, *, is_stored: bool) -> AvroTypes:
-        """Parse a text, which may use the types of earlier texts; raises InvalidSchemaError."""
+    def parse(self, text: str, *, is_stored: bool, checks_defaults: bool = False) -> AvroTypes:
+        """Parse a text, which may use the types of earlier texts; raises InvalidSchemaError.
+
+        The defaults of a stored text are checked only with `checks_defaults`.
+        """
         self._is_stored, self._used, self._with_defaults = is_stored, {}, []
         if "//" in text or "/*" in text:
             text = _TEXT_OR_COMMENT.sub(lambda each: re.sub(".", " ", each[0]) if each[1] else each[0], text)
@@ -60,7 +63,7 @@ class Parser:
         for name in self._used:
             if name not in self.named:
                 raise InvalidSchemaError(f"the type {quoted(name)} is neither defined nor referenced")
-        for record, field in self._with_defaults:
+        for record, field in self._with_defaults if checks_defaults or not is_stored else ():
             if not self._fits(types, field["type"], field["default"], 0):
                 raise InvalidSchemaError(
                     f"the default {quoted(field['default'])} of {record}.{field['name']} "
@@ -143,8 +146,7 @@ class Parser:
         field = {"name": name, "type": kind, **_texts(given, "doc")}
         if "default" in given:
             field["default"] = _default(kind, given["default"])
-            if not self._is_stored:
-                self._with_defaults.append((record, field))
+            self._with_defaults.append((record, field))
         order = _required(given, "order", str).lower() if "order" in given else "ascending"
         if order in ("descending", "ignore"):
             field["order"] = order

@@ -92,9 +92,11 @@ class Draft:
 
     def modernize(self, keywords: dict[str, Any]) -> None:
         """Rewrite valid keywords for draft 2020-12."""
-        rest = keywords.pop("additionalItems", True)
+        rest = keywords.pop("additionalItems", None)
         if isinstance(keywords.get("items"), list):
-            keywords.update(prefixItems=keywords["items"], items=rest)
+            keywords["prefixItems"] = keywords.pop("items")
+            if rest is not None:  # even `true` would hide the further items from `unevaluatedItems`
+                keywords["items"] = rest
         for name, each in keywords.pop("dependencies", {}).items():
             key = "dependentRequired" if isinstance(each, list) else "dependentSchemas"
             if self.number < 2019:

@@ -49,6 +49,9 @@ class Parser:
         self._addressed: dict[str, tuple[Any, _Scope]] = {}
         """Subschemas by the names of references, by `$id`, and by `URI#anchor`."""
         self._references: list[tuple[Node, str, _Scope]] = []
+        self._dynamic_references: set[tuple[Node, str]] = set()
+        self._dynamic_anchors: dict[Node, tuple[str, str]] = {}
+        """The URI and the name of each dynamic anchor. A `$recursiveAnchor` has the empty name."""
 
     def add(self, name: str, text: str, *, is_stored: bool) -> tuple[Any, Node]:
         """Parse a text to its document and its root; raises InvalidSchemaError."""
@@ -61,8 +64,13 @@ class Parser:
         self._addressed[scope.uri] = document, scope
         return document, self._node(document, scope, "#")
 
-    def link(self, *, is_stored: bool) -> None:
-        """Resolve all references; raises InvalidSchemaError."""
+    def link(self, *, is_stored: bool, follows_dynamic_anchors: bool = False) -> None:
+        """Resolve all references; raises InvalidSchemaError.
+
+        With `follows_dynamic_anchors`, the main text's dynamic anchors override those of other texts.
+        """
+        main_uri = self._addressed[""][1].uri
+        overrides = {name: node for node, (uri, name) in self._dynamic_anchors.items() if uri == main_uri}
         for node, reference, scope in self._references:  # a target may add further references
             target = self._target(reference, scope)
             if target is None and not (scope.is_stored or draft_number(reference.partition("#")[0])):
@@ -70,6 +78,10 @@ class Parser:
                     f"the $ref {quoted(reference)} is neither in the schema nor among its references, "
                     "and is never fetched"
                 )
+            is_dynamic = follows_dynamic_anchors and (node, reference) in self._dynamic_references
+            anchor = reference.partition("#")[2]
+            if is_dynamic and target in self._dynamic_anchors and self._dynamic_anchors[target][1] == anchor:
+                target = overrides.get(anchor, target)
             node.keywords.setdefault("allOf", []).append(target or Node({"$ref": reference}))
         try:
             TopologicalSorter(_applied_in_place(list(self._nodes.values()))).prepare()
@@ -108,6 +120,9 @@ class Parser:
         node.title = valid.get("title", "")
         node.has_default = "default" in valid
         self._references += [(node, valid[key], scope) for key in _REFERENCES if key in valid]
+        if "$dynamicAnchor" in valid or given.get("$recursiveAnchor") is True:
+            self._dynamic_anchors[node] = scope.uri, valid.get("$dynamicAnchor", "")
+        self._dynamic_references.update((node, valid[key]) for key in _REFERENCES[1:] if key in valid)
         return node
 
     def _entered(self, given: dict[str, Any], valid: dict[str, Any], outer: _Scope) -> _Scope:

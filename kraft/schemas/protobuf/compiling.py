@@ -50,7 +50,11 @@ def compile_schema(
 
     Raises InvalidSchemaError or MissingExtraError.
     """
-    built_in = {} if folders else CONFLUENT_IMPORTS  # a project's own copies must not be hidden
+    built_in = {  # a project's own copies must not be hidden
+        each: content
+        for each, content in CONFLUENT_IMPORTS.items()
+        if not any((folder / each).is_file() for folder in folders)
+    }
     sources: dict[str, Translation] = {}
     given = FileDescriptorSet()
     for each, marked in {**built_in, **referenced, name: text}.items():

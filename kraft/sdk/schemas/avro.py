@@ -100,7 +100,7 @@ class AvroFormat(_ResolvingFormat[T]):
 
     def __init__(self, kind: Any, text: str | None) -> None:
         own = _derived_text(kind) if text is None else text
-        self._own = ParsedAvro(own, {}, checks_defaults=True)
+        self._own = ParsedAvro(own, (), checks_defaults=True)
         self._is_derived = text is None
         self._round_trip = RoundTrip(stores_all=True, has_own_avro_schema=text is not None)
         conversions = _pydantic_conversions if uses_pydantic(kind) else _msgspec_conversions
@@ -179,11 +179,11 @@ def _with_length(data: bytes) -> bytes:
 
 async def parsed_writer(api: RegistryApi, schema: StoredSchema) -> ParsedAvro:
     """Fetch a schema's references, and parse the schema; raises ValueError if the schema is unusable."""
-    named: dict[str, Any] = {}
+    texts: list[str] = []
     seen: set[SchemaReference] = set()
     missing: list[SchemaReference] = []
 
-    async def parsed(stored: StoredSchema) -> ParsedAvro:
+    async def collect(stored: StoredSchema) -> None:
         if stored.schema_type != "AVRO":
             raise ValueError(f"Expected an Avro schema, got a {stored.schema_type} schema")
         for reference in stored.references or ():
@@ -192,20 +192,21 @@ async def parsed_writer(api: RegistryApi, schema: StoredSchema) -> ParsedAvro:
                 if len(seen) > MAX_REFERENCES:
                     raise ValueError(f"The schema has more than {MAX_REFERENCES} references")
                 if target := await api.referenced(reference):
-                    await parsed(target)
+                    await collect(target)
+                    texts.append(target.schema)
                 else:
                     missing.append(reference)
-        try:
-            return ParsedAvro(stored.schema, named)
-        except ValueError:
-            for each in missing:
-                raise ValueError(
-                    f"The registry lacks version {each.version} of subject {each.subject!r}, "
-                    "to which the writer's schema refers"
-                ) from None
-            raise
 
-    return await parsed(schema)
+    await collect(schema)
+    try:
+        return ParsedAvro(schema.schema, texts)
+    except ValueError:
+        for each in missing:
+            raise ValueError(
+                f"The registry lacks version {each.version} of subject {each.subject!r}, "
+                "to which the writer's schema refers"
+            ) from None
+        raise
 
 
 _Conversions = tuple[Callable[[Any], Any], Callable[[Any], Any]]

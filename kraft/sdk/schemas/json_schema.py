@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from typing import Any, TypeVar, cast
 
 import msgspec
 
-from kraft.schemas.json_schema.validation import schema_checker
 from kraft.schemas.prefix import SchemaKey
 from kraft.sdk.json_types import json_functions, tagged_classes, uses_pydantic
 from kraft.sdk.schemas.defaults import is_json
@@ -27,7 +27,7 @@ class JsonSchemaFormat(SchemaFormat[T]):
         self.kind = kind
         self._encode, self._decode = json_functions(kind)
         self._text = json.dumps(derived_schema(kind), separators=(",", ":")) if text is None else text
-        self._check = None if text is None else schema_checker(json.loads(text))
+        self._check = None if text is None else _checker(text)
 
     def schema(self) -> SchemaText:
         """The given or derived schema."""
@@ -37,12 +37,18 @@ class JsonSchemaFormat(SchemaFormat[T]):
         """Check and encode a value."""
         data = self._encode(value)
         if self._check is not None:
-            self._check(msgspec.json.decode(data))
+            self._check(data)
         return data
 
     def decode(self, subject: str | None, schema_id: SchemaKey, body: bytes) -> T:  # noqa: ARG002
         """Decode a value. Unknown fields are ignored, and missing fields get their defaults."""
         return cast(T, self._decode(body))
+
+
+def _checker(text: str) -> Callable[[bytes], str]:
+    from kraft.schemas.json_schema.validation import text_checker  # a derived schema needs no extra
+
+    return text_checker(text, {}, is_stored=False)
 
 
 def derived_schema(kind: Any) -> dict[str, Any]:

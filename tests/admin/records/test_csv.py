@@ -211,7 +211,7 @@ def test_a_point_that_may_group_thousands_is_a_doubt():
 )
 async def test_a_broken_schema_is_explained_without_pythons_words(tmp_path, file, text):
     (tmp_path / file).write_text(text)
-    with pytest.raises(OperationError, match=": the schema is invalid") as refusal:
+    with pytest.raises(OperationError, match=r": The (Avro schema|JSON Schema) is invalid: ") as refusal:
         await local_schema(tmp_path / file, ValueFormat.AUTO, None)
     assert "Error(" not in refusal.value.reason
 

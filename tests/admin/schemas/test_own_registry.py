@@ -140,6 +140,28 @@ def test_the_refusal_of_a_flaw_names_the_command_that_lets_it_pass(cli):
     cli("schemas alter :.: --inherit")
 
 
+def test_a_proto_file_finds_its_imports_in_its_tree_or_by_a_root(cli):
+    files = {
+        "proto/shop/rules.proto": 'import "google/protobuf/descriptor.proto"; '
+        "extend google.protobuf.FieldOptions { bool secret = 50001; }",
+        "proto/shop/order.proto": 'import "shop/rules.proto"; import "confluent/type/decimal.proto"; '
+        "message Order { confluent.type.Decimal total = 1 [(secret) = true]; }",
+        "other/refund.proto": 'import "shop/order.proto"; message Refund { Order order = 1; }',
+    }
+    for name, body in files.items():
+        Path(name).parent.mkdir(parents=True, exist_ok=True)
+        Path(name).write_text(f'syntax = "proto3"; package shop; {body}')
+    assert "registered version 1" in cli("schemas register orders-value proto/shop/order.proto").stdout
+    line = "schemas register refunds-value other/refund.proto --dry-run"
+    assert "searched in other, .; `kraft schemas register -I FOLDER`" in cli(line, status=2).stderr
+    assert "would register" in cli(f"{line} -I proto").stdout
+
+
+def test_an_avro_file_may_be_named_json(cli):
+    Path("order.json").write_text(avro_record(id="long"))
+    assert cli.json("schemas register orders-value order.json")["format"] == "avro"
+
+
 def test_a_check_follows_a_transitive_level(kafka, cli):
     register(cli, "a", avro_record(id="long"))
     register(cli, "a", avro_record(id="long", shop=("string", "")))

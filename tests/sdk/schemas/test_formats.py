@@ -96,7 +96,7 @@ async def test_an_own_json_schema_checks_values_and_downloads_nothing(small) -> 
     serializer = kraft.SchemaRegistry(small.url).json_schema(dict, schema=schema)
     with pytest.raises(ValueError, match=r"minimum of 1 - at `\$.cents`"):
         await written(serializer, {"cents": 0})
-    with pytest.raises(Exception, match="Unresolvable"):
+    with pytest.raises(ValueError, match="refers to the unknown http"):
         await written(serializer, {"far": 0})
     assert {request.method for request in small.requests} == {"POST"}
 
@@ -172,6 +172,7 @@ async def test_a_wrong_type_or_schema_is_refused_at_once(small, form, kind, opti
 
 async def test_a_missing_library_names_its_extra(small, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "jsonschema", None)
+    monkeypatch.delitem(sys.modules, "kraft.schemas.json_schema.validation", raising=False)
     with pytest.raises(kraft.UsageError, match="extra `json-schema`"):
         kraft.SchemaRegistry(small.url).json_schema(dict, schema={})
 

@@ -11,7 +11,12 @@ from typing import Final
 import msgspec
 
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid, translated
-from kraft.admin.operations.records.decoding.schemas import FORMATS, SCHEMA_TYPES, SUFFIXES, local_schema
+from kraft.admin.operations.records.decoding.schemas import (
+    FORMATS,
+    SCHEMA_TYPES,
+    format_of_file,
+    local_schema,
+)
 from kraft.admin.operations.records.query import ValueFormat
 from kraft.admin.operations.safe_text import shortened
 from kraft.admin.operations.schemas.names import check_subject, is_context
@@ -75,15 +80,19 @@ async def find_reference(target: Target, user: str, reference: SchemaReference) 
 
 
 async def schema_in_file(
-    target: Target, path: Path, form: ValueFormat, references: Sequence[SchemaReference]
+    target: Target,
+    path: Path,
+    form: ValueFormat,
+    references: Sequence[SchemaReference],
+    import_roots: Sequence[Path] = (),
 ) -> SchemaText:
     """Read a schema for a registration. Without `references`, a Protobuf file brings its imports along."""
-    schema_type = SCHEMA_TYPES.get(
-        SUFFIXES.get(path.suffix.lower(), "") if form == ValueFormat.AUTO else form
-    )
+    schema_type = SCHEMA_TYPES.get(format_of_file(path, form) or "")
+    if import_roots and (references or schema_type != "PROTOBUF"):
+        raise invalid("-I is for a .proto file without --reference", "Leave out -I, or the references.")
     with translated():
         if schema_type is None or (not references and (schema_type == "PROTOBUF" or target.has_registry_url)):
-            return (await local_schema(path, form, None)).schema()
+            return (await local_schema(path, form, None, import_roots)).schema()
         try:  # the registry validates the text, so no extra is needed here
             return SchemaText(schema_type, read_schema_file(path), references=tuple(references))
         except ValueError as error:

@@ -27,6 +27,7 @@ from kraft.server.broker.registry.jobs import (
     Write,
     WrittenValues,
 )
+from kraft.server.broker.registry.outcomes import KeptOutcomes
 
 _R = TypeVar("_R")
 
@@ -55,6 +56,7 @@ class Parser:
     def __init__(self, run_job: RunJob) -> None:
         self._run_job = run_job
         self._slots = asyncio.Semaphore(JOBS_AT_ONCE)
+        self._kept = KeptOutcomes(self._run_in_slot)
 
     async def parse(self, source: Source, *, normalize: bool = False) -> Parsed:
         """Validate and print a text."""
@@ -81,15 +83,24 @@ class Parser:
                     return Findings(found.refusals, warnings)
         return Findings((), warnings)
 
-    async def _run(self, job: Job, expected: type[_R]) -> _R:
+    async def _run_in_slot(self, job: bytes) -> bytes:
         async with self._slots:
-            result, problem = msgspec.msgpack.decode(await self._run_job(msgspec.msgpack.encode(job)))
+            return await self._run_job(job)
+
+    async def _run(self, job: Job, expected: type[_R]) -> _R:
+        run = self._kept.run if _is_repeated_and_costly(job) else self._run_in_slot
+        result, problem = msgspec.msgpack.decode(await run(msgspec.msgpack.encode(job)))
         if result == NO_PARSER:
             raise MissingParserError(Code.INVALID_SCHEMA, f"{problem} on every broker.")
         if result is None:
             hint = _type_hint(job.source) if isinstance(job, Parse) else ""
             raise RegistryError(Code.INVALID_SCHEMA, f"Invalid schema: {problem}{hint}")
         return msgspec.convert(result, expected)
+
+
+def _is_repeated_and_costly(job: Job) -> bool:
+    """Each consumer asks for an id's descriptor, and each producer sends a descriptor. Both start protoc."""
+    return isinstance(job, Serialize) or (isinstance(job, Parse) and job.source.schema_type == "PROTOBUF")
 
 
 def _type_hint(source: Source) -> str:

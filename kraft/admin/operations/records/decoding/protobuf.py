@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from kafkawire.codec.varints import zigzag
 from kafkawire.errors import KafkaError
 from kraft.admin.operations.records.columns import ColumnTypes, protobuf_columns
-from kraft.schemas.protobuf.compiling import Compiled, compile_registered, compile_schema, load_descriptor_set
+from kraft.admin.operations.records.decoding.proto_files import compile_file
+from kraft.schemas.protobuf.compiling import Compiled, compile_registered, load_descriptor_set
 from kraft.schemas.protobuf.descriptors import message_indexes
 from kraft.schemas.protobuf.json_values import read_message, write_message
 from kraft.sdk.schemas.framing import SchemaText
@@ -18,11 +20,15 @@ from kraft.sdk.schemas.protobuf import schema_of_file, split_indexes
 class ProtobufMessages:
     """The types of a compiled file. `message` fixes the type; errors are ValueError.
 
-    `source` is the text of that file, if known.
+    `texts` has the written texts of that file and of its imports, as far as they are known, by file name.
     """
 
-    def __init__(self, compiled: Compiled, message: str | None = None, source: str | None = None) -> None:
-        self._source = source
+    def __init__(
+        self, compiled: Compiled, message: str | None = None, texts: Mapping[str, str] | None = None
+    ) -> None:
+        self._written = [
+            (each.name, texts[each.name]) for each in compiled.files if texts and each.name in texts
+        ]
         self._pool, self._file = compiled.pool, compiled.main
         self._names = ", ".join(each.name for each in self._file.message_type)
         self._indexes = message_indexes(self._file, compiled.written_entries)
@@ -59,7 +65,10 @@ class ProtobufMessages:
 
     def schema(self) -> SchemaText:
         """The file with its imports, for a registry."""
-        return schema_of_file(self._pool.FindFileByName(self._file.name), self._source, {})
+        known: dict[str, SchemaText] = {}
+        for name, text in self._written:  # imports come first
+            schema_of_file(self._pool.FindFileByName(name), text, known)
+        return schema_of_file(self._pool.FindFileByName(self._file.name), None, known)
 
     def _only_name(self, how: str) -> str:
         if self._chosen is None and len(self._file.message_type) != 1:
@@ -75,15 +84,17 @@ class ProtobufMessages:
         raise ValueError(f"the message {message!r} is none of {self._names}")
 
 
-async def local_messages(path: Path, source: str | None, message: str | None) -> ProtobufMessages:
-    """Load a descriptor set, or a .proto file with this `source`. Imports lie beside the file, or in `.`."""
+async def local_messages(
+    path: Path, source: str | None, message: str | None, import_roots: Sequence[Path] = ()
+) -> ProtobufMessages:
+    """Load a descriptor set, or a .proto file with this `source`."""
     if source is None:
         return ProtobufMessages(load_descriptor_set(await asyncio.to_thread(path.read_bytes)), message)
-    compiled = await asyncio.to_thread(compile_schema, source, {}, path.name, (path.parent, Path()))
-    return ProtobufMessages(compiled, message, source)
+    compiled, texts = await asyncio.to_thread(compile_file, path, source, import_roots)
+    return ProtobufMessages(compiled, message, texts)
 
 
 async def registered_messages(source: str, imports: dict[str, str], message: str | None) -> ProtobufMessages:
     """Compile a registry's schema. `imports` has the texts of its references."""
     compiled, _ = await asyncio.to_thread(compile_registered, source, imports, is_stored=True)
-    return ProtobufMessages(compiled, message, source)
+    return ProtobufMessages(compiled, message, {compiled.main.name: source})

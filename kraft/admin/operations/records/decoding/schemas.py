@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
+
+import msgspec
 
 from kraft.admin.operations.errors import invalid, unusable
 from kraft.admin.operations.records.columns import ColumnTypes, avro_columns, json_schema_columns
 from kraft.admin.operations.records.decoding.values import MALFORMED, json_text
 from kraft.admin.operations.records.query import ValueFormat
 from kraft.admin.operations.schemas.texts import read_schema_file
-from kraft.schemas.json_schema.validation import text_checker
 from kraft.schemas.prefix import prefix_length, schema_key_of
-from kraft.schemas.schema import InvalidSchemaError, SchemaType
 from kraft.sdk.schemas.api import RegistryApi, StoredSchema
 from kraft.sdk.schemas.framing import SchemaText
 
@@ -74,7 +74,7 @@ async def stored_schema(
 ) -> SchemaCodec:
     """Load a registry's schema with its references; raises as `registry_schema`."""
     if stored.schema_type == "JSON":
-        return _checking_codec(stored.schema, await _imports(registry, stored))
+        return _checking_codec(stored.schema, await _imports(registry, stored), is_stored=True)
     if stored.schema_type == "PROTOBUF":
         with _needs_extra("protoc"):
             from kraft.admin.operations.records.decoding.protobuf import registered_messages
@@ -86,24 +86,36 @@ async def stored_schema(
     return _avro_codec(await parsed_writer(registry, stored), stored.schema)
 
 
-async def local_schema(path: Path, form: ValueFormat, message: str | None) -> SchemaCodec:
-    """Load a schema file; raises OperationError. With AUTO, the file's suffix tells the format."""
+def format_of_file(path: Path, form: ValueFormat) -> ValueFormat | None:
+    """With AUTO, the file's suffix tells the format. A .json file may hold a type that only Avro has."""
+    if form != ValueFormat.AUTO:
+        return form
+    if (by_suffix := SUFFIXES.get(path.suffix.lower())) == ValueFormat.JSON_SCHEMA and path.is_file():
+        with suppress(OSError, *MALFORMED):
+            match msgspec.json.decode(read_schema_file(path)):
+                case list() | str() | {"type": "record" | "error" | "enum" | "fixed" | "map"}:
+                    return ValueFormat.AVRO
+    return by_suffix
+
+
+async def local_schema(
+    path: Path, form: ValueFormat, message: str | None, import_roots: Sequence[Path] = ()
+) -> SchemaCodec:
+    """Load a schema file; raises OperationError. `import_roots` are the roots of a .proto file's imports."""
     try:
-        match SUFFIXES.get(path.suffix.lower()) if form == ValueFormat.AUTO else form:
+        match format_of_file(path, form):
             case ValueFormat.AVRO:
                 with _needs_extra("avro"):
                     from kraft.schemas.avro.codec import ParsedAvro
-                with _mistakes_named(SchemaType.AVRO, text := read_schema_file(path)):
-                    return _avro_codec(ParsedAvro(text, {}), text)
+                return _avro_codec(ParsedAvro(text := read_schema_file(path), ()), text)
             case ValueFormat.JSON_SCHEMA:
-                with _mistakes_named(SchemaType.JSON, text := read_schema_file(path)):
-                    return _checking_codec(text, {})
+                return _checking_codec(read_schema_file(path), {}, is_stored=False)
             case ValueFormat.PROTOBUF:
                 with _needs_extra("protoc"):
                     from kraft.admin.operations.records.decoding.protobuf import local_messages
 
                     source = read_schema_file(path) if path.suffix.lower() == ".proto" else None
-                    return _protobuf_codec(await local_messages(path, source, message))
+                    return _protobuf_codec(await local_messages(path, source, message, import_roots))
     except MALFORMED as error:
         raise unusable(str(path), error, "Check the schema and its format.") from error
     raise invalid(f"the format of {path} is unclear", "Write avro:, protobuf: or json-schema: before it.")
@@ -121,21 +133,6 @@ async def _imports(registry: RegistryApi, schema: StoredSchema) -> dict[str, str
         if len(texts) > MAX_IMPORTS:
             raise ValueError(f"the schema has more than {MAX_IMPORTS} imports")
     return texts
-
-
-@contextmanager
-def _mistakes_named(schema_type: SchemaType, text: str) -> Iterator[None]:
-    """Let the registry's parser name a schema's mistake. The libraries may fail with Python's own errors."""
-    try:
-        yield
-    except (InvalidSchemaError, TypeError):
-        from kraft.schemas.parsing import parse
-
-        try:
-            parse(schema_type, text, {})
-        except InvalidSchemaError as mistake:
-            raise InvalidSchemaError(f"the schema is invalid: {mistake}") from None
-        raise
 
 
 def _avro_codec(schema: ParsedAvro, text: str) -> SchemaCodec:
@@ -175,9 +172,10 @@ def _json_codec(text: str, read: Callable[[bytes], str]) -> SchemaCodec:
     )
 
 
-def _checking_codec(text: str, imports: Mapping[str, str]) -> SchemaCodec:
+def _checking_codec(text: str, imports: Mapping[str, str], *, is_stored: bool) -> SchemaCodec:
     with _needs_extra("json-schema"):
-        return _json_codec(text, text_checker(text, imports))
+        from kraft.schemas.json_schema.validation import text_checker
+    return _json_codec(text, text_checker(text, imports, is_stored=is_stored))
 
 
 @contextmanager
