@@ -31,23 +31,34 @@ SECONDS_A_FAILOVER = 60
 FAULT_OPTIONS = ("nemesis", "failovers", "store", "every", "records", "workload", "clients")
 """The options that mean nothing to a soak."""
 
+NemesisOption = Annotated[
+    str | None,
+    typer.Option(
+        help="Comma-separated names, or all; default: all but power-cut, no-space and failed-directory. "
+        f"Choices: {', '.join(NEMESES)}"
+    ),
+]
+DurationOption = Annotated[
+    str | None,
+    typer.Option("--for", help="Duration of the faults or the soak: 90s, 10m, 1h (default: 1m; soak: 1h)"),
+]
+ClientsOption = Annotated[
+    str | None,
+    typer.Option(
+        help="Comma-separated names: confluent, aiokafka, kraft; all that are installed if not given"
+    ),
+]
+SoakOption = Annotated[
+    bool,
+    typer.Option("--soak", help="Inject no faults: churn short-lived things, and fail if a process grows"),
+]
+
 
 def run_trial(
     context: typer.Context,
     nodes: Annotated[str, typer.Option(help="CONTROLLERS+BROKERS")] = "3+3",
-    nemesis: Annotated[
-        str | None,
-        typer.Option(
-            help="Comma-separated names, or all; default: all but power-cut, no-space and failed-directory. "
-            f"Choices: {', '.join(NEMESES)}"
-        ),
-    ] = None,
-    for_: Annotated[
-        str | None,
-        typer.Option(
-            "--for", help="Duration of the faults or the soak: 90s, 10m, 1h (default: 1m; soak: 1h)"
-        ),
-    ] = None,
+    nemesis: NemesisOption = None,
+    for_: DurationOption = None,
     failovers: Annotated[
         int | None,
         typer.Option(min=1, max=100_000, help="Inject faults until so many failovers; --for is then a limit"),
@@ -65,20 +76,10 @@ def run_trial(
     workload: Annotated[
         str, typer.Option(help="Comma-separated names: produce, group, copy, queue, large (records of 70 MB)")
     ] = "produce,group,copy",
-    clients: Annotated[
-        str | None,
-        typer.Option(
-            help="Comma-separated names: confluent, aiokafka, kraft; all that are installed if not given"
-        ),
-    ] = None,
+    clients: ClientsOption = None,
     out: Annotated[Path | None, typer.Option(help="Directory of the report; chaos-SEED if not given")] = None,
     keep: Annotated[bool, typer.Option(help="Leave data, logs and journals beside the report")] = False,
-    soak: Annotated[
-        bool,
-        typer.Option(
-            "--soak", help="Inject no faults: churn short-lived things, and fail if a process grows"
-        ),
-    ] = False,
+    soak: SoakOption = False,
 ) -> None:
     """Run clients against a cluster of real processes, inject faults, read everything back, and judge."""
     console = Console(emoji=False, markup=False)

@@ -105,6 +105,7 @@ class KafkaChurn:
         self._abandons_groups = abandons_groups
         self._use_login = use_login
         self._admin = Admin(cluster, PATIENCE)
+        self._event_replicas: Sequence[int] = ()
 
     def kinds(self) -> list[Kind]:
         """All kinds, at their usual rates. The kind `users` makes ACLs, and so needs an authorizer."""
@@ -139,8 +140,10 @@ class KafkaChurn:
         Needs two replicas. Raises KafkaError or one of CONNECTION_FAILURES.
         """
         (partition,) = (await self._admin.topic(EVENTS)).partitions
-        follower = max(set(partition.replicas) - {partition.leader})
-        others = [replica for replica in partition.replicas if replica != follower]
+        # An earlier call may have failed between its two steps.
+        self._event_replicas = self._event_replicas or partition.replicas
+        follower = max(set(self._event_replicas) - {partition.leader})
+        others = [replica for replica in self._event_replicas if replica != follower]
         await self._reassign(others)
         await self._reassign([*others, follower])
 

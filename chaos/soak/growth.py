@@ -32,7 +32,7 @@ NOISE: Final = {
     Measure.MEMORY: 0,
     Measure.DESCRIPTORS: 16,
     Measure.THREADS: 8,
-    Measure.STORED: 1 << 20,
+    Measure.STORED: 2 << 20,
     Measure.JOURNAL: 8 << 20,
 }
 """Growth that always passes. Files open on demand, pools fill slowly, and logs shrink by whole segments."""

@@ -34,6 +34,7 @@ _SETTINGS: Final = {
     "listener.security.protocol.map": "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,NODE:SSL",
     "super.users": "User:ANONYMOUS",
     "auto.create.topics.enable": "false",
+    "metadata.log.max.record.bytes.between.snapshots": "4000",
     # A busy machine must not cause failovers: they would move memory from one process to another.
     "broker.session.timeout.ms": "30000",
     "broker.heartbeat.interval.ms": "2000",
@@ -71,7 +72,7 @@ class Soak:
         self._on_round = on_round
         self._plan = _plan(options, directory)
         self._brokers = [node for node in self._plan.nodes if node.serves]
-        settings = _SETTINGS | short_expiries(options.expiry, options.retention)
+        settings = short_expiries(options.expiry, options.retention) | _SETTINGS
         self._nodes = LocalCluster(self._plan, settings, secure=True)
         assert self._nodes.security is not None
         self._secure = SecureChurn(self._plan, self._nodes.security.login())

@@ -60,6 +60,7 @@ def test_a_short_soak_churns_every_kind_and_finds_the_planted_leaks(tmp_path: Pa
 
     results = json.loads((out / "soak.json").read_text())
     assert not results["held"]
+    assert min(results["metadata_snapshots"], results["replaced_replicas"]) > 0, output
     assert len(results["things"]["succeeded"]) == 15, output
     assert "broker-2 console" in {row["process"] for row in results["comparisons"]}
     assert (out / "evidence" / "broker-1.log").exists()

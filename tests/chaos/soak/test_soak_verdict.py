@@ -56,7 +56,7 @@ def rounds_with(measure: Measure, values: list[float]) -> list[Round]:
         (Measure.MEMORY, [100] * 11 + [200], []),
         (Measure.DESCRIPTORS, [40, 40, 40, 56], []),
         (Measure.DESCRIPTORS, [40, 40, 40, 60], ["node: descriptors grew by 50.0%"]),
-        (Measure.STORED, [0, 2 * MIB, 3 * MIB, 4 * MIB], ["node: stored bytes grew by 100.0%"]),
+        (Measure.STORED, [0, 4 * MIB, 6 * MIB, 8 * MIB], ["node: stored bytes grew by 100.0%"]),
     ],
 )
 def test_the_last_quarter_is_compared_with_the_second(measure, values, found) -> None:
