@@ -41,6 +41,7 @@ from kraft.client.connections import (
     dial_tcp,
     failure_reason,
     open_connection,
+    silence,
 )
 from kraft.client.errors import REPLACED
 from kraft.client.events import BROKERS, ClientEvents
@@ -255,6 +256,7 @@ class ClusterClient:
         slow = self.options.slow_metadata_timeout if timeout is None else None
         failure: BaseException = DisconnectedError("no broker is known")
         attempts = [(address, usual) for address in self._addresses(first)]
+        reasons: dict[str, str] = {}
         is_repeated = has_rebootstrapped = False
         while attempts:
             address, limit = attempts.pop(0)
@@ -268,7 +270,7 @@ class ClusterClient:
                 if key is ApiKey.METADATA:
                     _check_metadata(response, needs_brokers=self.reachability.has_known_brokers)
             except CONNECTION_FAILURES as error:
-                failure = error
+                failure, reasons[f"{address[0]}:{address[1]}"] = error, failure_reason(error)
                 if isinstance(error, _RebootstrapError) and not has_rebootstrapped:
                     has_rebootstrapped = True
                     self._rebootstrap(address)
@@ -284,8 +286,7 @@ class ClusterClient:
                 self._order.answered(address, self.brokers.values() if connection.is_open else ())
                 return response
         self._refuse_if_closed()
-        seeds = ", ".join(f"{host}:{port}" for host, port in self._seeds)
-        raise DisconnectedError(f"no broker answers at {seeds}: {failure_reason(failure)}") from failure
+        raise silence([f"{host}:{port}" for host, port in self._seeds], reasons) from failure
 
     def _addresses(self, first: int) -> list[Address]:
         """The addresses for `call_any`. An address comes last during its pause after a failure."""

@@ -11,7 +11,7 @@ import errno
 import math
 import os
 import socket
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from ssl import SSLContext
@@ -33,6 +33,7 @@ MAX_UNANSWERED = 1000
 LONGEST_THROTTLE_PAUSE = 5.0
 """Seconds of a throttle time for which records are held back. After that a request waits at the broker, which
 may end the throttle early when the quota changes."""
+_NAMED_ADDRESSES = 5
 _CROWDED = MAX_UNANSWERED // 2
 KEEPALIVE_IDLE = 60
 """Idle seconds before TCP's keep-alive probes. Gateways drop a connection after some silent minutes."""
@@ -83,6 +84,20 @@ def failure_reason(failure: BaseException) -> str:
     if isinstance(failure, OSError) and failure.strerror:
         return failure.strerror.lower()
     return str(failure) or type(failure).__name__
+
+
+def silence(seeds: Sequence[str], reasons: Mapping[str, str]) -> DisconnectedError:
+    """The error after all addresses have failed. Each address is named with its own reason, `seeds` first."""
+    by_reason: dict[str, list[str]] = {}
+    for address in dict.fromkeys([*seeds, *reasons]):
+        if address in reasons:
+            by_reason.setdefault(reasons[address], []).append(address)
+    clauses = []
+    for reason, addresses in by_reason.items():
+        unnamed = len(addresses) - _NAMED_ADDRESSES
+        more = f" and {unnamed} more" if unnamed > 0 else ""
+        clauses.append(f"at {', '.join(addresses[:_NAMED_ADDRESSES])}{more}: {reason}")
+    return DisconnectedError(f"no broker answers {'; '.join(clauses)}" if clauses else "no broker is known")
 
 
 async def dial_tcp(make: Callable[[], Connection], host: str, port: int) -> None:

@@ -36,6 +36,15 @@ async def test_a_broker_with_a_wrong_secret_says_why_it_finds_no_controller(clus
             await channel.describe_quorum(0)
 
 
+async def test_each_address_is_named_with_its_own_failure() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent, socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        live, dead = (f"127.0.0.1:{each.getsockname()[1]}" for each in (silent, closed))
+        async with ClusterClient(f"{live},{dead}", ClusterOptions(connect_timeout=0.5)) as cluster:
+            with pytest.raises(DisconnectedError, match=f"at {live}(, {dead})?: timed out"):
+                await cluster.metadata(None)
+
+
 async def test_a_silent_server_is_a_reason() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         address = f"127.0.0.1:{silent.getsockname()[1]}"
