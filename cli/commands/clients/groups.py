@@ -124,6 +124,7 @@ async def list_groups(
         gaps += unknown
     if is_shown or sort is not _Order.NAME:
         groups = await observed(session, groups, observe_ms * is_shown)
+        gaps = tuple(dict.fromkeys((*gaps, *(gap for group in groups for gap in group.gaps))))
     if sort is not _Order.NAME:
         groups.sort(key=lambda group: -((group.lag if sort is _Order.LAG else group.lag_ms) or 0))
     session.show(

@@ -12,7 +12,7 @@ from kraft.admin.operations.configs.changes import ConfigPlan
 from kraft.admin.operations.configs.reading import ConfigScope
 from kraft.admin.operations.queues.changes import QueuePlan
 from kraft.admin.operations.queues.dead_letters import DeadLetterPage, LetterReplay
-from kraft.admin.operations.queues.depths import DepthList
+from kraft.admin.operations.queues.depths import DepthList, TopicDepth
 from kraft.admin.operations.queues.figures import QueueDetails
 from kraft.admin.operations.queues.scheduled import ScheduledTask, TaskCancellation
 from kraft.admin.operations.safe_text import counted
@@ -27,7 +27,7 @@ def sum_cell(queue: QueueDetails, number: int | None) -> Styled:
     return bound(">=", count(number), queue.is_partial)
 
 
-def oldest_cell(queue: QueueDetails) -> Styled:
+def oldest_cell(queue: QueueDetails | TopicDepth) -> Styled:
     """The age of the oldest task; a lower bound if some ages are unknown."""
     return bound(">=", age(queue.oldest_ms), queue.oldest_is_partial)
 
@@ -151,7 +151,7 @@ def depth_view(found: DepthList) -> Iterator[Block]:
             count(each.scheduled),
             count(each.due),
             count(each.backlog),
-            age(each.oldest_ms),
+            oldest_cell(each),
         )
         for each in found.topics
     )

@@ -138,8 +138,8 @@ def _view(detail: BrokerDetail) -> Iterator[Block]:
             "address": node.address,
             **({} if node.machine is None else {"machine": node.machine}),
             "rack": node.rack,
-            "leads": f"{node.leaders} (preferred for {node.preferred})",
-            "replicas": f"{node.replicas} ({node.in_sync} in sync)",
+            "leads": f"{node.leaders} (preferred for {node.preferred})" if detail.are_listed else None,
+            "replicas": f"{node.replicas} ({node.in_sync} in sync)" if detail.are_listed else None,
         }
     )
     if not detail.gaps:

@@ -48,12 +48,12 @@ async def cluster(
 ) -> int:
     """Show the nodes of a cluster, and diagnose its problems.
 
-    Exit status: 0 healthy, 1 no broker responds, 3 degraded, 4 partly unavailable.
+    Exit status: 0 healthy, 1 no broker responds, 3 degraded or not fully checked, 4 partly unavailable.
     """
     overview = await describe_cluster(session.target, timeout)
     session.show(overview, lambda: cluster_view(overview), [each.node_id for each in overview.nodes])
-    session.warn(*overview.hidden)
-    return STATUSES[overview.health]
+    session.warn(*overview.hidden, *overview.gaps)
+    return max(STATUSES[overview.health], DEGRADED if overview.gaps else 0)
 
 
 def cluster_view(overview: ClusterOverview) -> Iterator[Block]:
@@ -83,7 +83,9 @@ def cluster_view(overview: ClusterOverview) -> Iterator[Block]:
 
 
 def health_label(overview: ClusterOverview) -> Styled:
-    """The cluster's health. The label says so if ACLs hide a part of the cluster."""
+    """The cluster's health. The label says so if a part of the cluster is hidden, or was not checked."""
+    if overview.gaps and not overview.symptoms:
+        return Styled("healthy, but not fully checked", "bold yellow")
     if overview.hidden and not overview.symptoms:
         return Styled("healthy in the visible part", "bold")
     if overview.restoring_topics and not overview.symptoms:

@@ -11,6 +11,7 @@ from cli.frame.execution import DEGRADED, UNAVAILABLE
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.terminal.tables import Block, Styled
+from kraft.admin.operations.doctor.coverage import is_failure
 from kraft.admin.operations.doctor.examination import DoctorReport, examine_cluster
 from kraft.admin.operations.doctor.findings import DoctorLimits
 from kraft.admin.operations.safe_text import counted
@@ -57,7 +58,7 @@ async def doctor(
 ) -> int:
     """Look for problems and risks, and give the next step for each. Changes nothing.
 
-    Exit status: 0 no finding or only notes, 3 a warning, 4 a critical finding.
+    Exit status: 0 no finding or only notes, 3 a warning or a check without an answer, 4 a critical finding.
     """
     limits = DoctorLimits(
         max_lag, max_disk, *map(parse_duration_ms, (transaction_age, observe, min_validity, stuck_after))
@@ -68,7 +69,8 @@ async def doctor(
     severities = {each.severity for each in report.findings}
     if "critical" in severities:
         return UNAVAILABLE
-    return DEGRADED if "warning" in severities or (strict and (severities or report.gaps)) else 0
+    is_degraded = "warning" in severities or any(map(is_failure, report.gaps))
+    return DEGRADED if is_degraded or (strict and (severities or report.gaps)) else 0
 
 
 def _view(report: DoctorReport) -> Iterator[Block]:
@@ -87,8 +89,11 @@ def _view(report: DoctorReport) -> Iterator[Block]:
         yield [Styled(f"{indent}$ ", "dim"), Styled(each.command, "green")]
         yield ""
     if report.findings:
-        yield f"{counted(len(report.findings), 'finding')} in {len(report.checked)} checks."
+        checks = len(report.checked) + len(report.incomplete)
+        yield f"{counted(len(report.findings), 'finding')} in {checks} checks."
     elif report.gaps:
         yield Styled("No findings, but some checks are incomplete.", "bold yellow")
     else:
         yield [Styled("No findings. ", "bold green"), Styled(f"Checked: {', '.join(report.checked)}.", "dim")]
+    if report.incomplete:
+        yield Styled(f"Not fully checked: {', '.join(report.incomplete)}.", "yellow")

@@ -10,7 +10,7 @@ from textual.strip import Strip
 
 from cli.commands.backups.age import age_cell
 from cli.commands.cluster.cluster import HEALTH_COLOURS
-from cli.terminal.tables import Styled, count, ids, size
+from cli.terminal.tables import Styled, bound, count, ids, size
 from cli.top.drawing.charts import chart
 from cli.top.drawing.columns import Column, table_lines
 from cli.top.drawing.lines import BLANK, beside, line, paragraph
@@ -44,8 +44,8 @@ class DashboardView(TextView):
         cluster = self.navigator.cluster
         if cluster is None:
             return paragraph("Loading…", width, "dim")
-        self.gaps = () if cluster.overview.symptoms else cluster.overview.hidden + cluster.gaps
         overview, rows = cluster.overview, max(3, height // 6)
+        self.gaps = () if overview.symptoms else (*overview.gaps, *overview.hidden, *cluster.gaps)
         sections = (
             [
                 part
@@ -91,7 +91,9 @@ def _backup(cluster: ClusterView, width: int) -> list[Strip]:
 
 
 def _traffic(cluster: ClusterView, width: int, height: int) -> list[Strip]:
-    latest = cluster.rates[-1] if cluster.rates else None
-    records, volume = (latest.records_per_second, latest.bytes_per_second) if latest else (None, None)
-    title = line(Styled("WRITES  ", "bold"), count(records), " records/s  ", size(volume), "/s")
+    records = volume = count(None)
+    if cluster.rates and (latest := cluster.rates[-1]).time_ms == cluster.measured_ms and not cluster.error:
+        records = bound(">=", count(latest.records_per_second), latest.lacks_records)
+        volume = bound(">=", size(latest.bytes_per_second), latest.lacks_bytes)
+    title = line(Styled("WRITES  ", "bold"), records, " records/s  ", volume, "/s")
     return [title, *chart([each.records_per_second for each in cluster.rates], width, height, "cyan")]

@@ -37,7 +37,11 @@ def node_columns(navigator: Navigator) -> list[Column[NodeOverview]]:
         return point.records_per_second if point else None
 
     def partitions(title: str, number: Callable[[NodeOverview], int]) -> Column[NodeOverview]:
-        return numbers(title, lambda node: number(node) if "broker" in node.roles else None)
+        def known_number(node: NodeOverview) -> int | None:
+            are_listed = navigator.cluster is not None and navigator.cluster.overview.partitions is not None
+            return number(node) if are_listed and "broker" in node.roles else None
+
+        return numbers(title, known_number)
 
     return [
         digits("NODE", lambda each: each.node_id),

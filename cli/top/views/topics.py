@@ -39,9 +39,12 @@ _TRUNCATE_ADVICE: Final = "All records, or add --before '7d ago' or --before-off
 
 
 def current_rate(traffic: TrafficSeries, topic: TopicSummary) -> float | None:
-    """The records a second between the last two measurements."""
+    """The records a second between the last two measurements; None if a partition was not measured."""
     points = traffic.topic_rates.get(topic.name)
-    return points[-1].records_per_second if points else topic.rate
+    if not points:
+        return topic.rate
+    is_whole = points[-1].time_ms == traffic.measured_ms and not points[-1].lacks_records
+    return points[-1].records_per_second if is_whole else None
 
 
 def rate_columns(traffic: TrafficSeries) -> list[Column[TopicSummary]]:

@@ -17,7 +17,7 @@ from kafkawire.apis import DECLARED_APIS, ApiKey, Effect
 from kafkawire.errors import ErrorCode
 from kafkawire.private.call import Nothing, PrivateCall
 from kafkawire.protocol.cluster.private_call import PrivateCallRequest, PrivateCallResponse
-from kraft.admin.operations.errors import FailureKind, OperationError, invalid, translated
+from kraft.admin.operations.errors import FailureKind, OperationError, invalid, refusal, translated
 from kraft.admin.operations.safe_text import shortened
 from kraft.admin.operations.target import Target
 from kraft.client.connections import CONNECTION_FAILURES, Connection, failure_reason
@@ -333,15 +333,18 @@ def _no_response_error(
 
 async def ask_knowing_brokers(
     target: Target, brokers: Iterable[int], call: PrivateCall[Nothing, Reply]
-) -> dict[int, Reply]:
-    """The replies to a private call. Omits brokers that are silent, refuse the call or do not know it."""
+) -> BrokerResponses[Reply]:
+    """The replies to a private call that needs DESCRIBE. A broker without the call is no failure."""
     request = PrivateCallRequest(call.name, b"{}", timeout_ms(target))
     asked = await ask_brokers(
         target, ApiKey.PRIVATE_CALL, dict.fromkeys(brokers, request), PrivateCallResponse
     )
-    with translated():
-        return {
-            broker: call.decode_reply(bytes(response.reply))
-            for broker, response in asked.responses.items()
-            if not response.error_code
-        }
+    replies, failures = {}, dict(asked.failures)
+    for broker, response in asked.responses.items():
+        if response.error_code:
+            failures[broker] = refusal(response.error_code, f"broker {broker} has refused", needs="DESCRIBE")
+        else:
+            with translated():
+                replies[broker] = call.decode_reply(bytes(response.reply))
+    kinds = (FailureKind.UNAVAILABLE, FailureKind.DENIED)
+    return BrokerResponses(replies, {broker: each for broker, each in failures.items() if each.kind in kinds})

@@ -10,11 +10,13 @@ from msgspec.structs import replace
 from kafkawire.frequent.client_versions import BrokerVersions
 from kafkawire.private.clients import UnsupportedClient
 from kafkawire.private.disks import CutLog, DamagedLog
+from kraft.admin.console.api.advice import without_flags
 from kraft.admin.operations.cluster.certificates import BrokerCertificate
 from kraft.admin.operations.cluster.diagnosis import CONSEQUENCES
 from kraft.admin.operations.cluster.features import feature_list
 from kraft.admin.operations.cluster.log_dirs import BrokerDirectory
 from kraft.admin.operations.cluster.overview import overview_of
+from kraft.admin.operations.cluster.survey import Unknown
 from kraft.admin.operations.doctor.client_rules import membership_changes
 from kraft.admin.operations.doctor.examination import apply_rules
 from kraft.admin.operations.doctor.findings import MAX_COMMAND_TOPICS, Evidence, topic_flags
@@ -125,6 +127,7 @@ CASES = [
     ("critical hanging-transaction", evidence(hanging=[PartitionTransaction("orders", 0, 1, 7, 1, 0, 0, 0)])),
     ("warning group-lags", evidence(groups=[GROUP])),
     ("warning group-stuck", evidence(groups=[group_with(stuck=True)])),
+    ("note group-behind", evidence(groups=[group_with(member_ids=("m",), lag_ms=600_000)])),
     ("warning group-missed-records", evidence(groups=[group_with(deleted=90)])),
     ("warning group-beyond-end", evidence(groups=[group_with(beyond_end=7)])),
     ("note group-stopped", evidence(groups=[replace(GROUP, state="Empty")])),
@@ -256,6 +259,26 @@ def test_an_absent_broker_is_no_reason_to_require_fewer_replicas(changes):
     findings = apply_rules(evidence(survey(topics=orders((1, 2)), **changes), configs=min_isr(2)))
     (finding,) = (each for each in findings if each.rule == "min-isr-blocks-writes")
     assert "min.insync.replicas=1" not in finding.command
+
+
+def test_no_advice_needs_a_command_line() -> None:
+    unlisted = evidence(survey(topics=Unknown("timed out")))
+    findings = apply_rules(replace(unlisted, topics=()))
+    findings += tuple(finding for _, given in CASES for finding in apply_rules(given))
+    texts = [each.advice for each in findings] + [each.text for each in unlisted.overview.symptoms]
+    assert [without_flags(each) for each in texts] == texts
+    assert without_flags("Check --topic. Or see `kraft top --help`.") == "Or see `kraft top --help`."
+
+
+def test_unknown_moves_make_no_throttle_stale() -> None:
+    assert not apply_rules(evidence(configs=THROTTLED, knows_moves=False))
+
+
+def test_replicas_that_this_machine_cannot_reach_are_not_said_to_run() -> None:
+    leaderless = orders((2, 3), leader=-1, isr=(2, 3))
+    state = survey(quorum=NO_QUORUM, topics=leaderless, unreachable={2: "refused", 3: "refused"})
+    (finding,) = (each for each in apply_rules(evidence(state)) if each.rule == "offline")
+    assert finding.advice.startswith("This machine cannot reach brokers 2 and 3")
 
 
 def test_a_command_names_few_topics():

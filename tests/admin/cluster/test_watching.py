@@ -43,6 +43,16 @@ def test_a_gap_a_truncation_or_a_recreated_topic_makes_no_spike():
     assert not traffic.topic_rates
 
 
+def test_partitions_that_were_not_measured_give_no_rate_or_a_bound():
+    traffic, topics = TrafficSeries(), [*orders(), replace(orders()[0], name="silent", topic_id=b"s")]
+    unsized = TopicMeasures(ends={("orders", 0): 20})
+    for now, each in enumerate([measures(10), unsized, TopicMeasures()]):
+        traffic.take_topics(topics, each, now, now)
+    assert list(traffic.rates) == [RatePoint(1, 10, 0, lacks_records=True, lacks_bytes=True)]
+    assert list(traffic.topic_rates["orders"]) == [RatePoint(1, 10, 0, lacks_bytes=True)]
+    assert (list(traffic.topic_rates["silent"]), traffic.broker_rates) == ([], {})
+
+
 def test_histories_are_bounded_and_outlast_only_an_incomplete_list():
     traffic, group = TrafficSeries(), GroupDetails("g", "classic", "Empty", 1, lag=7)
     for now in range(MAX_POINTS + 5):

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from msgspec.structs import replace
 
-from cli.commands.clients.queue_views import list_view
+from cli.commands.clients.queue_views import depth_view, list_view
 from cli.terminal.tables import render
 from kafkawire.private.queues import TaskCounts
 from kraft.admin.operations.doctor.examination import apply_rules
@@ -14,6 +15,7 @@ from kraft.admin.operations.groups.ages import _needs_age
 from kraft.admin.operations.groups.members import GroupMember
 from kraft.admin.operations.groups.progress import GroupDetails, PartitionLag, with_offsets
 from kraft.admin.operations.groups.stalls import may_be_stuck
+from kraft.admin.operations.queues.depths import _depth, depth_list
 from kraft.admin.operations.queues.figures import DeadLetterTopic, QueueDetails, queue_of
 from tests.admin.cluster.test_doctor_rules import evidence
 
@@ -41,6 +43,13 @@ def test_unknown_numbers_are_dashes_and_partial_sums_are_bounds() -> None:
     assert row(partial) == ["1", ">=4", ">=5m", ">=2", ">=1", "<=3"]
     unlisted = queue_of(group(BUSY, members=(), gaps=("the coordinator is silent",)))
     assert (unlisted.workers, unlisted.note) == (None, "")
+
+
+@pytest.mark.parametrize(("known_age", "shown"), [(0, "-"), (300_000, ">=5m")])
+def test_tasks_of_an_unknown_age_make_the_oldest_task_of_a_topic_a_bound(known_age: int, shown: str) -> None:
+    urgent = replace(BUSY, topic="images.priority-plus-1", lag=int(known_age > 0), lag_ms=known_age)
+    depth = _depth(queue_of(group(replace(BUSY, lag_ms=None), urgent)), "images", {}, [], 0)
+    assert render(depth_view(depth_list([depth], ())), styled=False).split()[-1] == shown
 
 
 def test_a_start_offset_that_may_trail_gives_neither_an_age_nor_a_stuck_task() -> None:

@@ -10,6 +10,7 @@ from aiohttp import web
 from msgspec.structs import asdict, replace
 
 from kafkawire.access.acls import ANONYMOUS
+from kraft.admin.console.api.advice import without_flags
 from kraft.admin.console.api.call import ApiCall
 from kraft.admin.console.api.coding import encode_json, read_arguments
 from kraft.admin.console.api.route import ApiRoute, Audience, StreamedBody
@@ -41,7 +42,9 @@ def api_error(error: Exception) -> ApiError:
         return error
     if isinstance(error, FAILURES):
         failure = explain_failure(error)
-        return ApiError(STATUSES[failure.kind], failure.kind, failure.reason, failure.next_step)
+        usual = "Check the brokers." if failure.kind is FailureKind.UNAVAILABLE else "Correct the request."
+        advice = failure.next_step and (without_flags(failure.next_step) or usual)
+        return ApiError(STATUSES[failure.kind], failure.kind, failure.reason, advice)
     Events("console").error("request.failed", failure=error)
     return ApiError(500, "internal", "the console has a bug", "Report the traceback in the console's log.")
 

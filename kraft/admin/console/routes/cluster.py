@@ -8,6 +8,7 @@ import msgspec
 from msgspec.structs import asdict, replace
 
 from kafkawire.authorized_operations import AclOperation
+from kraft.admin.console.api.advice import without_flags
 from kraft.admin.console.api.call import ApiCall
 from kraft.admin.console.api.route import ResourceName, RouteArguments
 from kraft.admin.console.handover import ELECTIONS_HEADER, RememberedElection
@@ -46,7 +47,7 @@ async def get_cluster(call: ApiCall, given: SampleChoice) -> ClusterPage:
     """
     sampled = await call.console.sampling.view(fresh=given.fresh)
     view = ClusterPage(**asdict(sampled), times=sample_times(sampled))
-    view = replace(view, gaps=visible_gaps(call, view.gaps))
+    view = replace(view, gaps=visible_gaps(call, view.gaps), error=view.error and without_flags(view.error))
     if not call.console.options.is_behind_node:
         return view
     remembered = msgspec.json.decode(call.headers[ELECTIONS_HEADER], type=list[RememberedElection])
@@ -87,8 +88,10 @@ def _event(election: RememberedElection) -> ClusterEvent:
 
 async def get_doctor(call: ApiCall) -> DoctorReport:
     """Examine the cluster, and give each finding with its next step."""
+    sampling = call.console.sampling
     with call.console.examinations:
-        return await examine_cluster(call.target)
+        history = sampling.watcher.stalls if sampling.is_running else None
+        return await examine_cluster(call.target, history=history)
 
 
 async def get_config_differences(call: ApiCall, given: _Compared) -> ConfigComparison:

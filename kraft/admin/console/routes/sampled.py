@@ -8,6 +8,7 @@ from typing import Annotated, Final, TypeVar
 
 from msgspec import Meta, Struct
 
+from kraft.admin.console.api.advice import without_flags
 from kraft.admin.console.api.call import ApiCall
 from kraft.admin.console.api.route import RouteArguments
 from kraft.admin.operations.watching.traffic import LagPoint, RatePoint
@@ -52,7 +53,10 @@ def trend(points: Reversible[PointT], gap_ms: int) -> list[PointT]:
 
 def list_gaps(view: ClusterView, own: tuple[str, ...], others: tuple[str, ...]) -> list[str | None]:
     """The gaps of a view, without those that concern only the other list."""
-    return [view.error, *(each for each in view.gaps if each in own or each not in others)]
+    return [
+        view.error and without_flags(view.error),
+        *(each for each in view.gaps if each in own or each not in others),
+    ]
 
 
 def visible_gaps(call: ApiCall, gaps: Iterable[str | None]) -> tuple[str, ...]:

@@ -18,25 +18,31 @@ from kraft.admin.operations.visibility import HIDDEN_TOPICS
 
 
 class BrokerDetail(msgspec.Struct, frozen=True):
-    """A broker, its log directories, and its configs that differ from the default."""
+    """A broker, its log directories, and its configs that differ from the default.
+
+    Unless the partitions `are_listed`, the counts of `node` are unknown.
+    """
 
     node: NodeOverview
     directories: tuple[BrokerDirectory, ...] = ()
     configs: tuple[DescribedConfig, ...] = ()
     gaps: tuple[str, ...] = ()
+    are_listed: bool = True
 
 
 async def describe_broker(target: Target, broker_id: int) -> BrokerDetail:
     """Describe a broker. The details of a dead broker are a gap."""
-    node = _find(await describe_cluster(target), broker_id)
+    overview = await describe_cluster(target)
+    node, are_listed = _find(overview, broker_id), overview.partitions is not None
     if node is None:
         raise not_found("broker", str(broker_id), ())
     try:
         directories = (await list_log_dirs(target, [broker_id])).directories
         (described,) = (await describe_configs(target, ConfigScope.BROKER, [str(broker_id)])).resources
     except OperationError as error:
-        return BrokerDetail(node, gaps=(error.reason,))
-    return BrokerDetail(node, directories, tuple(each for each in described.configs if not each.is_default))
+        return BrokerDetail(node, gaps=(error.reason,), are_listed=are_listed)
+    configs = tuple(each for each in described.configs if not each.is_default)
+    return BrokerDetail(node, directories, configs, are_listed=are_listed)
 
 
 async def plan_unregistration(target: Target, broker_id: int, *, force: bool = False) -> NodeOverview:

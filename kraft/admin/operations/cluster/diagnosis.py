@@ -184,7 +184,7 @@ def _of_brokers(survey: Survey) -> Iterator[Symptom]:
 
 def _of_partitions(survey: Survey) -> Iterator[Symptom]:
     if isinstance(survey.topics, Unknown):
-        advice = "" if survey.cut_off else " Raise --timeout."
+        advice = "" if survey.cut_off else " `kraft cluster --timeout 30s` waits longer."
         yield Symptom(Health.DEGRADED, f"cannot list the partitions: {survey.topics.reason}.{advice}")
     live = [each.node_id for each in survey.brokers if not each.fenced and each.node_id not in survey.cut_off]
     for leader, followers in unfollowed_leaders((each for _, each in survey.partitions()), live).items():

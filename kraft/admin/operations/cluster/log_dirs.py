@@ -72,19 +72,14 @@ async def list_log_dirs(
                 FailureKind.NOT_FOUND, f"broker {broker} is down or unknown", "See `kraft brokers list`."
             )
     chosen = sorted(set(brokers or asked.responses))
-    spaces = await _spaces(target, chosen)
+    told = await ask_knowing_brokers(target, chosen, DESCRIBE_SPACE)  # reserves, damage and stray logs
+    spaces = {(broker, it.path): it for broker, reply in told.responses.items() for it in reply.directories}
     directories = tuple(
         _with_space(_directory(broker, each), spaces.get((broker, each.log_dir)))
         for broker in chosen
         for each in asked.responses[broker].results
     )
-    return DirectoryList(directories, () if brokers else asked.gaps)
-
-
-async def _spaces(target: Target, brokers: Sequence[int]) -> dict[tuple[int, str], DirectorySpace]:
-    """The reserves and stray logs by broker and path, from the brokers that know the call."""
-    replies = await ask_knowing_brokers(target, brokers, DESCRIBE_SPACE)
-    return {(broker, each.path): each for broker, reply in replies.items() for each in reply.directories}
+    return DirectoryList(directories, told.gaps if brokers else asked.gaps + told.gaps)
 
 
 def _with_space(directory: BrokerDirectory, space: DirectorySpace | None) -> BrokerDirectory:

@@ -82,6 +82,7 @@ class ClusterOverview(msgspec.Struct, frozen=True):
     from the caller; `health` says nothing about those parts. `health_text` is the health for people.
     `topics` includes the `internal_topics`. `lagging` begins with the partitions of the users' topics.
     The `backup` does not count for the health. It is None without a bucket, or if it is unknown.
+    `gaps` names the checks that got no answer, and about which `health` says nothing either.
     """
 
     cluster_id: str | None
@@ -100,6 +101,7 @@ class ClusterOverview(msgspec.Struct, frozen=True):
     health_text: str = ""
     backup: BackupSummary | None = None
     restoring_topics: int = 0
+    gaps: tuple[str, ...] = ()
 
     @property
     def brokers(self) -> list[NodeOverview]:
@@ -130,7 +132,7 @@ def with_marks(overview: ClusterOverview, marks: NodeMarks) -> ClusterOverview:
     symptoms = (*(each for each in overview.symptoms if each not in earlier), *_of_full_disks(nodes))
     restoring = sum(each.is_restoring for each in marks.backup.topics)
     marked = replace(overview, nodes=nodes, backup=summary_of(marks.backup), restoring_topics=restoring)
-    return _with_symptoms(marked, symptoms)
+    return _with_symptoms(replace(marked, gaps=marks.gaps), symptoms)
 
 
 def _of_full_disks(nodes: Sequence[NodeOverview]) -> list[Symptom]:

@@ -29,7 +29,7 @@ from kraft.admin.operations.unreachable import explain_unreachable
 from kraft.admin.operations.visibility import HIDDEN_QUORUM, HIDDEN_TOPICS, MADE_UP, denies_made_up
 from kraft.client.admin import ANSWER_GRACE, Admin, Quorum, RegisteredBroker
 from kraft.client.cluster import CachedTopic, ClusterClient, Partition
-from kraft.client.connections import CONNECTION_FAILURES, DisconnectedError, failure_reason
+from kraft.client.connections import CONNECTION_FAILURES, DisconnectedError, failure_reason, silence
 from kraft.client.errors import SecurityError
 
 T = TypeVar("T")
@@ -92,11 +92,15 @@ class Survey(msgspec.Struct, frozen=True):
 
 
 class NodeMarks(msgspec.Struct, frozen=True):
-    """The facts that only kraft-node tells. `full_disks` counts log directories by broker."""
+    """The facts that only kraft-node tells. `full_disks` counts log directories by broker.
+
+    `gaps` names the brokers that run, and did not tell whether their disks are full.
+    """
 
     piloted: tuple[PilotedNode, ...] = ()
     full_disks: Mapping[int, int] = {}
     backup: BackupStatus = BackupStatus()
+    gaps: tuple[str, ...] = ()
 
 
 def address_of(host: str, port: int) -> str:
@@ -178,6 +182,11 @@ class Surveyor:
                 if isinstance(count, int)
             },
             BackupStatus() if isinstance(backup, Unknown) else backup,
+            tuple(
+                f"the disks of broker {each.node_id} were not checked: {count.reason}"
+                for each, count in zip(running, counts, strict=True)
+                if isinstance(count, Unknown) and count.kind is FailureKind.UNAVAILABLE and not each.fenced
+            ),
         )
 
     async def _backup(self, admin: Admin) -> BackupStatus:
@@ -267,32 +276,34 @@ class Surveyor:
         if source is not None and not isinstance(found := await self._try(source, _brokers), Unknown):
             return source, found
         addresses = dict.fromkeys([*self._bootstrap.split(","), *self._advertised])
-        tasks = [asyncio.create_task(self._candidate(each)) for each in addresses]
-        failures: list[Exception] = []
+        failures: dict[str, Exception] = {}
+        tasks = [asyncio.create_task(self._candidate(each, failures)) for each in addresses]
         try:
             for first in asyncio.as_completed(tasks):
-                try:
+                with suppress(*_FAILURES):
                     return await first
-                except _FAILURES as error:
-                    failures.append(error)
         finally:
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
         raise await self._no_source(failures)
 
-    async def _candidate(self, address: str) -> tuple[str, _Registry]:
-        return address, await self._ask(address, _brokers)
+    async def _candidate(self, address: str, failures: dict[str, Exception]) -> tuple[str, _Registry]:
+        try:
+            return address, await self._ask(address, _brokers)
+        except _FAILURES as error:
+            failures[address] = error
+            raise
 
-    async def _no_source(self, failures: list[Exception]) -> Exception:
-        for error in failures:
+    async def _no_source(self, failures: Mapping[str, Exception]) -> Exception:
+        for error in failures.values():
             if isinstance(error, SecurityError) or _is_unsupported(error):
                 return explain_failure(error)
-        reasons = ", ".join(sorted({_unknown(each).reason for each in failures}))
-        silence = DisconnectedError(f"no broker answers at {self._bootstrap}: {reasons}")
-        causes = [_cause(each) for each in failures]
-        silence.__cause__ = max(causes, key=lambda each: isinstance(each, TimeoutError))
-        return await explain_unreachable(self._bootstrap, self._options, silence)
+        reasons = {address: _unknown(error).reason for address, error in failures.items()}
+        unanswered = silence(self._bootstrap.split(","), reasons)
+        causes = map(_cause, failures.values())
+        unanswered.__cause__ = max(causes, key=lambda each: isinstance(each, TimeoutError))
+        return await explain_unreachable(self._bootstrap, self._options, unanswered)
 
     async def _try(self, address: str, request: Callable[[Admin], Awaitable[T]]) -> T | Unknown:
         try:

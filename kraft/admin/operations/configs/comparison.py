@@ -16,6 +16,8 @@ IDENTITY_KEYS: Final = frozenset(
         "advertised.node.listener",
         "broker.id",
         "broker.rack",
+        "controller.quorum.bootstrap.servers",
+        "controller.quorum.standalone",
         "listeners",
         "log.dir",
         "log.dirs",
@@ -25,7 +27,7 @@ IDENTITY_KEYS: Final = frozenset(
         "process.roles",
     }
 )
-"""Keys in which brokers are meant to differ."""
+"""Keys in which brokers are meant to differ. `--init` and `--join` set the two keys of the quorum."""
 
 
 class ConfigVariant(msgspec.Struct, frozen=True):

@@ -62,14 +62,30 @@ def group_lag(evidence: Evidence) -> Iterator[Finding]:
         yield _about(idle, "group-stopped", "note", summary, _lags(idle), advice)
 
 
+def slow_groups(evidence: Evidence) -> Iterator[Finding]:
+    """Finds groups with members whose records wait long, and that are neither stuck nor far behind."""
+    limits = evidence.limits
+
+    def is_slow(group: GroupDetails) -> bool:
+        has_other_finding = group.stuck > 0 or (group.lag or 0) > limits.max_lag
+        waits = (each.lag_ms or 0 for each in group.offsets if each.member_ids and each.lag)
+        return not has_other_finding and any(each >= limits.stuck_after_ms for each in waits)
+
+    if slow := [each for each in evidence.groups if each.type != SHARE and is_slow(each)]:
+        waited = format_duration(limits.stuck_after_ms)
+        summary = f"{counted(len(slow), 'group')} behind: a record has waited for more than {waited}."
+        advice = "If the lag does not shrink, add consumers, or look for a paused partition."
+        yield _about(slow, "group-behind", "note", summary, _lags(slow), advice)
+
+
 def stuck_groups(evidence: Evidence) -> Iterator[Finding]:
-    """Finds partitions in which a member commits nothing, although records wait."""
+    """Finds partitions in which records wait, while their member commits in no partition."""
     if stuck := [each for each in evidence.groups if each.stuck and each.type != SHARE]:
         watched = format_duration(evidence.limits.watch_ms)
-        summary = f"{counted(len(stuck), 'group')} stuck: records wait, and no offset moved within {watched}."
+        summary = f"{counted(len(stuck), 'group')} stuck: records wait, with no commit within {watched}."
         advice = (
             "Look for a record that fails again and again, a blocked consumer, or an open transaction. "
-            "For consumers that commit less often, raise --observe."
+            "For consumers that commit less often, `kraft doctor --observe 2m` watches longer."
         )
         subjects = _partitions(stuck, lambda each: _stall(each) if each.stuck else "")
         yield _about(stuck, "group-stuck", "warning", summary, subjects, advice)

@@ -20,7 +20,7 @@ _RESTORE = (
 )
 _WITHOUT_LEADER = (
     "The other replicas end before the damage. To give up the records past their ends instead, stop the "
-    "damaged broker, and start it once another replica leads. If none does, run kraft elect --unclean."
+    "damaged broker, and start it once another replica leads. If none does, run `kraft elect --unclean`."
 )
 
 
@@ -99,7 +99,7 @@ def _without_intact_replica(lost: _Damage) -> Finding:
     summary = f"{counted(len(lost), 'partition')} with damaged records, and without an intact replica."
     advice = (
         f"{_first_steps(lost)} Or give up the damaged records and all before them, with this command and "
-        "--execute. A compacted topic needs cleanup.policy=compact,delete and retention.ms=-1 for that."
+        "`--execute`. A compacted topic needs cleanup.policy=compact,delete and retention.ms=-1 for that."
     )
     command = f"kraft topics truncate {shlex.quote(topic)} --partition {partition} --before-offset {offset}"
     advice = partly_covered(advice, 1, len(lost), "partition")

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Final, TypeVar, get_args
+from typing import Final, NamedTuple, get_args
 
 import msgspec
 from msgspec.structs import replace
@@ -34,11 +34,12 @@ from kraft.admin.operations.doctor import (
     queue_rules,
     topic_rules,
 )
+from kraft.admin.operations.doctor.coverage import UNKNOWN_AGES, Coverage, Source
 from kraft.admin.operations.doctor.findings import DoctorLimits, Evidence, Finding, Severity
-from kraft.admin.operations.errors import FAILURES, FailureKind, explain_failure
 from kraft.admin.operations.groups.listing import GroupList, list_groups
-from kraft.admin.operations.groups.members import Roster, fetch_rosters
+from kraft.admin.operations.groups.members import SHARE, Roster, fetch_rosters
 from kraft.admin.operations.groups.observation import observe_groups
+from kraft.admin.operations.groups.stalls import StallTracker
 from kraft.admin.operations.mirrors.status import MirrorList, list_mirrors
 from kraft.admin.operations.queues.depths import count_records, count_unopened
 from kraft.admin.operations.queues.listing import QueueReader
@@ -48,51 +49,66 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.mirrored import visible_mirrors
 from kraft.admin.operations.topics.offsets import list_offsets
 from kraft.admin.operations.transactions.hanging import hanging_in
-from kraft.admin.operations.visibility import HIDDEN_GROUPS, hidden_groups
+from kraft.admin.operations.visibility import HIDDEN_QUORUM, HIDDEN_TOPICS, hidden_groups
 from kraft.client.coordinators import CoordinatorType
 from kraft.client.sharing.priorities import split_priority
 from kraft.process.clock import SystemClock
 
-T = TypeVar("T")
+
+class _Check(NamedTuple):
+    """A rule, and the parts of the evidence without which the rule can miss a problem."""
+
+    rule: Callable[[Evidence], Iterator[Finding]]
+    needs: tuple[Source, ...]
+
+
+def _check(rule: Callable[[Evidence], Iterator[Finding]], *needs: Source) -> _Check:
+    return _Check(rule, needs)
+
 
 RULES: Final = {
-    "quorum": node_rules.quorum,
-    "brokers": node_rules.brokers,
-    "addresses": node_rules.addresses,
-    "disks": node_rules.disks,
-    "disk reserves": node_rules.reserves,
-    "stray logs": node_rules.strays,
-    "cordons": node_rules.cordons,
-    "versions": node_rules.versions,
-    "clocks": node_rules.clocks,
-    "certificates": node_rules.certificates,
-    "authorizers": node_rules.authorizers,
-    "damaged logs": damage_rules.damaged_replicas,
-    "cut records": damage_rules.cut_records,
-    "replicas": topic_rules.replicas,
-    "replication factors": topic_rules.replication_factors,
-    "min.insync.replicas": topic_rules.min_insync_replicas,
-    "unclean elections": topic_rules.unclean_elections,
-    "leaders": topic_rules.leaders,
-    "racks": topic_rules.racks,
-    "throttles": topic_rules.throttles,
-    "backups": backup_rules.backup,
-    "passwords in backups": backup_rules.secrets,
-    "restored topics": backup_rules.origins,
-    "mirrors": mirror_rules.problems,
-    "mirror lag": mirror_rules.lag,
-    "promotions": mirror_rules.unfinished_changes,
-    "clients": client_rules.unsupported_clients,
-    "transactions": client_rules.transactions,
-    "stuck groups": client_rules.stuck_groups,
-    "group offsets": client_rules.offsets_outside_logs,
-    "group lag": client_rules.group_lag,
-    "rebalances": client_rules.rebalances,
-    "queues": queue_rules.waiting_tasks,
-    "retention of tasks": queue_rules.retention,
-    "topics of tasks": queue_rules.topics_without_queues,
-    "priorities": queue_rules.unopened_priorities,
-    "dead letters": queue_rules.dead_letters,
+    "quorum": _check(node_rules.quorum, Source.QUORUM),
+    "brokers": _check(node_rules.brokers),
+    "addresses": _check(node_rules.addresses),
+    "disks": _check(node_rules.disks, Source.DISKS),
+    "disk reserves": _check(node_rules.reserves, Source.DISKS),
+    "stray logs": _check(node_rules.strays, Source.DISKS),
+    "cordons": _check(node_rules.cordons, Source.DISKS),
+    "versions": _check(node_rules.versions, Source.FEATURES),
+    "clocks": _check(node_rules.clocks, Source.QUORUM, Source.TOPICS, Source.TIMESTAMPS),
+    "certificates": _check(node_rules.certificates, Source.CERTIFICATES),
+    "authorizers": _check(node_rules.authorizers, Source.AUTHORIZERS),
+    "damaged logs": _check(damage_rules.damaged_replicas, Source.DISKS),
+    "cut records": _check(damage_rules.cut_records, Source.DISKS),
+    "replicas": _check(topic_rules.replicas, Source.TOPICS),
+    "replication factors": _check(topic_rules.replication_factors, Source.TOPICS),
+    "min.insync.replicas": _check(topic_rules.min_insync_replicas, Source.TOPICS, Source.CONFIGS),
+    "unclean elections": _check(topic_rules.unclean_elections, Source.TOPICS, Source.CONFIGS),
+    "leaders": _check(topic_rules.leaders, Source.TOPICS, Source.MOVES),
+    "racks": _check(topic_rules.racks, Source.TOPICS),
+    "throttles": _check(topic_rules.throttles, Source.TOPICS, Source.CONFIGS, Source.MOVES),
+    "backups": _check(backup_rules.backup, Source.BACKUP),
+    "passwords in backups": _check(backup_rules.secrets, Source.BACKUP),
+    "restored topics": _check(backup_rules.origins, Source.BACKUP),
+    "mirrors": _check(mirror_rules.problems, Source.MIRRORS),
+    "mirror lag": _check(mirror_rules.lag, Source.MIRRORS),
+    "promotions": _check(mirror_rules.unfinished_changes, Source.MIRRORS),
+    "clients": _check(client_rules.unsupported_clients, Source.CLIENTS),
+    "transactions": _check(client_rules.transactions, Source.TOPICS, Source.TRANSACTIONS),
+    "stuck groups": _check(
+        client_rules.stuck_groups, Source.TOPICS, Source.GROUPS, Source.WATCH, Source.AGES
+    ),
+    "slow groups": _check(client_rules.slow_groups, Source.TOPICS, Source.GROUPS, Source.AGES),
+    "group offsets": _check(client_rules.offsets_outside_logs, Source.TOPICS, Source.GROUPS),
+    "group lag": _check(client_rules.group_lag, Source.TOPICS, Source.GROUPS),
+    "rebalances": _check(client_rules.rebalances, Source.GROUPS, Source.WATCH),
+    "queues": _check(queue_rules.waiting_tasks, Source.GROUPS, Source.QUEUES),
+    "retention of tasks": _check(queue_rules.retention, Source.GROUPS, Source.QUEUES, Source.CONFIGS),
+    "topics of tasks": _check(
+        queue_rules.topics_without_queues, Source.TOPICS, Source.GROUPS, Source.QUEUES, Source.CONFIGS
+    ),
+    "priorities": _check(queue_rules.unopened_priorities, Source.TOPICS, Source.GROUPS, Source.QUEUES),
+    "dead letters": _check(queue_rules.dead_letters, Source.GROUPS, Source.QUEUES),
 }
 FUTURE_MS: Final = 600_000
 """A timestamp counts as wrong this far in the future."""
@@ -102,16 +118,26 @@ _TOPIC_KEYS: Final = (*topic_rules.EXAMINED_KEYS, *queue_rules.EXAMINED_KEYS)
 
 
 class DoctorReport(msgspec.Struct, frozen=True):
-    """The findings, the most severe first. `gaps` has the reasons why a check was incomplete."""
+    """The findings, the most severe first.
+
+    The checks in `checked` had all their evidence. Those in `incomplete` may have missed a problem, and
+    `gaps` or the findings say why.
+    """
 
     findings: tuple[Finding, ...]
     checked: tuple[str, ...]
     gaps: tuple[str, ...]
+    incomplete: tuple[str, ...] = ()
 
 
-async def examine_cluster(target: Target, limits: DoctorLimits | None = None) -> DoctorReport:
-    """Examine a cluster without changing it. Raises OperationError if no broker responds."""
-    clock = SystemClock()
+async def examine_cluster(
+    target: Target, limits: DoctorLimits | None = None, history: StallTracker | None = None
+) -> DoctorReport:
+    """Examine a cluster without changing it. Raises OperationError if no broker responds.
+
+    A live view passes its `history` of commits, so that the doctor agrees with the view's marks.
+    """
+    clock, coverage = SystemClock(), Coverage()
     began_ms, survey, ended_ms = clock.wall_ms(), await take_survey(target), clock.wall_ms()
     evidence = Evidence(
         overview_of(survey),
@@ -121,111 +147,140 @@ async def examine_cluster(target: Target, limits: DoctorLimits | None = None) ->
         survey.unreachable,
         () if isinstance(survey.topics, Unknown) else survey.topics,
         clock_skew_ms=_clock_skew(survey, began_ms, ended_ms),
+        now_ms=ended_ms,
     )
-    failed = (each for each in (survey.topics, survey.quorum) if isinstance(each, Unknown))
-    gaps = [each.reason for each in failed if each.kind is not FailureKind.DENIED or each is survey.topics]
+    if isinstance(survey.topics, Unknown):
+        coverage.note(Source.TOPICS, [f"the topics are unknown: {survey.topics.reason}"])
+    if isinstance(survey.quorum, Unknown):
+        is_hidden = HIDDEN_QUORUM in survey.hidden
+        coverage.note(Source.QUORUM, [HIDDEN_QUORUM if is_hidden else survey.quorum.reason])
+    coverage.note(Source.TOPICS, [HIDDEN_TOPICS] * survey.hides_topics)
     await target.open()
-    gaps += (*survey.hidden, *await hidden_groups(target))
-    evidence = await _with_details(target, evidence, ended_ms, gaps)
-    evidence = replace(evidence, backup=await _backup(target, evidence, gaps))
-    mirrors = await _mirrors(target)
-    evidence, gaps = replace(evidence, mirrors=mirrors.mirrors), [*gaps, *mirrors.gaps]
-    return DoctorReport(apply_rules(evidence), tuple(RULES), tuple(sorted(set(gaps))))
+    coverage.note(Source.GROUPS, await hidden_groups(target))
+    evidence = await _with_details(target, evidence, history, coverage)
+    evidence = await _with_brokers_own(target, evidence, coverage)
+    checked = tuple(name for name, check in RULES.items() if coverage.has_all(check.needs))
+    incomplete = tuple(name for name in RULES if name not in checked)
+    return DoctorReport(apply_rules(evidence), checked, tuple(sorted(coverage.gaps)), incomplete)
 
 
 def apply_rules(evidence: Evidence) -> tuple[Finding, ...]:
     """The findings by severity. Within a severity, causes come before consequences."""
     evidence = mirror_rules.without_copied_readers(evidence)
-    found = (finding for rule in RULES.values() for finding in rule(evidence))
+    found = (finding for check in RULES.values() for finding in check.rule(evidence))
     return tuple(sorted(found, key=lambda each: get_args(Severity).index(each.severity)))
 
 
-async def _with_details(target: Target, evidence: Evidence, now_ms: int, gaps: list[str]) -> Evidence:
-    async def attempt(read: Callable[[], Awaitable[T]]) -> T | None:
-        try:
-            return await read()
-        except FAILURES as failure:
-            gaps.append(explain_failure(failure).reason)
-            return None
-
-    topics, limits = evidence.topics, evidence.limits
+async def _with_details(
+    target: Target, evidence: Evidence, history: StallTracker | None, coverage: Coverage
+) -> Evidence:
+    """Add the evidence on topics, disks and groups."""
+    topics, limits, attempt = evidence.topics, evidence.limits, coverage.attempt
     rebalances, (configs, disks, features, hanging, future, groups) = await asyncio.gather(
-        attempt(lambda: _count_rebalances(target, limits.observe_ms / 1000)),
+        attempt(Source.WATCH, lambda: _count_rebalances(target, limits.observe_ms / 1000)),
         asyncio.gather(
-            attempt(lambda: topic_values(target, [each.name for each in topics], _TOPIC_KEYS)),
-            attempt(lambda: list_log_dirs(target, replicas=False)),
-            attempt(lambda: list_features(target)),
-            attempt(lambda: hanging_in(target, topics, limits.transaction_age_ms)),
-            attempt(lambda: list_offsets(target, topics, now_ms + FUTURE_MS)),
-            attempt(lambda: _observed_groups(target, evidence)),
+            attempt(Source.CONFIGS, lambda: topic_values(target, [it.name for it in topics], _TOPIC_KEYS)),
+            attempt(Source.DISKS, lambda: list_log_dirs(target, replicas=False)),
+            attempt(Source.FEATURES, lambda: list_features(target)),
+            attempt(Source.TRANSACTIONS, lambda: hanging_in(target, topics, limits.transaction_age_ms)),
+            attempt(Source.TIMESTAMPS, lambda: list_offsets(target, topics, evidence.now_ms + FUTURE_MS)),
+            attempt(Source.GROUPS, lambda: _observed_groups(target, evidence, history, coverage)),
         ),
     )
-    reachable = sorted(target.cluster.brokers.keys() - evidence.unreachable.keys())
-    presented = await asyncio.gather(
-        *(attempt(partial(read_certificate, target, each)) for each in reachable)
-    )
-    moves = None if evidence.lacks_quorum else await attempt(lambda: ongoing_moves(target))
+    coverage.note(Source.CONFIGS, configs.gaps if configs else ())
+    coverage.note(Source.DISKS, disks.gaps if disks else ())
+    coverage.note(Source.FEATURES, features.gaps if features else ())
+    coverage.note(Source.TRANSACTIONS, hanging.gaps if hanging else ())
+    coverage.note(Source.TIMESTAMPS, future.gaps if future else ())
+    moves = None if evidence.lacks_quorum else await attempt(Source.MOVES, lambda: ongoing_moves(target))
+    if moves is None:
+        coverage.skip(Source.MOVES)
     if configs:
         evidence = replace(evidence, configs={each.name: each.values() for each in configs.resources})
-    evidence = await attempt(lambda: _with_queues(target, evidence, groups, gaps)) or evidence
-    unsupported = (
-        await attempt(lambda: ask_knowing_brokers(target, reachable, LIST_UNSUPPORTED_CLIENTS)) or {}
+    evidence = (
+        await attempt(Source.QUEUES, lambda: _with_queues(target, evidence, groups, coverage)) or evidence
     )
-    parts = (configs, disks, features, hanging, future, groups)
-    gaps += (gap for each in parts if each for gap in each.gaps)
+    late_offsets = future.offsets if future else {}
     return replace(
         evidence,
         moves=moves or (),
+        knows_moves=moves is not None,
         has_autopilot=not evidence.lacks_quorum and await is_autopilot_on(target),
-        certificates=[each for each in presented if each is not None],
-        now_ms=now_ms,
-        authorizers=await has_authorizer(target, reachable) if reachable[1:] else {},
         directories=disks.directories if disks else (),
         features=features or FeatureList(),
         hanging=hanging.transactions if hanging else (),
         groups=groups.groups if groups else (),
         rebalances=rebalances or {},
-        unsupported_clients=[each for clients in unsupported.values() for each in clients],
-        future_topics=sorted({topic for (topic, _), at in future.offsets.items() if at >= 0})
-        if future
-        else (),
+        future_topics=sorted({topic for (topic, _), at in late_offsets.items() if at >= 0}),
     )
 
 
-async def _backup(target: Target, evidence: Evidence, gaps: list[str]) -> BackupStatus:
-    reachable = target.cluster.brokers.keys() - evidence.unreachable.keys()
-    try:
-        return await visible_status(target, min(reachable, default=None))
-    except FAILURES as failure:
-        gaps.append(explain_failure(failure).reason)
-        return BackupStatus()
+async def _with_brokers_own(target: Target, evidence: Evidence, coverage: Coverage) -> Evidence:
+    """Add the evidence that each reachable broker has for itself, the backup, and the mirrors."""
+    attempt = coverage.attempt
+    reachable = sorted(target.cluster.brokers.keys() - evidence.unreachable.keys())
+    if any(each.node_id not in reachable for each in evidence.overview.brokers):
+        coverage.skip(Source.DISKS, Source.FEATURES, Source.CERTIFICATES, Source.AUTHORIZERS, Source.CLIENTS)
+    presented = await asyncio.gather(
+        *(attempt(Source.CERTIFICATES, partial(read_certificate, target, each)) for each in reachable)
+    )
+    clients = await attempt(
+        Source.CLIENTS, lambda: ask_knowing_brokers(target, reachable, LIST_UNSUPPORTED_CLIENTS)
+    )
+    coverage.note(Source.CLIENTS, clients.gaps if clients else ())
+    compared = reachable if len(reachable) > 1 else []
+    authorizers = await has_authorizer(target, compared)
+    silent = (each for each in compared if each not in authorizers)
+    coverage.note(Source.AUTHORIZERS, (f"broker {each} did not tell whether it has ACLs" for each in silent))
+    backup = await attempt(Source.BACKUP, lambda: visible_status(target, min(reachable, default=None)))
+    mirrors = await attempt(Source.MIRRORS, lambda: _mirrors(target)) or MirrorList()
+    coverage.note(Source.MIRRORS, mirrors.gaps)
+    if HIDDEN_QUORUM in coverage.gaps:  # the same permission hides these two without an error
+        coverage.skip(Source.BACKUP, Source.MIRRORS)
+    return replace(
+        evidence,
+        certificates=[each for each in presented if each is not None],
+        authorizers=authorizers,
+        unsupported_clients=[it for each in clients.responses.values() for it in each] if clients else (),
+        backup=backup or BackupStatus(),
+        mirrors=mirrors.mirrors,
+    )
 
 
 async def _mirrors(target: Target) -> MirrorList:
-    try:
-        return await list_mirrors(target) if (await visible_mirrors(target)).mirrors else MirrorList()
-    except FAILURES as failure:
-        return MirrorList(gaps=(explain_failure(failure).reason,))
+    return await list_mirrors(target) if (await visible_mirrors(target)).mirrors else MirrorList()
 
 
 async def _with_queues(
-    target: Target, evidence: Evidence, groups: GroupList | None, gaps: list[str]
+    target: Target, evidence: Evidence, groups: GroupList | None, coverage: Coverage
 ) -> Evidence:
     listed = await QueueReader(target).listed(groups or GroupList(()))
     unopened, unknown = await count_unopened(target, listed.queues, evidence.topics)
     read = {split_priority(name)[0] for queue in listed.queues for name in queue.topics}
     keeping = (it for it in evidence.topics if evidence.configs.get(it.name, {}).get(KEEPS_TASKS) == "true")
-    knows_all = groups is not None and not groups.gaps and HIDDEN_GROUPS not in gaps
+    knows_all = coverage.has_all([Source.GROUPS])
     unread, uncounted = await count_records(
         target, [each for each in keeping if knows_all and split_priority(each.name)[0] not in read]
     )
-    gaps += (*listed.gaps, *unknown, *uncounted)
+    coverage.note(Source.QUEUES, (*listed.gaps, *unknown, *uncounted))
     return replace(evidence, queues=listed.queues, unopened_priorities=unopened, topics_without_queues=unread)
 
 
-async def _observed_groups(target: Target, evidence: Evidence) -> GroupList:
+async def _observed_groups(
+    target: Target, evidence: Evidence, history: StallTracker | None, coverage: Coverage
+) -> GroupList:
     listed, limits = await list_groups(target, topics=evidence.topics), evidence.limits
-    groups = await observe_groups(target, listed.groups, limits.watch_ms, limits.stuck_after_ms)
+    coverage.note(Source.GROUPS, listed.gaps)
+    groups = await observe_groups(
+        target, listed.groups, limits.watch_ms, limits.stuck_after_ms, history=history
+    )
+    coverage.note(Source.WATCH, (gap for group in groups for gap in group.gaps))
+    if not limits.observe_ms:
+        coverage.skip(Source.WATCH)
+    # A single offset whose record was not found may be a transaction's marker.
+    owned = (each for group in groups if group.type != SHARE for each in group.offsets if each.member_ids)
+    if any((each.lag or 0) > 1 and each.lag_ms is None for each in owned):
+        coverage.note(Source.AGES, [UNKNOWN_AGES])
     return GroupList(tuple(groups), listed.gaps)
 
 

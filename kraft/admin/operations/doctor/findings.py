@@ -92,6 +92,8 @@ class Evidence(msgspec.Struct, frozen=True):
     has_autopilot: bool = False
     mirrors: Sequence[MirrorStatus] = ()
     backup: BackupStatus = BackupStatus()
+    knows_moves: bool = True
+    """Whether an empty `moves` means that nothing moves."""
 
     @property
     def mirrored_topics(self) -> set[str]:

@@ -229,8 +229,8 @@ def certificates(evidence: Evidence) -> Iterator[Finding]:
                 "rollover",
                 (
                     "The authority ends too, so a renewal does not help. Replace the authority. After "
-                    "--secure, run `kraft certificates rollover start --dir DATA/certificates` on one node, "
-                    "and give the clients its ca.pem."
+                    "`--secure`, run `kraft certificates rollover start --dir DATA/certificates` on one "
+                    "node, and give the clients its ca.pem."
                 ),
             )
         else:

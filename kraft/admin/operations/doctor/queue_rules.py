@@ -37,7 +37,7 @@ def waiting_tasks(evidence: Evidence) -> Iterator[Finding]:
             f"{counted(len(stuck), 'queue')} stuck: an old task did not finish within {watched}.",
             stuck,
             "Look for a worker that hangs, or a task that fails again and again. "
-            "For long tasks, raise --stuck-after.",
+            "For long tasks, `kraft doctor --stuck-after 1h` allows more time.",
         )
 
 
@@ -171,8 +171,12 @@ def _about(
 
 
 def _backlog(queue: QueueDetails) -> str:
-    age = f", the oldest {format_age(queue.oldest_ms)}" if queue.oldest_ms else ""
-    return counted(queue.depth or 0, "task") + age
+    age = (
+        f", the oldest {'>=' * queue.oldest_is_partial}{format_age(queue.oldest_ms)}"
+        if queue.oldest_ms
+        else ""
+    )
+    return ">=" * queue.is_partial + counted(queue.depth or 0, "task") + age
 
 
 def _task(partition: QueuePartition) -> str:

@@ -37,7 +37,7 @@ def replicas(evidence: Evidence) -> Iterator[Finding]:
     """Finds partitions that lack a leader or in-sync replicas. New replicas of a move or restore may lag."""
     if evidence.overview.partitions is None:
         summary = "The partitions could not be listed: some may be offline."
-        advice = "Raise --timeout, or check the network to the brokers."
+        advice = "Check the network to the brokers. `kraft doctor --timeout 1m` waits longer."
         yield Finding("unknown-partitions", "warning", summary, (), advice, "kraft cluster")
     adding = {each.key: each.adding for each in evidence.moves}
     restoring = {each.name for each in evidence.backup.topics if each.is_restoring}
@@ -77,6 +77,9 @@ def _next_for_leaders(evidence: Evidence, found: Sequence[LaggingPartition]) -> 
         for each in leaderless
         if "fenced" not in (own := {states.get(node) for node in each.replicas}) and own & _UNFENCED
     ]
+    silent = {node for each in leaderless for node in each.replicas if states.get(node) == "unreachable"}
+    if silent and not steps:
+        steps = [f"This machine cannot reach {named_brokers(silent)}: check process, address and network."]
     steps = steps or ["All replicas run: read the active controller's log."]
     # While a broker is registered, `broker-down` leads to a drain, which names the same steps.
     registered = {each.node_id for each in evidence.overview.brokers if each.address}
@@ -213,7 +216,7 @@ def leaders(evidence: Evidence) -> Iterator[Finding]:
     is_uneven = _is_uneven([each.preferred for each in live]) or (
         not in_racks and _is_uneven([each.replicas for each in live])
     )
-    if is_uneven and not evidence.moves:
+    if is_uneven and evidence.knows_moves and not evidence.moves:
         subjects = tuple(
             f"broker {each.node_id} has {each.replicas} and prefers {each.preferred}" for each in live
         )
@@ -249,7 +252,7 @@ def throttles(evidence: Evidence) -> Iterator[Finding]:
         for name, configs in evidence.configs.items()
         if name not in moving and any(":" in configs.get(key, "") for key in LIST_KEYS)
     )
-    if names:
+    if names and evidence.knows_moves:
         summary = f"{counted(len(names), 'topic')} throttled without a reassignment: replicas recover slowly."
         advice = "Remove the throttles with `kraft reassign wait`."
         yield Finding("stale-throttles", "note", summary, names, advice, "kraft reassign status")

@@ -94,11 +94,10 @@ def with_offsets(group: GroupDetails, partitions: Iterable[PartitionLag]) -> Gro
     """The group with these partitions, their totals, and the notes."""
     offsets = tuple(map(_with_note, partitions))
     lags = [each.lag for each in offsets if each.lag is not None]
-    ages = [each.lag_ms for each in offsets if each.lag_ms is not None]
     # Without a gap, a missing end means that the partition was deleted.
     lacks_lag = bool(group.gaps) and any(map(_lacks_lag, offsets))
     lacks_age = lacks_lag or any(each.lag and each.lag_ms is None for each in offsets)
-    age = max(ages) if ages and (any(ages) or not lacks_age) else None
+    age = largest_age((each.lag_ms for each in offsets), lacks_some=lacks_age)
     stuck, beyond = sum(each.stuck for each in offsets), sum(each.beyond_end > 0 for each in offsets)
     deleted = sum(each.deleted for each in offsets)
     notes = {
@@ -119,6 +118,12 @@ def with_offsets(group: GroupDetails, partitions: Iterable[PartitionLag]) -> Gro
         stuck=stuck,
         note=", ".join(text for text, applies in notes.items() if applies),
     )
+
+
+def largest_age(ages: Iterable[int | None], *, lacks_some: bool) -> int | None:
+    """The largest known age. If it `lacks_some`, the age is a lower bound, and 0 would say nothing."""
+    largest = max((each for each in ages if each is not None), default=None)
+    return None if lacks_some and not largest else largest
 
 
 def _lacks_lag(partition: PartitionLag) -> bool:

@@ -1,18 +1,20 @@
 """Decides which partitions are stuck. Time is passed in.
 
-A partition is stuck if a member owns the partition, a record has waited for STUCK_AFTER_MS, and the committed
-offset stands still. Kafka's protocol does not tell when an offset last moved, so the offset must be watched.
+A partition is stuck if a member owns the partition, a record has waited for STUCK_AFTER_MS, and the member
+commits in none of its partitions. A slow consumer works through one partition after another, and is only
+behind. Kafka's protocol does not tell when an offset last moved, so the offsets must be watched.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
 from kraft.admin.operations.groups.members import SHARE
 from kraft.admin.operations.groups.progress import GroupDetails, PartitionLag, with_offsets
+from kraft.admin.operations.topics.lookup import PartitionKey
 
 STUCK_AFTER_MS: Final = 120_000
 """Twice the longest usual pause between commits, which is Kafka Connect's."""
@@ -26,6 +28,18 @@ def may_be_stuck(group: GroupDetails, partition: PartitionLag, waited_ms: int, l
     is_exact = group.type != SHARE or partition.tasks is not None  # Kafka's start offset may trail
     is_owed = is_exact and bool(partition.member_ids) and (partition.lag or 0) >= least
     return is_owed and waited_ms >= limit_ms
+
+
+def served_partitions(group: GroupDetails, moved: Collection[PartitionKey]) -> set[PartitionKey]:
+    """The partitions whose offsets have `moved`, and all other partitions of their members.
+
+    The workers of a queue share all partitions, so each partition of a queue counts only for itself.
+    """
+    if group.type == SHARE or not moved:
+        return set(moved)
+    owners = {(each.topic, each.partition): each.member_ids for each in group.offsets}
+    working = {member for key in moved for member in owners.get(key, ())}
+    return {*moved, *(key for key, members in owners.items() if not working.isdisjoint(members))}
 
 
 class _Wait(NamedTuple):
@@ -53,12 +67,19 @@ class StallTracker:
         known = self._waits
         self._waits = {key: each for key, each in known.items() if now_ms - each.seen_ms < self._limit_ms}
         for group in groups:
+            moved = [
+                (each.topic, each.partition)
+                for each in group.offsets
+                if (old := known.get((group.group_id, each.topic, each.partition))) is not None
+                and each.committed not in (None, old.offset)
+            ]
+            served = served_partitions(group, moved)
             for each in group.offsets:
                 if each.committed is None or each.lag is None:
                     continue
                 key, runs = (group.group_id, each.topic, each.partition), group.is_active and each.lag > 0
                 old = known.get(key)
-                if old is not None and old.offset == each.committed and each.lag:
+                if old is not None and key[1:] not in served and each.lag:
                     watched_ms = old.watched_ms + (now_ms - old.seen_ms if runs and old.is_running else 0)
                     self._waits[key] = _Wait(each.committed, watched_ms, old.is_whole, runs, now_ms)
                 else:
@@ -71,6 +92,11 @@ class StallTracker:
             return group
         pairs = zip(group.offsets, stuck, strict=True)
         return with_offsets(group, (replace(each, stuck=is_stuck) for each, is_stuck in pairs))
+
+    def has_seen_progress(self, group: GroupDetails, partition: PartitionLag) -> bool:
+        """Whether the samples show that a partition's wait is too short for the mark."""
+        wait = self._waits.get((group.group_id, partition.topic, partition.partition))
+        return wait is not None and wait.is_whole and wait.watched_ms < self._limit_ms
 
     def _is_stuck(self, group: GroupDetails, partition: PartitionLag) -> bool:
         wait = self._waits.get((group.group_id, partition.topic, partition.partition))

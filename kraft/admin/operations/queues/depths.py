@@ -11,6 +11,7 @@ from math import inf
 
 import msgspec
 
+from kraft.admin.operations.groups.progress import largest_age
 from kraft.admin.operations.queues.delay_topics import DelayTopics, Waiting
 from kraft.admin.operations.queues.figures import QueueDetails
 from kraft.admin.operations.queues.scheduled import delay_topics_of, gaps_of, served_topic, without_priorities
@@ -28,6 +29,7 @@ class TopicDepth(msgspec.Struct, frozen=True):
     Workers hold the `running` tasks, and the other unfinished tasks are `waiting`. Apache Kafka reports no
     running tasks, so there all count as waiting. `due` counts the `scheduled` tasks whose time has come: only
     a running client delivers them. `backlog` is the sum of waiting, running and due.
+    If `oldest_is_partial`, some tasks have an unknown age, and `oldest_ms` is a lower bound.
     """
 
     queue: str
@@ -38,6 +40,7 @@ class TopicDepth(msgspec.Struct, frozen=True):
     due: int | None
     backlog: int | None
     oldest_ms: int | None
+    oldest_is_partial: bool = False
 
 
 class DepthList(msgspec.Struct, frozen=True):
@@ -134,6 +137,9 @@ def _depth(
     depth = _sum((*(each.depth for each in partitions), *unread))
     running = _sum(each.in_flight for each in partitions)
     due = _sum(None if it is None else sum(each.due_ms <= now_ms for each in it.values()) for it in schedules)
+    has_tasks_without_age = any(each.depth != 0 and each.oldest_ms is None for each in partitions)
+    lacks_age = has_tasks_without_age or any(count != 0 for count in unread)
+    oldest_ms = largest_age((each.oldest_ms for each in partitions), lacks_some=lacks_age)
     return TopicDepth(
         queue.name,
         topic,
@@ -142,7 +148,8 @@ def _depth(
         scheduled=_sum(None if each is None else len(each) for each in schedules),
         due=due,
         backlog=_sum((depth, due)),
-        oldest_ms=max((each.oldest_ms for each in partitions if each.oldest_ms is not None), default=None),
+        oldest_ms=oldest_ms,
+        oldest_is_partial=lacks_age and oldest_ms is not None,
     )
 
 

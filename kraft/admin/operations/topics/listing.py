@@ -221,7 +221,7 @@ def _partitions(topic: CachedTopic, measures: TopicMeasures) -> tuple[PartitionD
             end,
             records=None if start is None or end is None else max(0, end - start),
             size=max(sizes.values()) if sizes else None,
-            disk_size=sum(sizes.values()) if sizes else None,
+            disk_size=sum(sizes.values()) if sizes and sizes.keys() >= set(partition.replicas) else None,
             rate=measures.rates.get(key),
         )
 

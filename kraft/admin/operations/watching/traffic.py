@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter, deque
+from collections import defaultdict, deque
 from collections.abc import Sequence
 from typing import Final
 
@@ -10,7 +10,7 @@ import msgspec
 
 from kraft.admin.operations.groups.listing import GroupList
 from kraft.admin.operations.topics.listing import TopicMeasures
-from kraft.admin.operations.topics.lookup import is_internal
+from kraft.admin.operations.topics.lookup import PartitionKey, is_internal
 from kraft.client.cluster import CachedTopic
 
 MAX_POINTS: Final = 300
@@ -18,11 +18,16 @@ MAX_TOPIC_POINTS: Final = 60
 
 
 class RatePoint(msgspec.Struct, frozen=True, gc=False):
-    """The writes since the previous point. Bytes are the logs' growth, so retention hides some bytes."""
+    """The writes since the previous point. Bytes are the logs' growth, so retention hides some bytes.
+
+    A rate that lacks some partitions is a lower bound. Without any partition, there is no point.
+    """
 
     time_ms: int
     records_per_second: float
     bytes_per_second: float
+    lacks_records: bool = False
+    lacks_bytes: bool = False
 
 
 class LagPoint(msgspec.Struct, frozen=True, gc=False):
@@ -30,6 +35,31 @@ class LagPoint(msgspec.Struct, frozen=True, gc=False):
 
     time_ms: int
     lag: int
+
+
+class _Growth(msgspec.Struct):
+    """The sums of some partitions between two measurements."""
+
+    records: int = 0
+    size: int = 0
+    measured: int = 0
+    unmeasured: int = 0
+    lacks_size: bool = False
+
+    def add(self, records: int | None, size: int | None) -> None:
+        """Add a partition. None is an unknown number."""
+        self.records += records or 0
+        self.size += size or 0
+        self.measured += records is not None
+        self.unmeasured += records is None
+        self.lacks_size |= size is None
+
+    def points(self, seconds: float, now_ms: int) -> list[RatePoint]:
+        """One point, or none if no partition was measured."""
+        if self.unmeasured and not self.measured:
+            return []
+        rates = round(self.records / seconds, 2), round(self.size / seconds, 2)
+        return [RatePoint(now_ms, *rates, lacks_records=self.unmeasured > 0, lacks_bytes=self.lacks_size)]
 
 
 class TrafficSeries:
@@ -41,6 +71,7 @@ class TrafficSeries:
         self.topic_rates: dict[str, deque[RatePoint]] = {}
         self.group_lags: dict[str, deque[LagPoint]] = {}
         self.measures = TopicMeasures()
+        self.measured_ms: int | None = None
         self._topic_ids: dict[str, bytes] = {}
         self._measured_at: float | None = None
 
@@ -52,7 +83,7 @@ class TrafficSeries:
             known = [each for each in topics if self._topic_ids.get(each.name) == each.topic_id]
             self._add_rates(known, measures, now - self._measured_at, now_ms)
         self._topic_ids = {each.name: each.topic_id for each in topics}
-        self.measures, self._measured_at = measures, now
+        self.measures, self._measured_at, self.measured_ms = measures, now, now_ms
 
     def take_groups(self, listed: GroupList, now_ms: int) -> None:
         """Add each group's lag. An incomplete lag adds no point, and an incomplete list removes no group."""
@@ -65,31 +96,32 @@ class TrafficSeries:
     def _add_rates(
         self, topics: Sequence[CachedTopic], measures: TopicMeasures, seconds: float, now_ms: int
     ) -> None:
-        def point(records: int, size: int) -> RatePoint:
-            return RatePoint(now_ms, round(records / seconds, 2), round(size / seconds, 2))
-
         known, self.topic_rates = self.topic_rates, {}
-        led_records, led_bytes = Counter[int](), Counter[int]()
+        of_cluster, of_brokers = _Growth(), defaultdict[int, _Growth](_Growth)
         for topic in topics:
-            records, sizes = self._growth(topic, measures)
+            of_topic, counts_for_cluster = _Growth(), not is_internal(topic)
+            for partition in topic.partitions:
+                records, size = self._growth((topic.name, partition.index), measures)
+                of_topic.add(records, size)
+                if counts_for_cluster:
+                    of_cluster.add(records, size)
+                    of_brokers[partition.leader].add(records, size)
             points = self.topic_rates[topic.name] = known.get(topic.name) or deque(maxlen=MAX_TOPIC_POINTS)
-            points.append(point(records.total(), sizes.total()))
-            if not is_internal(topic):
-                led_records.update(records)
-                led_bytes.update(sizes)
-        self.broker_rates = {each: point(led_records[each], led_bytes[each]) for each in sorted(led_records)}
-        self.rates.append(point(led_records.total(), led_bytes.total()))
+            points += of_topic.points(seconds, now_ms)
+        self.broker_rates = {
+            broker: point
+            for broker in sorted(of_brokers)
+            for point in of_brokers[broker].points(seconds, now_ms)
+        }
+        self.rates += of_cluster.points(seconds, now_ms)
 
-    def _growth(self, topic: CachedTopic, after: TopicMeasures) -> tuple[Counter[int], Counter[int]]:
-        """New records and bytes by leader. A partition counts only if both measurements include it."""
-        before, records, sizes = self.measures, Counter[int](), Counter[int]()
-        for partition in topic.partitions:
-            key = topic.name, partition.index
-            if key in before.ends and key in after.ends:
-                written = max(0, after.ends[key] - before.ends[key])
-                records[partition.leader] += written
-                if written and key in before.sizes and key in after.sizes:
-                    sizes[partition.leader] += max(
-                        0, max(after.sizes[key].values()) - max(before.sizes[key].values())
-                    )
-        return records, sizes
+    def _growth(self, key: PartitionKey, after: TopicMeasures) -> tuple[int | None, int | None]:
+        """A partition's new records and bytes. Each number is known only if both measurements have it."""
+        before = self.measures
+        if key not in before.ends or key not in after.ends:
+            return None, None
+        if not (written := max(0, after.ends[key] - before.ends[key])):
+            return 0, 0
+        if key not in before.sizes or key not in after.sizes:
+            return written, None
+        return written, max(0, max(after.sizes[key].values()) - max(before.sizes[key].values()))

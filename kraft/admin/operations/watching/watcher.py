@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Final
 
 import msgspec
@@ -29,6 +29,7 @@ from kraft.admin.operations.queues.listing import QueueReader, share_group
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.listing import TopicList, measure_topics, topic_list
 from kraft.admin.operations.topics.lookup import fetch_topics
+from kraft.admin.operations.topics.mirrored import read_only_topics, visible_mirrors
 from kraft.admin.operations.visibility import hidden_groups, hidden_topics
 from kraft.admin.operations.watching.pacing import SHORTEST_PAUSE, WorkPace
 from kraft.admin.operations.watching.timeline import ClusterEvent, Timeline
@@ -41,7 +42,7 @@ MAX_LAGGING: Final = 200
 _UNSETTLED: Final = 6.0
 """Seconds of frequent surveys after a node has changed its state, while leaders and ISRs adjust."""
 _VISIBILITY_SECONDS: Final = 60.0
-"""Pause between the questions for hidden names and for topics' configs. The brokers log each denial."""
+"""Pause between the questions for hidden names, mirrors and topics' configs. The brokers log each denial."""
 _AGE_BYTES: Final = 2 * 1024 * 1024
 """Bytes of records that one measurement reads for the ages of lags."""
 _MARK_MEASUREMENTS: Final = 5
@@ -76,6 +77,9 @@ class ClusterWatcher:
         self.topics = TopicList((), ())
         self.groups = GroupList(())
         self.queues = QueueList(())
+        self.stalls = StallTracker()
+        self.mirrored: dict[str, str] = {}
+        """The mirror of each read-only topic."""
         self._target = target
         self._clock = SystemClock()
         self._timeline = Timeline()
@@ -96,7 +100,6 @@ class ClusterWatcher:
         self._hidden_groups: tuple[str, ...] = ()
         self._visibility_due = 0.0
         self._ages = RecordAges(target, _AGE_BYTES)
-        self._stalls = StallTracker()
         self._queue_reader = QueueReader(target)
         self._marks = NodeMarks()
         self._marks_due = 0.0
@@ -109,12 +112,12 @@ class ClusterWatcher:
     async def describe_group(self, group_id: str) -> GroupDetails:
         """A group's present state, with its ages, and with the partitions that the samples show as stuck."""
         (group,) = await self._ages.add_to([await describe_group(self._target, group_id)])
-        return self._stalls.marked(group)
+        return self.stalls.marked(group)
 
     async def describe_queue(self, name: str) -> QueueDetails:
         """A queue's present state, as in `describe_group`."""
         (group,) = await self._ages.add_to([await share_group(self._target, name)])
-        (queue,) = await self._queue_reader.read([self._stalls.marked(group)], self.groups.groups)
+        (queue,) = await self._queue_reader.read([self.stalls.marked(group)], self.groups.groups)
         return queue
 
     async def run(self) -> None:
@@ -246,6 +249,9 @@ class ClusterWatcher:
             self._visibility_due = self._clock.monotonic() + _VISIBILITY_SECONDS
             self._hidden_topics = await hidden_topics(self._target)
             self._hidden_groups = await hidden_groups(self._target)
+            with suppress(OperationError):  # the last known marks stay
+                mirrored = read_only_topics(await visible_mirrors(self._target))
+                self.mirrored = {name: each.mirror for name, each in mirrored.items()}
         topics = await fetch_topics(self._target)
         now, now_ms = self._clock.monotonic(), self._clock.wall_ms()
         measures = await measure_topics(self._target, topics, storage)
@@ -253,8 +259,8 @@ class ClusterWatcher:
         self._list(topics)
         listed = await list_groups(self._target, topics=topics, starts=measures.starts)
         groups = await self._ages.add_to(listed.groups, topics)
-        self._stalls.take(groups, round(now * 1000))
-        self.groups = GroupList(tuple(map(self._stalls.marked, groups)), self._hidden_groups + listed.gaps)
+        self.stalls.take(groups, round(now * 1000))
+        self.groups = GroupList(tuple(map(self.stalls.marked, groups)), self._hidden_groups + listed.gaps)
         self.traffic.take_groups(self.groups, now_ms)
         self.queues = await self._queue_reader.listed(self.groups)
         self._measured_ms, self._gaps = now_ms, tuple(dict.fromkeys(self.topics.gaps + self.groups.gaps))

@@ -167,6 +167,14 @@ async def test_a_commit_ends_the_watch_of_an_old_backlog(target, topic, stuck):
     assert (group.stuck, bool(group.lag_ms)) == (0, True)
 
 
+async def test_a_commit_in_another_partition_of_the_member_ends_the_watch(target, topic, stuck):
+    described = await describe_group(target, stuck)
+    waiting, other = described.offsets
+    before = replace(described, offsets=(waiting, replace(other, committed=9)))
+    (group,) = await observe_groups(target, [before], observe_ms=1)
+    assert (group.stuck, bool(group.lag_ms)) == (0, True)
+
+
 async def test_markers_and_aborted_records_are_no_lag_but_an_open_transaction_is(cli, target, name):
     async def progress() -> tuple[int, int, bool]:
         (each,) = (await cli.run_json("groups describe", name))["offsets"]

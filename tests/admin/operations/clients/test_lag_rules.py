@@ -90,6 +90,17 @@ def test_a_partition_is_stuck_if_records_wait_and_its_owner_commits_nothing(samp
     assert tracker.marked(group).note == ("1 partition stuck" if is_stuck else "")
 
 
+@pytest.mark.parametrize(("second_owner", "stuck"), [("member", 0), ("other", 1)])
+def test_a_member_that_commits_in_any_partition_is_not_stuck(second_owner, stuck):
+    tracker = StallTracker()
+    for step in range(4):
+        second = PartitionLag("t", 1, step, 9, 9 - step, (second_owner,), lag_ms=HOUR)
+        group = with_offsets(GROUP, [*sample().offsets, second])
+        tracker.take([group], step * 60_000)
+    assert tracker.marked(group).stuck == stuck
+    assert tracker.has_seen_progress(group, group.offsets[0]) == (not stuck)
+
+
 def test_commands_watch_as_long_as_the_views():
     assert parse_duration_ms(OBSERVATION) == SHORTEST_WATCH_MS
 
