@@ -105,6 +105,7 @@ async def test_a_node_forwards_to_one_process_that_stops_with_the_node(stack, tm
     named = api.call("GET", "session", headers={"Host": "kafka.example"})
     session, configs = await asyncio.gather(named, api.get("configs/broker/1"))
     assert not session["writable"]
+    assert session["address"].startswith(f"{HOST}:")
     assert "0" * 32 not in str(configs), "the cluster's secret"
     assert "console.writes.enable" in (await api.post("topics", 403, name="t"))["next_step"]
     group = "a/{b} %2F?é"

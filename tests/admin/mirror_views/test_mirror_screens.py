@@ -64,6 +64,8 @@ async def test_the_console_shows_and_pauses_a_mirror(troubled):
     from tests.admin.console.browser.test_accessibility import violations
 
     async with console_page(troubled.copy, ConsoleOptions(writable=True)) as page:
+        await visit(page, "#/topics?filter=orders")
+        await expect(gestures.rows(page, "Topics")).to_contain_text("mirror old")
         await visit(page, "#/mirrors")
         await expect(gestures.rows(page, "Mirrors").get_by_role("cell")).to_contain_text(
             ["old", "topic-exists"]

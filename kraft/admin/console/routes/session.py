@@ -47,7 +47,7 @@ class ConsoleSession(msgspec.Struct, frozen=True):
     """The cluster's name and colour, the console's mode, and the caller.
 
     `can_log_out` says that the caller has logged in, and has a cookie. `has_registry` says that the console
-    knows a schema registry.
+    knows a schema registry. A node's console has the cluster's id as `name`, and a broker's `address`.
     """
 
     name: str
@@ -60,6 +60,7 @@ class ConsoleSession(msgspec.Struct, frozen=True):
     login: bool
     can_log_out: bool
     has_registry: bool
+    address: str | None
 
 
 class _Application(RouteArguments, frozen=True):
@@ -81,6 +82,7 @@ async def get_session(call: ApiCall) -> ConsoleSession:
         options.login is not None,
         call.sessions is not None and call.sessions.of_cookie(call.cookie) is not None,
         await _has_registry(call),
+        call.target.address.partition(",")[0] if options.is_behind_node else None,
     )
 
 

@@ -49,12 +49,16 @@ _Partitions = Annotated[int, Meta(ge=1, le=MAX_PARTITIONS)]
 
 
 class TopicsPage(msgspec.Struct, frozen=True):
-    """The topics as sampled at `measured_ms`. `trends` has the latest records a second of busy topics."""
+    """The topics as sampled at `measured_ms`. `trends` has the latest records a second of busy topics.
+
+    `mirrored` has the mirror of each read-only topic.
+    """
 
     topics: tuple[TopicSummary, ...]
     trends: dict[str, list[float]]
     measured_ms: int | None
     gaps: tuple[str, ...]
+    mirrored: dict[str, str]
 
 
 class TopicPage(TopicDetail, frozen=True, kw_only=True):
@@ -108,7 +112,10 @@ async def get_topics(call: ApiCall, given: SampleChoice) -> TopicsPage:
     }
     busy = {name: points for name, points in trends.items() if any(points)}
     gaps = list_gaps(view, watcher.topics.gaps, watcher.groups.gaps)
-    return TopicsPage(topics, busy, view.measured_ms, visible_gaps(call, gaps))
+    may_see_mirrors = call.may(ResourceAction(AclOperation.DESCRIBE, "CLUSTER"))
+    known = watcher.mirrored if may_see_mirrors else {}
+    mirrored = {each.name: known[each.name] for each in topics if each.name in known}
+    return TopicsPage(topics, busy, view.measured_ms, visible_gaps(call, gaps), mirrored)
 
 
 async def get_topic(call: ApiCall, given: _OneTopic) -> TopicPage:

@@ -37,10 +37,11 @@ async def test_a_link_holds_the_view_and_back_returns(page: Page, target: Target
     await page.reload()
     await expect(rows(page, "Partitions").get_by_role("link")).to_have_text(["50", "51", "52"])
     await page.go_back()
-    await expect(rows(page, "Topics").get_by_role("link")).to_have_text([wide, orders])
+    await expect(rows(page, "Topics").get_by_role("link")).to_have_text([wide, "Search", orders, "Search"])
     await expect(page.get_by_label("Filter topics")).to_have_value(orders)
 
-    await visit(page, f"#/messages?topic={orders}")
+    await visit(page, f"#/messages?filter={orders}")
+    await link(page, f"Search {orders}").click()
     await fill(page, {"Key": "order-7"})
     await page.keyboard.press("Enter")
     await record_keys(page).click()
@@ -101,7 +102,7 @@ async def test_a_refresh_keeps_focus_selection_and_scroll(page: Page, target: Ta
 
     dialog = await open_dialog(page, "Alter", {"Configs": "half a li"})
     await produce_records(target, orders, [RecordDraft(b"v")])
-    await expect(figure(page, "Records")).to_have_text("at most 62")
+    await expect(figure(page, "Records")).to_have_text("62 by offsets")
     await expect(dialog.locator(":focus")).to_have_value("half a li")
     assert await page.evaluate("document.getAnimations().length") == 0
 
@@ -120,7 +121,16 @@ async def test_a_hidden_tab_asks_nothing_and_old_data_is_marked(page: Page, orde
     await page.context.set_offline(True)
     await set_hidden(page, hidden=False)
     await expect(page.get_by_role("alert")).to_contain_text("may be out of date")
-    await expect(figure(page, "Records")).to_have_text("at most 60")
+    await expect(figure(page, "Records")).to_have_text("60 by offsets")
     await page.context.set_offline(False)
     await page.clock.fast_forward("00:10")
     await expect(page.get_by_role("alert")).to_be_hidden()
+
+
+@only_kraft
+async def test_a_page_whose_script_is_broken_says_so(page: Page) -> None:
+    await visit(page, "#/topics")
+    await expect(page.get_by_text("has not started")).to_have_count(0)
+    await page.route("**/main.js", lambda route: route.fulfill(content_type="text/javascript", body=""))
+    await page.reload()
+    await expect(page.get_by_role("alert")).to_contain_text("Reload the page.")

@@ -50,7 +50,7 @@ async def test_records_that_are_deleted_unread_are_marked(
     await preview(dialog)
     await expect(figure(dialog, "Records")).to_have_text("at most 15")
     await confirm(dialog, "Delete records")
-    await expect(figure(page, "Records")).to_have_text("at most 45")
+    await expect(figure(page, "Records")).to_have_text("45 by offsets")
     marked = re.compile(r"5 deleted unread35[\d.]+ d")
     await expect(rows(page, "Groups")).to_contain_text(marked)
     await link(page, billing).click()
@@ -62,9 +62,9 @@ async def test_records_that_are_deleted_unread_are_marked(
     await visit(page, f"#/topics?topic={orders}")
     await preview(await open_dialog(page, "Alter", {"Configs": "retention.ms=-1\ncleanup.policy=compact"}))
     await confirm(dialog, "Apply")
-    await expect(figure(page, "Records")).to_have_text("at most 45")
+    await expect(figure(page, "Records")).to_have_text("45 by offsets")
     await visit(page, f"#/topics?filter={orders}")
-    await expect(rows(page, "Topics")).to_contain_text("compactat most 45")
+    await expect(rows(page, "Topics")).to_contain_text("compact45")
     await apply_topic_deletion(target, await plan_topic_deletion(target, orders))  # a doctor would warn
 
 

@@ -12,6 +12,7 @@ const states = new Map();
 /** @type {(view: () => Content) => void} */
 export function mount(view) {
   page = view;
+  document.body.replaceChildren(); // the page's own text is for a failed start
   redraw();
 }
 

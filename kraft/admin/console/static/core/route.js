@@ -105,7 +105,7 @@ function follow() {
 }
 
 /**
- * Reads a link. The messages and the configs of a topic or broker also have links of their own screens.
+ * Reads a link. The messages and the configs of a topic or broker also have short links.
  * @param {string} fragment
  * @returns {{ screen: string, params: Record<string, string> }}
  */
@@ -114,6 +114,7 @@ function parse(fragment) {
   const params = Object.fromEntries(new URLSearchParams(query.join("?")));
   const tab = path === "messages" ? "messages" : path === "configuration" && "configs";
   if (tab && params.topic) return { screen: "topics", params: { ...params, tab } };
+  if (tab === "messages") return { screen: "topics", params };
   if (tab === "configs" && params.broker) return { screen: "cluster", params: { ...params, tab } };
   return { screen: path || "cluster", params };
 }

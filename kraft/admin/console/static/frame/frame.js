@@ -23,7 +23,8 @@ export function frame() {
   if (session().data) sessionSeen();
   const screen = SCREENS.find(({ name }) => name === screenName());
   const about = subject();
-  const title = [about !== null && visibleName(about), screen?.title, session().data?.name, "kraft"]
+  const cluster = session().data?.address ?? session().data?.name;
+  const title = [about !== null && visibleName(about), screen?.title, cluster, "kraft"]
     .filter(Boolean)
     .join(" · ");
   if (document.title !== title) document.title = title;

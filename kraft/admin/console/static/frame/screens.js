@@ -10,12 +10,11 @@ import { groupsScreen } from "../screens/groups/screen.js";
 import { mirrorsScreen } from "../screens/mirrors/screen.js";
 import { queuesScreen } from "../screens/queues/screen.js";
 import { schemasScreen } from "../screens/schemas/screen.js";
-import { messagesScreen, topicsScreen } from "../screens/topics/screen.js";
+import { topicsScreen } from "../screens/topics/screen.js";
 
 export const SCREENS = /** @type {const} */ ([
   { name: "cluster", title: "Cluster", view: clusterScreen },
   { name: "topics", title: "Topics", view: topicsScreen },
-  { name: "messages", title: "Messages", view: messagesScreen },
   { name: "groups", title: "Groups", view: groupsScreen },
   { name: "configuration", title: "Configuration", view: configurationScreen },
   { name: "access", title: "Access", view: accessScreen },

@@ -11,7 +11,7 @@ import { openFinder } from "./finder.js";
 import { SCREENS } from "./screens.js";
 
 const HELP = {
-  "1 … 9, 0, b": "Open a screen",
+  "1 … 9, 0": "Open a screen",
   "Ctrl K": "Go to a topic or group",
   "/": "Filter or search",
   j: "Next row",
@@ -23,7 +23,8 @@ const HELP = {
 
 /** @type {Record<string, () => void>} */
 const SINGLE_KEYS = {
-  ...Object.fromEntries(SCREENS.map(({ name }, index) => ["1234567890b"[index], () => go(link(name))])),
+  ...Object.fromEntries(SCREENS.map(({ name }, index) => ["1234567890"[index], () => go(link(name))])),
+  b: () => go(link("backups")),
   "/": () => all("main [type=search]")[0]?.focus(),
   "?": openShortcuts,
   j: () => stepRow(1),

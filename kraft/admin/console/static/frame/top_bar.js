@@ -32,7 +32,11 @@ export function topBar() {
     button("Skip to content", focusHeading, { class: "spoken" }),
     h("span.brand", {}, h("img", { src: "static/icon.svg", alt: "", width: 22, height: 22 }), "kraft"),
     h("nav.screens", { "aria-label": "Screens" }, links),
-    h("span.cluster-name", {}, about?.name),
+    h(
+      "span.cluster-name",
+      { title: about?.address && `Cluster ${about.name} at ${about.address}` },
+      about?.address ?? about?.name,
+    ),
     about?.writable === false
       ? button([icon("lock"), "Read-only"], explain, { class: "small" })
       : about?.protected && badge("Protected", "warn"),

@@ -21,7 +21,7 @@ export const groupLink = (group) => h("a", { href: groupHref(group) }, visibleNa
 export const brokerLink = (broker) => h("a", { href: brokerHref(broker) }, `Broker ${broker}`);
 
 /**
- * A count from offsets. Transaction markers, aborted records and compacted records take offsets too.
+ * The records that a change would delete. Markers, aborted records and compacted records take offsets too.
  * @type {(records: number | null) => string}
  */
 export const recordCount = (records) => (records ? "at most " : "") + count(records);
@@ -81,17 +81,23 @@ export function replicaLegend() {
   );
 }
 
+/**
+ * The records and the bytes a second. A rate that lacks some partitions is a lower bound.
+ * @type {(point: Api.RatePoint) => [string, string]}
+ */
+export function rateTexts({ records_per_second, bytes_per_second, lacks_records, lacks_bytes }) {
+  return [
+    `${lacks_records ? "≥ " : ""}${rate(records_per_second)}`,
+    `${lacks_bytes ? "≥ " : ""}${size(bytes_per_second)}/s`,
+  ];
+}
+
 /** @type {(rates: Api.RatePoint[], times: Api.SampleTimes) => Content} */
 export function ratePanel(rates, times) {
   const latest = rates.findLast((point) => times.now_ms - point.time_ms <= times.gap_ms);
   return panel(
     "Records written",
-    h(
-      "div.actions",
-      {},
-      latest && muted(`${rate(latest.records_per_second)} · ${size(latest.bytes_per_second)}/s`),
-      rangeChoice(times),
-    ),
+    h("div.actions", {}, latest && muted(rateTexts(latest).join(" · ")), rangeChoice(times)),
     chart(
       "Records a second",
       rates.map((point) => [point.time_ms, point.records_per_second]),

@@ -24,16 +24,17 @@ export function findingsPanel({ health, nodes }) {
   return panel(
     "Doctor",
     button(source.refreshing ? "Examining…" : "Examine again", () => source.refresh(), { class: "small" }),
-    loaded(source, ({ findings, gaps }) => [
+    loaded(source, ({ findings, gaps, incomplete }) => [
       findings.length
         ? h("ul.findings", { "aria-label": "Findings" }, findings.map(finding))
         : empty(
             "No findings",
-            gaps.length
+            incomplete.length
               ? "Some checks are incomplete."
               : "The examination found nothing that needs attention.",
           ),
       gapNotice(gaps),
+      incomplete.length > 0 && h("p.muted.padded", {}, `Not fully checked: ${incomplete.join(", ")}.`),
     ]),
   );
 }

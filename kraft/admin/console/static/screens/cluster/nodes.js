@@ -2,8 +2,8 @@
 
 /** @import { View } from "../../core/dom.js" */
 import { h } from "../../core/dom.js";
-import { count, plural, rate, size } from "../../core/format.js";
-import { brokerLink, nodeBadges } from "../../parts/kafka.js";
+import { count, plural } from "../../core/format.js";
+import { brokerLink, nodeBadges, rateTexts } from "../../parts/kafka.js";
 import { panel } from "../../parts/page.js";
 
 const MAX_SQUARES = 100;
@@ -98,12 +98,7 @@ function brokerCard(node, written, scale) {
     ),
     up &&
       written &&
-      h(
-        "p.node-rate",
-        {},
-        h("strong", {}, rate(written.records_per_second)),
-        h("small", {}, `${size(written.bytes_per_second)}/s`),
-      ),
+      h("p.node-rate", {}, h("strong", {}, rateTexts(written)[0]), h("small", {}, rateTexts(written)[1])),
   );
 }
 

@@ -38,14 +38,10 @@ const LAGGING_COLUMNS = [
 export function overviewTab() {
   const source = clusterView();
   const health = source.problem || source.data?.error ? "unknown" : source.data?.overview.health;
-  const isPartial = health === "healthy" && source.data?.overview.hidden.length;
-  const tone = isPartial ? "plain" : health && TONES[health];
+  const partial = health === "healthy" && source.data && partialHealth(source.data.overview);
+  const tone = partial ? "plain" : health && TONES[health];
   const text = health === "unknown" ? health : source.data?.overview.health_text;
-  const badges = h(
-    "span.inline",
-    { role: "status" },
-    tone && badge([icon(tone), isPartial ? "healthy in the visible part" : text], tone),
-  );
+  const badges = h("span.inline", { role: "status" }, tone && badge([icon(tone), partial || text], tone));
   const content = loaded(source, (view) => [
     trouble(view),
     totals(view.overview),
@@ -64,13 +60,24 @@ export function overviewTab() {
   return { badges, actions: sampleAge(source), content };
 }
 
+/**
+ * The words for a healthy cluster of which a part is not known; otherwise null.
+ * @param {Api.ClusterOverview} overview
+ */
+function partialHealth({ gaps, hidden, restoring_topics }) {
+  if (gaps.length) return "healthy, but not fully checked";
+  if (hidden.length) return "healthy in the visible part";
+  return restoring_topics ? "healthy, but not restored yet" : null;
+}
+
 /** @param {Api.ClusterPage} view */
 function trouble({ error, time_ms, overview, gaps }) {
   if (error) {
     const title = `The cluster does not answer. This is its state at ${moment(time_ms)}.`;
     return notice("bad", h("strong", {}, title), h("p", {}, prose(error)));
   }
-  if (!overview.symptoms.length) return gapNotice([...new Set([...overview.hidden, ...gaps])]);
+  if (!overview.symptoms.length)
+    return gapNotice([...new Set([...overview.gaps, ...overview.hidden, ...gaps])]);
   return notice(
     TONES[overview.health],
     overview.symptoms.map(({ text }) => h("p", {}, prose(text))),
@@ -79,8 +86,8 @@ function trouble({ error, time_ms, overview, gaps }) {
 
 /** @param {Api.ClusterOverview} overview */
 function totals({ nodes, topics, internal_topics, partitions, under_replicated, offline, outdated, backup }) {
-  /** Without a quorum, a count of 0 is no good news. @param {number} number */
-  const known = (number) => count(outdated && !number ? null : number);
+  /** Without a quorum or the list of partitions, a count of 0 is no good news. @param {number} number */
+  const known = (number) => count((outdated || partitions === null) && !number ? null : number);
   /** @type {(label: string, role: "broker" | "controller") => Parameters<typeof figures>[0]} */
   const running = (label, role) => {
     const all = nodes.filter((node) => node.roles.includes(role) && !(role === "controller" && node.learner));

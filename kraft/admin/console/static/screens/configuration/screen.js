@@ -110,7 +110,7 @@ function variantsView({ key, variants, sensitive }, comparison) {
           "span",
           { class: is_default && "muted" },
           configValue(key, value, sensitive),
-          is_default && h("small", {}, " default"),
+          is_default && value !== null && h("small", {}, " (the default)"),
         ),
         h("div", {}, owners(names, comparison)),
       ),

@@ -54,7 +54,7 @@ function close() {
 }
 
 /** @param {Api.OpenRecord} record */
-function recordView({ topic, partition, offset, key, key_sha256, value, headers, timestamp: time }) {
+function recordView({ topic, partition, offset, key, key_sha256, value, headers, error, timestamp: time }) {
   const alone = {
     ...formats(),
     partition: [partition],
@@ -79,6 +79,13 @@ function recordView({ topic, partition, offset, key, key_sha256, value, headers,
       h("a.button.small", { href: download, download: true }, "Download"),
       h("small.tally", {}, `${timestamp(time)} ${zoneAt(time)}`),
     ),
+    error &&
+      h(
+        "div",
+        {},
+        h("h3", {}, "Error"),
+        h("div.value-block.mono", {}, valueText({ format: "text", text: error })),
+      ),
     part("Key", key),
     part("Value", value),
     headers.length > 0 &&

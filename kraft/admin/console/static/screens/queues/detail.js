@@ -36,7 +36,7 @@ const TOPIC_COLUMNS = [
   numbers("Running", (row) => row.running),
   numbers("Scheduled", (row) => row.scheduled),
   numbers("Due", (row) => row.due, { minor: true }),
-  numbers("Oldest", (row) => row.oldest_ms, { format: ageText, minor: true }),
+  numbers("Oldest", (row) => row.oldest_ms, { text: oldestText, minor: true }),
 ];
 
 /** @type {Column<Api.QueuePartition>[]} */

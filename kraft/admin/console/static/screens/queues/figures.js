@@ -15,7 +15,7 @@ export const sumText = (queue, sum) => (sum !== null && queue.is_partial ? "≥ 
 /** @type {(ms: number | null | undefined) => string} */
 export const ageText = (ms) => (ms === 0 ? "0 s" : duration(ms));
 
-/** @type {(queue: Queue) => string} */
+/** @type {(queue: Queue | Api.TopicDepth) => string} */
 export const oldestText = (queue) => (queue.oldest_is_partial ? "≥ " : "") + ageText(queue.oldest_ms);
 
 /**

@@ -8,13 +8,15 @@ import { link, param } from "../../core/route.js";
 import { topicList } from "../../core/sources.js";
 import { sparkline } from "../../parts/chart.js";
 import { filterBox, filtered, toggle } from "../../parts/filters.js";
-import { recordCount, topicSize } from "../../parts/kafka.js";
+import { topicSize } from "../../parts/kafka.js";
 import { badge, empty, prose } from "../../parts/page.js";
 import { gapNotice, loaded } from "../../parts/states.js";
 import { numbers, table } from "../../parts/table.js";
 
-/** @param {"topics" | "messages"} screen to which the names lead */
-export function topicTable(screen) {
+const BY_OFFSETS =
+  "Records are counted by offsets. Transaction markers and compacted records take offsets too.";
+
+export function topicTable() {
   return loaded(topicList(), (page) => {
     const listed = page.topics.filter((topic) => param("internal") || !topic.internal);
     const rows = filtered(listed, (topic) => topic.name).filter(
@@ -34,18 +36,19 @@ export function topicTable(screen) {
       ),
     );
     const none = listed.length
-      ? empty("No topic matches", h("a", { href: link(screen) }, "Clear the filters"))
+      ? empty("No topic matches", h("a", { href: link("topics") }, "Clear the filters"))
       : page.gaps.length
         ? empty("No topics to show")
         : empty("No topics yet", prose("`kraft topics create NAME` creates a topic."));
     const content = table(rows, {
       label: "Topics",
-      columns: columns(screen, rows, page.trends),
+      columns: columns(rows, page),
       key: (row) => row.name,
       sort: "name",
       empty: none,
     });
-    return [gapNotice(page.gaps), h("div.panel", {}, toolbar, content)];
+    const footnote = rows.some((row) => row.records) && h("p.footnote", {}, BY_OFFSETS);
+    return [gapNotice(page.gaps), h("div.panel", {}, toolbar, content), footnote];
   });
 }
 
@@ -58,9 +61,8 @@ export function topicBadges({ internal, offline, under_replicated }) {
   ];
 }
 
-/** @type {(screen: string, rows: Api.TopicSummary[], trends: Api.TopicsPage["trends"]) => Column<Api.TopicSummary>[]} */
-function columns(screen, rows, trends) {
-  const tab = screen === "messages" ? screen : undefined;
+/** @type {(rows: Api.TopicSummary[], page: Api.TopicsPage) => Column<Api.TopicSummary>[]} */
+function columns(rows, { trends, mirrored }) {
   /** @type {Column<Api.TopicSummary>} */
   const inBucket = numbers("In the bucket", (row) => row.bucket_size, { format: size, minor: true });
   return [
@@ -69,15 +71,18 @@ function columns(screen, rows, trends) {
       class: "name",
       value: (row) => row.name,
       cell: (row) =>
-        h("span.inline", {}, h("a", { href: topicHref(row.name, tab) }, row.name), topicBadges(row)),
+        h(
+          "span.inline",
+          {},
+          h("a", { href: topicHref(row.name) }, row.name),
+          topicBadges(row),
+          Object.hasOwn(mirrored, row.name) && badge(`mirror ${mirrored[row.name]}`),
+        ),
     },
     numbers("Partitions", (row) => row.partitions, { minor: true }),
     numbers("Replicas", (row) => row.replication_factor, { minor: true }),
     { title: "Cleanup", minor: true, value: (row) => row.cleanup_policy },
-    numbers("Records", (row) => row.records, {
-      text: (row) => recordCount(row.records),
-      minor: true,
-    }),
+    numbers("Records", (row) => row.records, { minor: true }),
     numbers("Size", (row) => row.size, {
       text: (row) => topicSize(row.size, row.size_is_local),
       barAmong: rows,
@@ -90,5 +95,11 @@ function columns(screen, rows, trends) {
       minor: true,
       cell: (row) => Object.hasOwn(trends, row.name) && sparkline(trends[row.name]),
     },
+    { title: "Messages", minor: true, cell: (row) => searchLink(row.name) },
   ];
+}
+
+/** @param {string} topic */
+function searchLink(topic) {
+  return h("a", { href: topicHref(topic, "messages"), "aria-label": `Search ${topic}` }, "Search");
 }

@@ -15,7 +15,6 @@ import {
   groupState,
   partitionMarks,
   ratePanel,
-  recordCount,
   replicaLegend,
   topicSize,
 } from "../../parts/kafka.js";
@@ -71,7 +70,7 @@ function totals(summary) {
   return figures(
     ["Partitions", count(summary.partitions)],
     ["Replicas", count(summary.replication_factor)],
-    ["Records", recordCount(summary.records)],
+    ["Records", [count(summary.records), Boolean(summary.records) && h("small", {}, " by offsets")]],
     ["Size", topicSize(summary.size, summary.size_is_local)],
     ["On all disks", size(summary.disk_size)],
     ...bucketFigures(summary.bucket_size),

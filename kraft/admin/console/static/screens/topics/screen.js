@@ -8,7 +8,7 @@ import { isWritable } from "../../parts/change.js";
 import { button } from "../../parts/controls.js";
 import { tabbed } from "../../parts/filters.js";
 import { icon } from "../../parts/icons.js";
-import { heading, muted } from "../../parts/page.js";
+import { heading } from "../../parts/page.js";
 import { sampleAge } from "../../parts/states.js";
 import { allKeys } from "../configuration/all_keys.js";
 import { messagesTab } from "../messages/tab.js";
@@ -20,12 +20,7 @@ import { overviewTab } from "./overview.js";
 export function topicsScreen() {
   if (param("topic")) return topicView(param("topic"));
   const create = isWritable() && button([icon("add"), "Create topic"], openCreation, { class: "primary" });
-  return [heading("Topics", { actions: [sampleAge(topicList()), create] }), topicTable("topics")];
-}
-
-/** The list of topics, whose names lead to the tab Messages. */
-export function messagesScreen() {
-  return [heading("Messages", { beside: muted("Choose a topic to search.") }), topicTable("messages")];
+  return [heading("Topics", { actions: [sampleAge(topicList()), create] }), topicTable()];
 }
 
 /** @param {string} topic */
