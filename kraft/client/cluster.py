@@ -324,6 +324,10 @@ class ClusterClient:
         """The number of open connections, to one broker or to all."""
         return self._pool.count(None if broker is None else (broker.host, broker.port))
 
+    def descriptors(self) -> list[int]:
+        """The file descriptors of the open connections."""
+        return self._pool.descriptors()
+
     def connected(self, node_id: int, purpose: str = "") -> Connection | None:
         """The open connection to a broker for a purpose, or None."""
         broker = self.brokers.get(node_id)

@@ -27,6 +27,10 @@ class ConnectionPool:
         connections = list(self._connections.items())
         return sum(each.is_open for key, each in connections if address in (None, key[:2]))
 
+    def descriptors(self) -> list[int]:
+        """The file descriptors of the open connections."""
+        return [each.descriptor for each in self._connections.values() if each.descriptor >= 0]
+
     def reusable(self, key: _PoolKey, max_idle: float) -> Connection | None:
         """The open connection, or None. A connection that was idle beyond a positive `max_idle` is closed."""
         connection = self._connections.get(key)

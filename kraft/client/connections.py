@@ -186,6 +186,12 @@ class Connection(asyncio.BufferedProtocol):
         return self._transport is not None and not self._transport.is_closing()
 
     @property
+    def descriptor(self) -> int:
+        """The socket's file descriptor, or -1 without an open socket."""
+        opened = self._open_transport().get_extra_info("socket") if self.is_open else None
+        return -1 if opened is None else int(opened.fileno())
+
+    @property
     def arrived(self) -> int:
         """Bytes of the next response that have been received."""
         return self._frames.buffered

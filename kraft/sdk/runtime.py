@@ -17,6 +17,7 @@ from weakref import WeakSet
 from kraft.client.cluster import ClusterClient
 from kraft.client.errors import SettingsError
 from kraft.sdk.errors import CLOSED, FORKED, ClientClosedError, explained
+from kraft.sdk.forks import disconnect_inherited
 from kraft.sdk.settings import ClientSettings
 from kraft.sdk.settings.options import cluster_options, given_options
 from kraft.sdk.telemetry.providers import Telemetry
@@ -277,6 +278,9 @@ def _disown_after_fork() -> None:
     RENEWING.release()
     _INHERITED.update(_OWNED)
     for runtime in _OWNED:
+        if runtime._thread is not None:  # else a killed worker's tasks stay locked while this child lives
+            for descriptor in runtime.cluster.descriptors():
+                disconnect_inherited(descriptor)
         runtime.is_forked, runtime._thread = True, None
 
 

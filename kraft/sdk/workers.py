@@ -13,6 +13,7 @@ from queue import SimpleQueue
 from typing import TypeVar
 
 from kraft.sdk.errors import UsageError
+from kraft.sdk.forks import as_worker, ending_forked_children
 from kraft.sdk.reading.holders import WAITING_THREAD
 
 T = TypeVar("T")
@@ -28,6 +29,11 @@ def _plain(result: object) -> object:
         result.close()
         raise UsageError(f"kraft.sync cannot await {result!r}. Pass a plain function.")
     return result
+
+
+def _call_as_worker(function: Callable[[T], object], argument: T) -> object:
+    with as_worker(), ending_forked_children():
+        return function(argument)
 
 
 class BlockingJob:
@@ -73,7 +79,7 @@ class WorkerThreads:
         """
         context = contextvars.copy_context()
         context.run(WAITING_THREAD.set, None)  # the function may run an event loop of its own
-        job = BlockingJob(partial(context.run, function, argument))
+        job = BlockingJob(partial(context.run, _call_as_worker, function, argument))
         self._start(job)
         try:
             await asyncio.wait([job.result])

@@ -25,7 +25,9 @@ from kraft.sdk.flows.failure_policy import doubled
 from kraft.sdk.flows.relay import DelayRelays
 from kraft.sdk.flows.side_topics import SideTopics
 from kraft.sdk.flows.waiting_records import await_due
+from kraft.sdk.forks import as_worker
 from kraft.sdk.health import ReaderHealth, ReaderState, Vitals
+from kraft.sdk.outages import OutageLog
 from kraft.sdk.queues.dead_letter_room import make_room
 from kraft.sdk.queues.ends import await_ends, find_ends
 from kraft.sdk.queues.group_settings import GroupSettings, configure_group
@@ -78,6 +80,9 @@ class TaskFeed(Generic[K, V]):
         self.lost_outcomes = 0
         """The number of accepted or rejected tasks that may return, since `flush` has last reported them."""
         self._options = options
+        self._registry_outage = OutageLog(
+            _log, f"queue {name} waits for the schemas of its tasks", f"queue {name} has its schemas"
+        )
         self._member: ShareMember | None = None
         self._watch: PriorityWatch | None = None
         self._thread = 0
@@ -104,7 +109,25 @@ class TaskFeed(Generic[K, V]):
         return self._member
 
     async def open(self, on_client_close: Callable[[], Awaitable[None]]) -> None:
-        """Set up the group, and join. After a failure, `open` may be called again."""
+        """Set up the group, and join. After a failure, `open` may be called again.
+
+        The queue of a lazy client waits for the brokers until `stop`, as an open queue does in an outage.
+        """
+        backoff = Backoff(RESTARTS)
+        outage = OutageLog(_log, f"queue {self.name} waits for the brokers", f"queue {self.name} is open")
+        while True:
+            try:
+                await self._open(on_client_close)
+            except UnreachableError as error:
+                if not self.runtime.is_lazy or self.is_stopping:
+                    raise
+                outage.failed(error)
+                await backoff.pause()
+            else:
+                outage.succeeded()
+                return
+
+    async def _open(self, on_client_close: Callable[[], Awaitable[None]]) -> None:
         runtime = self.runtime
         runtime.check()
         if self._member is not None:
@@ -129,6 +152,7 @@ class TaskFeed(Generic[K, V]):
             await member.close(0)
             raise
         self._member, self._watch, self._thread = member, watch, get_ident()
+        self._companions.enter_context(as_worker())
         self._companions.push_async_callback(prepared.close)
         for closer, is_early in ((on_client_close, True), (self._close_with_client, False)):
             runtime.on_close(closer, early=is_early)
@@ -281,9 +305,10 @@ class TaskFeed(Generic[K, V]):
                 for topic in dict.fromkeys(each.partition.topic for each in deliveries):
                     await self._topics.types[topic].prepare_records(partial(_stored_parts, deliveries, topic))
             except KafkaError as error:
-                _log.warning("queue %s waits for the schemas of its tasks: %s", self.name, error)
+                self._registry_outage.failed(error)
                 await backoff.pause()
             else:
+                self._registry_outage.succeeded()
                 return
 
     def _task_of(self, delivery: Delivery) -> QueueTask[K, V] | None:

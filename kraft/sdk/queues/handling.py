@@ -30,6 +30,10 @@ _current: ContextVar[object] = ContextVar("task handling", default=None)
 """The handling to which the running code belongs. Such code must not wait for the handling's end."""
 
 
+class TaskNotBegunError(Exception):
+    """A framework's handler raises this to give its task back, at no cost to the task's attempts."""
+
+
 class _Attempt(msgspec.Struct, Generic[K, V]):
     task: QueueTask[K, V]
     span: ProcessSpan | None = None
@@ -172,7 +176,7 @@ class TaskHandling(Generic[K, V]):
             error = asyncio.CancelledError()
         if attempt.span is not None:
             attempt.span.end(error)
-        if not attempt.has_begun and attempt.timeout is None:
+        if isinstance(error, TaskNotBegunError) or (not attempt.has_begun and attempt.timeout is None):
             feed.give_back(task)
         elif error is None:
             task.accept()
