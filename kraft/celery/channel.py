@@ -23,7 +23,14 @@ from kraft.celery.consuming import ConsumingChannel
 from kraft.celery.envelopes import Envelope
 from kraft.celery.expiry import Expiry
 from kraft.celery.publishing import Publication
-from kraft.celery.routing import EXCHANGE_TYPES, Binding, is_generated, is_result_queue, is_task_queue
+from kraft.celery.routing import (
+    EXCHANGE_TYPES,
+    Binding,
+    ends_with_its_process,
+    is_generated,
+    is_result_queue,
+    is_task_queue,
+)
 from kraft.client.errors import SecurityError
 from kraft.sdk.errors import UsageError
 
@@ -86,6 +93,7 @@ class Channel(ConsumingChannel):
     def queue_declare(self, queue: str = "", passive: bool = False, **options: Any) -> Any:
         """Note a queue, and tell the number of its messages."""
         client, queue, size = self._client, queue or f"amq.gen-{uuid.uuid4()}", 0
+        is_temporary = options.get("auto_delete") or options.get("exclusive") or ends_with_its_process(queue)
         if (mailbox := self._mailbox(queue)) is not None:
             size = len(mailbox.messages)
         elif passive:
@@ -93,7 +101,7 @@ class Channel(ConsumingChannel):
             if counted is None and queue not in self._declared.queues:
                 raise NotFound(f"NOT_FOUND - no queue {queue!r}")
             size = counted or 0
-        elif (options.get("auto_delete") or options.get("exclusive")) and not is_task_queue(queue):
+        elif is_temporary and not is_task_queue(queue):
             client.loop.apply(client.mailboxes.declare, queue)
         else:
             self._take_arguments(queue, options.get("arguments") or {})

@@ -24,6 +24,7 @@ from kraft.client.producing.outbox import HeaderList
 from kraft.client.retries import RESTARTS, Backoff
 from kraft.sdk.errors import explained
 from kraft.sdk.flows.side_feeds import SideFeed, next_records, side_feed
+from kraft.sdk.outages import OutageLog
 from kraft.sdk.reading.records import ConsumerRecord
 from kraft.sdk.runtime import ClientRuntime
 
@@ -269,15 +270,17 @@ class Mailboxes:
         self.expected.pop(mailbox.name, None)
 
     async def _tail(self, exchange: str, feed: SideFeed | None, opened: AsyncExitStack) -> None:
-        backoff = Backoff(RESTARTS)
+        backoff, subject = Backoff(RESTARTS), f"messages of exchange {exchange!r}"
+        outage = OutageLog(_log, f"{subject} are delayed", f"{subject} arrive again")
         while True:
             try:
                 async with opened:
                     feed = feed or await self._open(exchange, opened)
+                    outage.succeeded()
                     while True:
                         self._sort(exchange, await next_records(feed, _IDLE_WAIT, _BATCH))
             except KafkaError as error:
-                _log.warning("messages of exchange %r are delayed: %s", exchange, error)
+                outage.failed(error)
             feed = None
             await backoff.pause()
 

@@ -66,6 +66,14 @@ def is_remote_control(exchange: str) -> bool:
     return exchange.endswith(".pidbox")
 
 
+def ends_with_its_process(queue: str) -> bool:
+    """Whether Celery has made the queue for one process: for commands, replies, or a monitor's events.
+
+    Such a queue is private even if it is durable. No later process asks for it, so its topic would stay.
+    """
+    return queue.endswith(".pidbox") or (queue.startswith("celeryev.") and is_generated(queue))
+
+
 def _task_queues() -> list[Any]:
     """The queues of this process's Celery applications."""
     if (state := sys.modules.get("celery._state")) is None:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import logging
+from contextlib import ExitStack
 from typing import Any
 from weakref import WeakSet
 
 from celery import bootsteps, signals
+from celery.concurrency import prefork
 from celery.utils.time import maybe_iso8601, maybe_make_aware
 from celery.worker import state
 from kombu.common import ignore_errors
@@ -17,6 +19,7 @@ from kraft.celery.consuming import ConsumingChannel, Lock
 from kraft.celery.worker.failures import mark_as_failed
 from kraft.celery.worker.gate import Gate
 from kraft.celery.worker.task_errors import refusal_text, watch_failure
+from kraft.sdk.forks import as_worker
 
 _log = logging.getLogger(__name__)
 
@@ -49,6 +52,9 @@ class Step(bootsteps.StartStopStep):  # type: ignore[misc]
         """The tags of the tasks that wait for their rate limit or ETA."""
         self._early: set[int] = set()
         """The tags of the running tasks that are acknowledged at their start."""
+        self._until_shutdown = ExitStack()
+        if not isinstance(consumer.pool, prefork.TaskPool):  # that pool sets the signals of its processes
+            self._until_shutdown.enter_context(as_worker())
         consumer.on_task_request = self._admit
         signals.task_received.connect(self._note_arrival, sender=consumer)
         signals.task_rejected.connect(self._note_invalid, sender=consumer)
@@ -73,7 +79,10 @@ class Step(bootsteps.StartStopStep):  # type: ignore[misc]
             ignore_errors(consumer, consumer.task_consumer.cancel)
             channel.give_back_waiting()
 
-    shutdown = stop
+    def shutdown(self, consumer: Any) -> None:
+        """Stop for good."""
+        with self._until_shutdown:
+            self.stop(consumer)
 
     # -- the channel's Worker ---------------------------------------------------------------------
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import fcntl
 import json
+import multiprocessing
 import os
 import signal
 import threading
@@ -38,6 +39,15 @@ def write(label: str) -> None:
 def note(label: str) -> float:
     write(label)
     return time.time()
+
+
+@app.task(name="terminate_a_child")
+def terminate_a_child() -> int:
+    sleeper = multiprocessing.get_context("fork").Process(target=signal.pause, daemon=True)
+    sleeper.start()
+    sleeper.terminate()
+    sleeper.join()
+    return sleeper.exitcode
 
 
 def work(label: str, seconds: float = 0) -> None:

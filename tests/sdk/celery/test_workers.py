@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+import kraft.sync
 from kraft.testing import Cluster
 from tests.sdk.celery.sites import Site
 from tests.waiting import PATIENCE, eventually
@@ -201,3 +202,16 @@ def test_tls_and_sasl(kafka: Cluster, tmp_path: Path) -> None:
         refused = site.worker("-Psolo")
         assert refused.wait(PATIENCE) != 0
         assert "SecurityError" in site.log(refused)
+
+
+def test_a_durable_remote_control_leaves_no_topics_and_a_tasks_child_obeys_sigterm(site: Site) -> None:
+    durable = {"control_queue_durable": True, "control_queue_exclusive": False}
+    site.settings |= durable
+    site.app.conf.update(durable)
+    site.worker("--pool=threads")
+    assert site.send("terminate_a_child").get(PATIENCE) == -signal.SIGTERM
+    assert site.ask("ping") == {"ok": "pong"}
+    with kraft.sync.connect(site.bootstrap) as k:
+        assert [
+            name for name in k.topics() if name.startswith(f"{site.namespace}.") and "pidbox" in name
+        ] == []
