@@ -2,8 +2,11 @@
 
 A task is a row in Django's database, which has its arguments, state and result. A record in a queue only
 tells a worker which row to run. `backend` writes the row, and `sending` sends the record after the commit.
-`running` runs a delivered task. `worker` also mends the two ways in which rows and records can part: it sends
-the records that their senders could not send, and `losses` fails the rows whose records are gone.
+`running` starts a delivered task, and `calling` calls the task: on a thread, or in one of `processes`.
+
+`worker` also mends the ways in which rows and records can part. The worker sends the records that their
+senders could not send, `resending` finds the rows whose cluster or topic was replaced, and `losses` fails the
+rows whose records are gone.
 """
 
 __all__: list[str] = []

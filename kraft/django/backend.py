@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import sys
 import time
 import uuid
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
@@ -56,6 +57,15 @@ class _Client:
 
 _CLIENTS: dict[str, _Client] = {}
 """Django makes a backend for each thread and request. All backends of an alias share one lazy client."""
+
+
+def _is_under_test() -> bool:
+    """Whether Django's test environment is set up, as by `manage.py test` and by pytest-django.
+
+    The rows are then in a test database, so the cluster's workers would make dead letters of the records.
+    """
+    state = getattr(sys.modules.get("django.test.utils"), "_TestState", None)
+    return hasattr(state, "saved_data")
 
 
 class KraftBackend(BaseTaskBackend):  # type: ignore[misc]
@@ -142,6 +152,9 @@ class KraftBackend(BaseTaskBackend):  # type: ignore[misc]
         from kraft.django.sending import end_sending, send
 
         signals.task_enqueued.send_robust(type(self), task_result=result)
+        if _is_under_test():  # only a worker of the test database sends the record
+            end_sending([row], timezone.now())
+            return
         send_at = None
         try:
             self._client().write(send, row)
@@ -151,10 +164,15 @@ class KraftBackend(BaseTaskBackend):  # type: ignore[misc]
         end_sending([row], send_at)
 
     def get_result(self, result_id: str) -> Any:
-        """The task's current state; raises TaskResultDoesNotExist."""
+        """The task's current state; raises TaskResultDoesNotExist, also after a renaming of the task."""
         from kraft.django.results import result_of
 
-        return result_of(self._row(result_id))
+        row = self._row(result_id)
+        try:
+            return result_of(row)
+        except (ImportError, InvalidTask) as error:
+            problem = f"{result_id} is a result of {row.task_path}, which this project cannot load: {error}"
+            raise TaskResultDoesNotExist(problem) from error
 
     def cancel(self, result_id: str) -> bool:
         """Fail a task that is READY, in the current transaction. Returns False for any other task.
@@ -179,7 +197,7 @@ class KraftBackend(BaseTaskBackend):  # type: ignore[misc]
         from kraft.django.sending import withdraw
 
         announce_failure(row, error)
-        if row.run_after is not None:
+        if row.run_after is not None and not _is_under_test():
             with suppress(KafkaError, TimeoutError):
                 self._client().write(withdraw, row)
 

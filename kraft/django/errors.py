@@ -7,3 +7,11 @@ class TaskLostError(Exception):
 
 class TaskCancelledError(Exception):
     """`KraftBackend.cancel` has ended the task before its start."""
+
+
+class TaskTimeoutError(Exception):
+    """The worker has ended the task, because the task has exceeded `--time-limit`."""
+
+
+class TaskProcessError(Exception):
+    """The process of a task has ended before the task, or has not started."""

@@ -2,19 +2,19 @@
 
 One rule finds them all. A worker stores a task's outcome before it accepts the record. So a task is lost if
 it was sent, does not wait in the delay topic, and is unchanged after the group has finished its whole topic.
+A task whose topic or cluster was replaced is not lost: `resending` takes such a task first.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from contextlib import closing
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 from uuid import UUID
 
-from django.db import connections
 from django.db.models import Q
 from django.utils import timezone
 
@@ -23,9 +23,11 @@ from kafkawire.errors import ErrorCode
 from kafkawire.protocol.share_groups.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
 from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, OffsetLookup, TopicPartition
 from kraft.client.coordinators import Coordinator, CoordinatorType
+from kraft.django.database import in_database
 from kraft.django.errors import TaskLostError
 from kraft.django.models import FAILED, READY, RUNNING, stored_tasks
 from kraft.django.options import BackendOptions
+from kraft.django.resending import mark_for_resending
 from kraft.django.results import announce_failure, stored_error
 from kraft.django.sending import ensure_topic
 from kraft.sdk.flows.delay_format import delay_topic, with_delay_topics
@@ -33,8 +35,6 @@ from kraft.sdk.flows.side_feeds import next_records, side_feed
 from kraft.sdk.runtime import ClientRuntime
 
 _log = logging.getLogger(__name__)
-
-T = TypeVar("T")
 
 _BATCH = 500
 """Tasks of one check."""
@@ -52,18 +52,7 @@ class _Suspect(NamedTuple):
     attempts: int
     ticket: UUID | None
     run_after: object
-
-
-async def in_database(statements: Callable[[], T]) -> T:
-    """Run the ORM's calls on a thread, and keep no connection."""
-
-    def run() -> T:
-        try:
-            return statements()
-        finally:
-            connections.close_all()
-
-    return await asyncio.to_thread(run)
+    sent_to: str | None
 
 
 def due_tasks(alias: str) -> Any:
@@ -96,6 +85,7 @@ class LossCheck:
                 await self._await_group(topic)
             if not suspects:
                 return
+            await mark_for_resending(self._runtime, self._options, [self._queue])
             await in_database(partial(self._fail, suspects))
 
     def _oldest(self) -> set[_Suspect]:
@@ -107,7 +97,9 @@ class LossCheck:
     def _fail(self, suspects: Collection[_Suspect]) -> None:
         alias, error = self._options.alias, stored_error(TaskLostError(_LOST))
         for each in suspects:
-            unchanged = due_tasks(alias).filter(pk=each.id, attempts=each.attempts, ticket=each.ticket)
+            unchanged = due_tasks(alias).filter(
+                pk=each.id, attempts=each.attempts, ticket=each.ticket, sent_to=each.sent_to
+            )
             if (row := unchanged.first()) is None:
                 continue
             row.status, row.finished_at, row.errors = FAILED, timezone.now(), [*row.errors, error]

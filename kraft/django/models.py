@@ -45,9 +45,12 @@ class StoredTask(models.Model):  # type: ignore[misc]
     """The length of `worker_ids`. An update with this condition fails if the task has started meanwhile."""
     is_lost = models.BooleanField(default=False)
     """Whether the task has failed because its record was gone. A record that returns runs the task."""
+    sent_to = models.CharField(max_length=200, null=True)
+    """The ids of the cluster and of the topics that have the task's record; see `resending`."""
 
     class Meta:
         indexes = (
+            models.Index(fields=["status", "sent_to"], name="kraft_task_sent_to"),
             models.Index(fields=["status", "run_after"], name="kraft_task_due"),
             models.Index(fields=["finished_at"], name="kraft_task_finished"),
         )
@@ -56,6 +59,24 @@ class StoredTask(models.Model):  # type: ignore[misc]
         return f"{self.task_path} {self.id}"
 
 
+class ListedTask(StoredTask):
+    """The model of the page in Django's admin. A project remains free to register `StoredTask` itself."""
+
+    class Meta:
+        proxy = True
+        verbose_name = "task"
+        default_permissions = ("view", "change", "delete")
+
+
 def stored_tasks() -> Any:
     """All rows, in the database that takes the writes. A replica may not have a new task yet."""
     return StoredTask.objects.using(router.db_for_write(StoredTask))
+
+
+def change_row(row: StoredTask, condition: Any, **fields: object) -> bool:
+    """Change the stored row if it meets the condition, and then also `row`."""
+    if not stored_tasks().filter(condition, pk=row.pk).update(**fields):
+        return False
+    for name, value in fields.items():
+        setattr(row, name, value)
+    return True

@@ -29,7 +29,13 @@ _LONGEST_TRACEBACK = 100_000
 
 def task_at(path: str) -> Any:
     """The `Task` with this dotted path; raises ImportError."""
-    if not isinstance(task := import_string(path), Task):
+    try:
+        task = import_string(path)
+    except ImportError:
+        raise
+    except Exception as error:  # a module may raise anything, such as a SyntaxError after an edit
+        raise ImportError(f"The module of {path} has raised {error!r}") from error
+    if not isinstance(task, Task):
         raise ImportError(f"{path} is not a task. Put @task before the function.")  # noqa: TRY004
     return task
 

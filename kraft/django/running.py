@@ -1,4 +1,4 @@
-"""Runs a delivered task on a worker's thread, and keeps its row up to date."""
+"""Decides whether a delivered record runs its task, and marks the task as running."""
 
 from __future__ import annotations
 
@@ -7,33 +7,22 @@ import threading
 import uuid
 from collections.abc import Callable
 from datetime import timedelta
-from typing import Any, TypeVar
+from typing import Any
 
-from django.db import (
-    DataError,
-    InterfaceError,
-    InternalError,
-    OperationalError,
-    close_old_connections,
-    connections,
-)
 from django.db.models import Q
 from django.utils import timezone
 
-from kraft.django.framework import InvalidTask, TaskContext, signals, task_backends
-from kraft.django.models import FAILED, READY, RUNNING, SUCCESSFUL, StoredTask, stored_tasks
+from kraft.django.database import OUTAGE_ERRORS, patiently, reset_connections
+from kraft.django.flags import WorkerOptions
+from kraft.django.framework import InvalidTask
+from kraft.django.models import READY, RUNNING, StoredTask, change_row, stored_tasks
 from kraft.django.options import BackendOptions
-from kraft.django.results import result_of, stored_error, stored_value
+from kraft.django.results import result_of
 from kraft.django.sending import Ticket
-from kraft.sdk.flows.failure_policy import doubled
+from kraft.sdk.queues.handling import TaskNotBegunError
 from kraft.sdk.queues.tasks import QueueTask
 
 _log = logging.getLogger(__name__)
-
-T = TypeVar("T")
-
-_FIRST_PAUSE, _LONGEST_PAUSE = 0.1, 5.0
-"""Seconds between the tries of a statement while the database is away."""
 
 
 def may_start(row: StoredTask, ticket: Ticket) -> bool:
@@ -46,24 +35,60 @@ def may_start(row: StoredTask, ticket: Ticket) -> bool:
 
 
 class TaskRunner:
-    """The handler of a worker's queue. An exception of `run` costs the record an attempt."""
+    """The handler of a worker's queue. An exception of `run` costs the record an attempt.
 
-    def __init__(self, options: BackendOptions, worker_id: str, check_interval: float) -> None:
-        self._alias = options.alias
-        self._import_timeout = timedelta(seconds=options.import_timeout)
-        self._shortest_pause = timedelta(seconds=min(check_interval, options.import_timeout))
+    `call` runs a task that is marked as running, and stores its outcome. `destination_of` gives the `sent_to`
+    of a topic. After `max_tasks` starts, the runner calls `on_last_task` and starts no further task.
+    """
+
+    def __init__(
+        self,
+        backend: BackendOptions,
+        options: WorkerOptions,
+        worker_id: str,
+        call: Callable[[StoredTask], None],
+        destination_of: Callable[[str], str],
+        on_last_task: Callable[[], None],
+    ) -> None:
+        self._alias = backend.alias
+        self._import_timeout = timedelta(seconds=backend.import_timeout)
+        self._shortest_pause = timedelta(seconds=min(options.check_interval, backend.import_timeout))
         self._worker_id = worker_id
+        self._call = call
+        self._destination_of = destination_of
+        self._on_last_task = on_last_task
+        self._starts_left = options.max_tasks
+        self._counting = threading.Lock()
         self.is_stopping = threading.Event()
         """Ends the waits for the database before a task's start."""
 
     def run(self, record: QueueTask[Any, Ticket]) -> None:
         """Run the record's task, unless the task has finished. The result is stored before the acceptance."""
-        close_old_connections()
+        reset_connections()
         try:
-            if (row := self._patiently(lambda: self._start(record), self.is_stopping)) is not None:
+            if (row := self._start_within_limit(record)) is not None:
                 self._call(row)
         finally:
-            close_old_connections()
+            reset_connections()
+
+    def _start_within_limit(self, record: QueueTask[Any, Ticket]) -> StoredTask | None:
+        if self._starts_left is None:
+            return self._start_patiently(record)
+        with self._counting:
+            if self._starts_left == 0:
+                raise TaskNotBegunError
+            row = self._start_patiently(record)
+            if row is not None:
+                self._starts_left -= 1
+                if self._starts_left == 0:
+                    self._on_last_task()
+            return row
+
+    def _start_patiently(self, record: QueueTask[Any, Ticket]) -> StoredTask | None:
+        try:
+            return patiently(lambda: self._start(record), self.is_stopping)
+        except OUTAGE_ERRORS:  # the worker stops
+            raise TaskNotBegunError from None
 
     def _start(self, record: QueueTask[Any, Ticket]) -> StoredTask | None:
         ticket, rows = record.value, stored_tasks().filter(pk=record.value.id, backend=self._alias)
@@ -80,7 +105,7 @@ class TaskRunner:
                     return None
                 continue
             now = timezone.now()
-            if _change(
+            if change_row(
                 row,
                 _as_read(row),
                 status=RUNNING,
@@ -91,6 +116,7 @@ class TaskRunner:
                 attempts=row.attempts + 1,
                 ticket=ticket.ticket,
                 send_at=None,
+                sent_to=self._destination_of(record.topic),
                 postponed_at=None,
                 is_lost=False,
             ):
@@ -110,62 +136,11 @@ class TaskRunner:
             raise error
         send_at = now + max(self._shortest_pause, (now - since) / 10)
         _log.warning("the worker cannot import task %s, which will be sent again: %r", row, error)
-        return _change(
+        return change_row(
             row, _as_read(row), status=READY, postponed_at=since, send_at=send_at, ticket=uuid.uuid4()
         )
-
-    def _call(self, row: StoredTask) -> None:
-        result = result_of(row)
-        signals.task_started.send_robust(type(task_backends[self._alias]), task_result=result)
-        context = [TaskContext(task_result=result)] if result.task.takes_context else []
-        try:
-            value = stored_value(result.task.call(*context, *result.args, **result.kwargs))
-        except BaseException as error:  # noqa: BLE001 - the task's own failure, also `sys.exit`
-            self._fail(row, error)
-            return
-        try:
-            self._finish(row, status=SUCCESSFUL, return_value=value)
-        except DataError as error:  # the database refuses the value
-            self._fail(row, error)
-
-    def _fail(self, row: StoredTask, error: BaseException) -> None:
-        """Runs in an `except` block, where Django's receivers look for the exception."""
-        self._finish(row, status=FAILED, errors=[*row.errors, stored_error(error)])
-
-    def _finish(self, row: StoredTask, **outcome: object) -> None:
-        """Store the outcome, unless another attempt has stored its outcome first."""
-        close_old_connections()  # the task may have left its connection broken, or without autocommit
-        unfinished, now = Q(status__in=(READY, RUNNING)) | Q(is_lost=True), timezone.now()
-        never = threading.Event()  # the worker's drain timeout ends this wait
-        if self._patiently(
-            lambda: _change(row, unfinished, finished_at=now, is_lost=False, **outcome), never
-        ):
-            signals.task_finished.send_robust(type(task_backends[self._alias]), task_result=result_of(row))
-
-    def _patiently(self, statements: Callable[[], T], give_up: threading.Event) -> T:
-        """Outlast the database's outage with the lock held, so that the tasks keep their attempts."""
-        tries = 0
-        while True:
-            try:
-                return statements()
-            # PostgreSQL's refusal to write, as during a failover, is an InternalError.
-            except (OperationalError, InterfaceError, InternalError) as error:
-                tries += 1
-                _log.warning("the worker waits for the database: %s", error)
-                connections.close_all()
-                if give_up.wait(min(doubled(_FIRST_PAUSE, tries), _LONGEST_PAUSE)):
-                    raise
 
 
 def _as_read(row: StoredTask) -> Any:
     """The condition that the task has neither started nor ended since its row was read."""
     return Q(status=row.status, attempts=row.attempts, is_lost=row.is_lost)
-
-
-def _change(row: StoredTask, condition: Any, **fields: object) -> bool:
-    """Change the stored row if it meets the condition, and then also `row`."""
-    if not stored_tasks().filter(condition, pk=row.pk).update(**fields):
-        return False
-    for name, value in fields.items():
-        setattr(row, name, value)
-    return True

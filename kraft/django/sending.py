@@ -39,9 +39,17 @@ def after_sending(options: BackendOptions) -> datetime:
 
 def end_sending(rows: Sequence[StoredTask], send_at: datetime | None) -> None:
     """Replace the common `send_at` of the rows, unless a worker has started or postponed a task meanwhile."""
-    if rows:
-        unchanged = stored_tasks().filter(pk__in=[each.pk for each in rows], send_at=rows[0].send_at)
-        unchanged.update(send_at=send_at)
+    for sent_to in {row.sent_to for row in rows}:
+        ids = [row.pk for row in rows if row.sent_to == sent_to]
+        stored_tasks().filter(pk__in=ids, send_at=rows[0].send_at).update(send_at=send_at, sent_to=sent_to)
+
+
+def destination(runtime: ClientRuntime, *topics: str) -> str:
+    """A value of `sent_to`, from the client's cached metadata. A missing topic matches no topic."""
+    cluster = runtime.cluster
+    known = [cluster.topics.get(topic) for topic in topics]
+    topic_ids = ["missing" if topic is None else topic.topic_id.hex() for topic in known]
+    return " ".join([str(cluster.cluster_id)[:100], *topic_ids])
 
 
 async def ensure_topic(runtime: ClientRuntime, options: BackendOptions, queue: str, priority: int = 0) -> str:
@@ -63,16 +71,24 @@ async def ensure_topic(runtime: ClientRuntime, options: BackendOptions, queue: s
 
 
 async def send(runtime: ClientRuntime, options: BackendOptions, row: StoredTask) -> None:
-    """Store a new record for the row. After a KafkaError or a TimeoutError, the record may still arrive."""
+    """Store a new record for the row, and set `row.sent_to` for `end_sending`.
+
+    After a KafkaError or a TimeoutError, the record may still arrive.
+    """
     key, value = str(row.id).encode(), msgspec.json.encode(Ticket(row.id, row.task_path, uuid.uuid4()))
     due_ms = 0 if row.run_after is None else math.ceil(row.run_after.timestamp() * 1000)
     async with asyncio.timeout(options.send_timeout):
         topic = await ensure_topic(runtime, options, row.queue_name, row.priority)
         record = EncodedRecord(topic, value, key, [("id", key), ("task", row.task_path.encode())])
+        topics = [topic]
         if due_ms > runtime.clock_ms():
             await ensure_delay_topic(runtime, topic)
             record = wrapped(record, key, due_ms)  # `kraft queues` cancels a task by this key
+            topics.append(record.topic)
+        # Ids that are too old cost a duplicate, and ids that are too new would hide a loss.
+        sent_to = destination(runtime, *topics)
         await runtime.sender.send(record)
+        row.sent_to = sent_to
 
 
 async def withdraw(runtime: ClientRuntime, options: BackendOptions, row: StoredTask) -> None:

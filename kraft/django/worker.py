@@ -1,4 +1,4 @@
-"""The process of `kraft_worker`: takes tasks, sends unsent tasks, and looks for lost tasks."""
+"""The process of `kraft_worker`: waits for the database and the cluster, takes tasks, and stops."""
 
 from __future__ import annotations
 
@@ -7,38 +7,36 @@ import logging
 import os
 import signal
 import socket
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack, suppress
 from functools import partial
-from typing import Literal, NamedTuple
+from typing import Any, TypeVar
 
-from django.utils import timezone
+from django.core.management import CommandError
+from django.db import DatabaseError, connections
 from django.utils.crypto import get_random_string
 
-from kraft.django.losses import LossCheck, due_tasks, in_database
-from kraft.django.models import READY, StoredTask, stored_tasks
+from kafkawire.errors import KafkaError
+from kraft.client.retries import RESTARTS, Backoff
+from kraft.django.calling import WorkerTaskCaller
+from kraft.django.database import OUTAGE_ERRORS, in_database
+from kraft.django.flags import WorkerOptions
+from kraft.django.models import stored_tasks
 from kraft.django.options import BackendOptions
+from kraft.django.processes import TaskProcesses
 from kraft.django.running import TaskRunner
-from kraft.django.sending import Ticket, after_sending, end_sending, ensure_topic, send
+from kraft.django.sending import Ticket, destination, ensure_topic
+from kraft.django.upkeep import Upkeep
 from kraft.sdk.client import Client
+from kraft.sdk.outages import OutageLog
 from kraft.sdk.queues.feed import cancel
 from kraft.sdk.queues.options import QueueOptions
+from kraft.sdk.queues.queue import Queue
 from kraft.sdk.runtime import ClientRuntime
 
 _log = logging.getLogger(__name__)
 
-_BATCH = 100
-"""Unsent tasks that a worker sends at once."""
-
-
-class WorkerOptions(NamedTuple):
-    """The flags of `kraft_worker`. Times are seconds."""
-
-    queues: Sequence[str]
-    order: Literal["in_turn", "strict"]
-    concurrency: int
-    drain_timeout: float
-    check_interval: float
-    until_end: bool
+T = TypeVar("T")
 
 
 class Worker:
@@ -49,83 +47,118 @@ class Worker:
         self._backend = backend
         self._options = options
         self._runtime = ClientRuntime(backend.settings)
-        self._runner = TaskRunner(backend, self.id, options.check_interval)
-        self._checks: dict[tuple[str, int], asyncio.Task[None]] = {}
+        self._upkeep = Upkeep(self._runtime, backend, options)
+        self._processes = None
+        call = WorkerTaskCaller().call
+        if options.time_limit is not None:
+            self._processes = TaskProcesses(options.time_limit, options.log_level)
+            call = self._processes.call
+        destination_of = partial(destination, self._runtime)
+        self._runner = TaskRunner(backend, options, self.id, call, destination_of, self._stop_at_limit)
+        self._starting: asyncio.Task[Queue[Any, Ticket]] | None = None
+        self._queue: Queue[Any, Ticket] | None = None
+        self._has_signal = False
+        self._has_new_code = False
+
+    @property
+    def wants_restart(self) -> bool:
+        """Whether only `stop_for_restart` has ended `run`."""
+        return self._has_new_code and not self._has_signal
 
     async def run(self) -> None:
         """Work until SIGTERM or SIGINT. A second signal gives the running tasks back, and cancels."""
-        options, main, loop = self._options, asyncio.current_task(), asyncio.get_running_loop()
+        main, loop = asyncio.current_task(), asyncio.get_running_loop()
         assert main is not None
-
-        def stop() -> None:
+        for number in (signal.SIGTERM, signal.SIGINT):
+            loop.add_signal_handler(number, self._obey_signal, main)
+        async with AsyncExitStack() as opened:
+            if self._processes is not None:
+                opened.callback(self._processes.close)
+            opened.push_async_callback(self._runtime.close, failing=True)
+            self._starting = asyncio.create_task(self._start())
+            opened.push_async_callback(cancel, self._starting)
+            await asyncio.wait([self._starting])
+            if self._starting.cancelled():
+                return
+            self._queue = self._starting.result()
             if self._runner.is_stopping.is_set():
-                main.cancel()
-            else:
-                _log.info("worker %s stops after its running tasks", self.id)
-                self._runner.is_stopping.set()
-                queue.stop()
-
-        async with Client(self._runtime) as k:
-            names = [await ensure_topic(self._runtime, self._backend, each) for each in options.queues]
-            topics = [k.topic(each, value=Ticket) for each in names]
-            keywords = self._backend.group | QueueOptions(
-                order=options.order, drain_timeout_ms=round(options.drain_timeout * 1000)
+                return
+            opened.push_async_callback(cancel, asyncio.create_task(self._upkeep.run()))
+            await self._queue.handle(
+                self._runner.run, concurrency=self._options.concurrency, until_end=self._options.until_end
             )
-            async with k.queue(topics, self._backend.namespace, **keywords) as queue:
-                for number in (signal.SIGTERM, signal.SIGINT):
-                    loop.add_signal_handler(number, stop)
-                _log.info("worker %s is ready for %s, order=%s", self.id, ", ".join(names), keywords["order"])
-                if options.until_end:
-                    await self._send_unsent()
-                mending = asyncio.create_task(self._mend())
-                try:
-                    await queue.handle(
-                        self._runner.run, concurrency=options.concurrency, until_end=options.until_end
-                    )
-                finally:
-                    await asyncio.gather(*map(cancel, [mending, *self._checks.values()]))
 
-    async def _mend(self) -> None:
-        while True:
-            await _logging_failure("send the unsent tasks", self._send_unsent)
-            await _logging_failure("look for lost tasks", self._start_checks)
-            await asyncio.sleep(self._options.check_interval)
+    def stop_for_restart(self) -> None:
+        """Stop after the running tasks, because the code has changed. Any thread may call this."""
+        self._has_new_code = True
+        self._stop("")
 
-    async def _send_unsent(self) -> None:
-        while rows := await in_database(self._take_unsent):
-            sendings = (send(self._runtime, self._backend, each) for each in rows)
-            failures = await asyncio.gather(*sendings, return_exceptions=True)
-            sent = [row for row, failure in zip(rows, failures, strict=True) if failure is None]
-            await in_database(partial(end_sending, sent, None))
-            if failure := next(filter(None, failures), None):
-                raise failure
-            _log.info("worker %s has sent %d tasks in place of their senders", self.id, len(sent))
+    def _stop_at_limit(self) -> None:
+        self._stop(f", because it has started {self._options.max_tasks} tasks")
 
-    def _take_unsent(self) -> list[StoredTask]:
-        """Each row goes to one worker, for the time of a sending."""
-        unsent = stored_tasks().filter(
-            backend=self._backend.alias,
-            queue_name__in=self._options.queues,
-            status=READY,
-            send_at__lte=timezone.now(),
+    def _obey_signal(self, main: asyncio.Task[None]) -> None:
+        if self._has_signal:
+            main.cancel()
+        else:
+            self._has_signal = True
+            self._stop("")
+
+    def _stop(self, reason: str) -> None:
+        """Any thread may call this."""
+        _log.info("worker %s stops after its running tasks%s", self.id, reason)
+        self._runner.is_stopping.set()
+        if self._queue is not None:
+            self._queue.stop()
+        elif self._starting is not None:
+            with suppress(RuntimeError):  # the loop is closed
+                self._starting.get_loop().call_soon_threadsafe(self._starting.cancel)
+
+    async def _start(self) -> Queue[Any, Ticket]:
+        await _outlast("the database", partial(in_database, _check_table))
+        queue = await _outlast("the cluster", self._open_queue)
+        if self._options.until_end:
+            await _outlast("the sending of unsent tasks", self._upkeep.send_missing_records)
+        return queue
+
+    async def _open_queue(self) -> Queue[Any, Ticket]:
+        options, k = self._options, await Client(self._runtime)
+        names = [await ensure_topic(self._runtime, self._backend, queue) for queue in options.queues]
+        keywords = self._backend.group | QueueOptions(
+            order=options.order, drain_timeout_ms=round(options.drain_timeout * 1000)
         )
-        rows = unsent.order_by("send_at").only("task_path", "queue_name", "priority", "run_after")[:_BATCH]
-        until = after_sending(self._backend)
-        for row in rows:
-            row.send_at = until
-        return [row for row in rows if unsent.filter(pk=row.pk).update(send_at=until)]
-
-    async def _start_checks(self) -> None:
-        """Each queue and priority has a check of its own, so that a backlog holds up no other check."""
-        rows = due_tasks(self._backend.alias).filter(queue_name__in=self._options.queues)
-        for key in await in_database(lambda: list(rows.values_list("queue_name", "priority").distinct())):
-            if key not in self._checks or self._checks[key].done():
-                check = LossCheck(self._runtime, self._backend, key[0], key[1], self._options.check_interval)
-                self._checks[key] = asyncio.create_task(_logging_failure("look for lost tasks", check.run))
+        topics = [k.topic(name, value=Ticket) for name in names]
+        queue = await k.queue(topics, self._backend.namespace, **keywords).open()
+        _log.info("worker %s is ready for %s, order=%s", self.id, ", ".join(names), options.order)
+        return queue
 
 
-async def _logging_failure(purpose: str, work: Callable[[], Awaitable[None]]) -> None:
+def _check_table() -> None:
+    """Raise one of OUTAGE_ERRORS if the database is away, and CommandError if it lacks the table."""
+    rows = stored_tasks()
+    connection = connections[rows.db]
+    connection.ensure_connection()
     try:
-        await work()
-    except Exception as error:  # noqa: BLE001 - of the cluster or any database; the next round tries again
-        _log.warning("the worker cannot %s now: %r", purpose, error)
+        rows.values_list("sent_to").first()
+    except DatabaseError as error:
+        is_locked = "is locked" in str(error)  # SQLite has one class for this and for a missing table
+        if is_locked or (connection.vendor != "sqlite" and not connection.is_usable()):
+            raise
+        reason = str(error).splitlines()[0]
+        raise CommandError(f"Cannot read the table of tasks: {reason}. Has `migrate` run?") from None
+
+
+async def _outlast(subject: str, attempt: Callable[[], Awaitable[T]]) -> T:
+    """Repeat a step of the start through an outage. A refusal, such as a denied login, is raised."""
+    backoff = Backoff(RESTARTS)
+    outage = OutageLog(_log, f"the worker waits for {subject}", f"the wait for {subject} has ended")
+    while True:
+        try:
+            result = await attempt()
+        except (KafkaError, TimeoutError, *OUTAGE_ERRORS) as error:
+            if isinstance(error, KafkaError) and not error.code.retriable:
+                raise
+            outage.failed(error)
+            await backoff.pause()
+        else:
+            outage.succeeded()
+            return result

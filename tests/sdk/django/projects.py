@@ -32,12 +32,10 @@ class Project:
             "SECRET_KEY": "test",
             "FOLDER": str(folder),
             "INSTALLED_APPS": ["kraft.django"],
-            "DATABASES": {"default": {"ENGINE": "django.db.backends.sqlite3", **database}},
+            "DATABASES": {
+                "default": {"ENGINE": "django.db.backends.sqlite3", "CONN_MAX_AGE": None, **database}
+            },
             "TASKS": self.backends(),
-        }
-        self._variables = {
-            "DJANGO_SETTINGS_MODULE": "tests.sdk.django.settings",
-            "DJANGO_TEST": json.dumps(self.settings),
         }
         self._workers: list[subprocess.Popen[bytes]] = []
         (folder / "gate").touch()
@@ -50,7 +48,17 @@ class Project:
         """A value of TASKS."""
         options = {"bootstrap_servers": self.bootstrap, "namespace": NAMESPACE, "attempts": 2, "backoff": 0}
         options |= {"send_timeout": PATIENCE, "partitions": 1, **changes}
-        queues = ["default", "first", "second", "stopping", "unserved"]
+        queues = [
+            "default",
+            "first",
+            "second",
+            "stopping",
+            "unserved",
+            "limited",
+            "renewed",
+            "reloaded",
+            "late",
+        ]
         return {
             "default": {"BACKEND": "kraft.django.backend.KraftBackend", "QUEUES": queues, "OPTIONS": options}
         }
@@ -61,10 +69,14 @@ class Project:
             each.wait()
         connections.close_all()
 
-    def worker(self, *flags: str) -> subprocess.Popen[bytes]:
+    def worker(self, *flags: str, **settings: object) -> subprocess.Popen[bytes]:
+        variables = {
+            "DJANGO_SETTINGS_MODULE": "tests.sdk.django.settings",
+            "DJANGO_TEST": json.dumps(self.settings | settings),
+        }
         with open(self.folder / f"{len(self._workers)}.log", "wb") as log:
             command = [sys.executable, "-m", "django", "kraft_worker", "--check-interval=0.2", *flags]
-            process = subprocess.Popen(command, cwd=ROOT, env=os.environ | self._variables, stderr=log)
+            process = subprocess.Popen(command, cwd=ROOT, env=os.environ | variables, stderr=log)
         self._workers.append(process)
         return process
 

@@ -2,5 +2,7 @@
 
 import json
 import os
+import sys
 
 globals().update(json.loads(os.environ["DJANGO_TEST"]))
+sys.path.append(globals()["FOLDER"])  # for the modules that a test writes

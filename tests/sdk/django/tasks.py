@@ -4,11 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import fcntl
+import logging
+import multiprocessing
+import os
+import re
+import signal
 import sys
 
 import django
 from django.conf import settings
+from django.db import connection, transaction
 from django.dispatch import receiver
+
+from kraft.django.models import StoredTask
 
 if django.VERSION >= (6, 0):
     from django.tasks import signals, task
@@ -49,6 +57,59 @@ def hold() -> None:
     """Run until the test opens the gate."""
     with open(f"{settings.FOLDER}/gate") as gate:
         fcntl.flock(gate, fcntl.LOCK_SH)
+
+
+@task
+def fork_children() -> dict[str, int]:
+    sleeper = multiprocessing.get_context("fork").Process(target=signal.pause, daemon=True)
+    sleeper.start()
+    sleeper.terminate()
+    sleeper.join()
+    connection.ensure_connection()
+    if (pid := os.fork()) == 0:
+        sys.exit(7 if connection.connection is None else 1)
+    return {"terminated": sleeper.exitcode, "exited": os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])}
+
+
+@task
+def leave_a_transaction(how: str, doomed_id: str) -> None:
+    """Delete a row in a transaction that is never committed."""
+
+    def steps():
+        with transaction.atomic():
+            yield StoredTask.objects.filter(pk=doomed_id).delete()
+
+    if how == "raise":
+        unfinished = steps()
+        raise ValueError(next(unfinished))
+    if how == "return":
+        transaction.atomic().__enter__()
+        StoredTask.objects.filter(pk=doomed_id).delete()
+    else:
+        connection.cursor().execute("begin")
+        connection.cursor().execute(
+            "delete from kraft_storedtask where id = %s", [doomed_id.replace("-", "")]
+        )
+
+
+@task
+def hang() -> None:
+    """Hold the interpreter's lock for ever. A child holds the file "held" for as long as it lives."""
+    with open(f"{settings.FOLDER}/held", "w") as held:
+        fcntl.flock(held, fcntl.LOCK_EX)
+        multiprocessing.get_context("fork").Process(target=signal.pause).start()
+    re.fullmatch("(a*)*b", "a" * 100)
+
+
+@task
+def crash() -> None:
+    os._exit(3)
+
+
+@task
+def complain() -> None:
+    logging.getLogger("django.shop").warning("a line of Django's logger")
+    logging.getLogger("shop").warning("a line of the project's logger")
 
 
 def plain() -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import io
+import signal
 import socket
 import subprocess
 import threading
@@ -17,10 +18,12 @@ import pytest
 from django.core.management import CommandError, call_command
 from django.core.management.base import SystemCheckError
 from django.db import InternalError, connection, transaction
+from django.db.transaction import TransactionManagementError
 from django.test import override_settings
 from django.utils import timezone
 
 import kraft.sync
+from kraft.django.database import patiently
 from kraft.django.errors import TaskCancelledError, TaskLostError
 from kraft.django.options import sdk_priority
 from tests.sdk.django.projects import NAMESPACE, Project
@@ -32,24 +35,11 @@ Worker = subprocess.Popen[bytes]
 TOPIC = f"{NAMESPACE}.default"
 
 
-@pytest.fixture(scope="session")
-def project(kraft_bootstrap: str, tmp_path_factory: pytest.TempPathFactory) -> Project:
-    project = Project(kraft_bootstrap, tmp_path_factory.mktemp("django"))
-    call_command("migrate", verbosity=0)
-    return project
-
-
 @pytest.fixture(scope="module", autouse=True)
 def worker(project: Project) -> Iterator[Worker]:
     """The worker of the queue "default"."""
     yield project.worker("--queue=default", "--concurrency=4")
     project.close()
-
-
-@pytest.fixture(scope="module")
-def k(project: Project) -> Iterator[kraft.sync.Client]:
-    with kraft.sync.connect(project.bootstrap) as client:
-        yield client
 
 
 @pytest.fixture
@@ -89,6 +79,33 @@ def test_an_exception_fails_the_task_without_another_attempt(project: Project) -
 def test_an_exit_or_a_value_without_json_fails_the_task(project: Project, how: str, error: type) -> None:
     result = project.reach(project.tasks.misbehave.enqueue(how))
     assert [each.exception_class for each in result.errors] == [error]
+
+
+def test_a_tasks_child_has_neither_the_workers_signals_nor_its_connection(
+    project: Project, worker: Worker
+) -> None:
+    result = project.reach(project.tasks.fork_children.enqueue())
+    assert result.errors == []
+    assert result.return_value == {"terminated": -signal.SIGTERM, "exited": 7}
+    assert "stops after" not in project.log(worker)
+
+
+@pytest.mark.parametrize(
+    ("how", "errors"),
+    [("raise", [ValueError]), ("return", [TransactionManagementError]), ("begin", [])],
+)
+def test_a_transaction_ends_with_its_task(project: Project, how: str, errors: list[type]) -> None:
+    witness = project.reach(project.tasks.divide.enqueue(1, by=1))
+    result = project.reach(project.tasks.leave_a_transaction.enqueue(how, witness.id))
+    assert ([each.exception_class for each in result.errors], result.attempts) == (errors, 1)
+    assert project.rows.filter(pk=witness.id).exists()
+
+
+def test_the_result_of_a_renamed_task_does_not_exist(project: Project, framework: Any) -> None:
+    result = project.reach(project.tasks.divide.enqueue(1, by=1))
+    project.rows.filter(pk=result.id).update(task_path="tests.sdk.django.tasks.former_name")
+    with pytest.raises(framework.TaskResultDoesNotExist, match="former_name"):
+        project.tasks.divide.get_result(result.id)
 
 
 def test_a_task_is_sent_only_by_the_commit(project: Project, k: kraft.sync.Client, framework: Any) -> None:
@@ -138,9 +155,12 @@ def test_a_second_record_runs_neither_a_running_nor_a_finished_task(
 
 
 def await_a_check(project: Project) -> None:
-    """Make a task without a record. Its failure shows that the group has finished all earlier records."""
+    """Make a task without a record, as version 0.9 stores it.
+
+    Its failure shows that the group has finished all earlier records.
+    """
     result = project.tasks.divide.using(queue_name="unserved").enqueue(1, by=1)
-    project.rows.filter(pk=result.id).update(queue_name="default")
+    project.rows.filter(pk=result.id).update(queue_name="default", sent_to=None)
     assert [each.exception_class for each in project.reach(result).errors] == [TaskLostError]
 
 
@@ -198,8 +218,6 @@ def test_a_slow_sender_leaves_a_postponement_alone(project: Project) -> None:
 
 
 def test_a_database_that_takes_no_writes_is_waited_for(project: Project) -> None:
-    options = project.tasks.divide.get_backend().checked_options
-    runner = import_module("kraft.django.running").TaskRunner(options, "worker", 1)
     refusals = [InternalError("cannot execute UPDATE in a read-only transaction")]
 
     def statement() -> str:
@@ -207,7 +225,7 @@ def test_a_database_that_takes_no_writes_is_waited_for(project: Project) -> None
             raise refusals.pop()
         return "stored"
 
-    assert runner._patiently(statement, threading.Event()) == "stored"
+    assert patiently(statement, threading.Event()) == "stored"
 
 
 def test_a_dead_letter_fails_and_its_replay_runs(project: Project, k: kraft.sync.Client) -> None:
@@ -238,10 +256,11 @@ def test_an_outage_of_the_database_costs_no_attempt(project: Project, worker: Wo
             result = project.tasks.divide.enqueue(1, by=1)
             cursor.execute("alter table kraft_storedtask rename to away")
         try:
-            eventually(lambda: project.log(worker).count("waits for the database") > 2)
+            eventually(lambda: "waits for the database" in project.log(worker))
         finally:
             cursor.execute("alter table away rename to kraft_storedtask")
     assert (project.reach(result).status, result.errors) == ("SUCCESSFUL", [])
+    assert "the database serves the worker again" in project.log(worker)
 
 
 def test_a_worker_takes_all_priorities_of_its_queues(project: Project, k: kraft.sync.Client) -> None:
@@ -349,6 +368,9 @@ def test_the_check_names_a_wrong_setting(project: Project, options: dict, queues
         ("kraft_worker --queue=other", "QUEUES lacks 'other'"),
         ("kraft_worker --strict", "needs an order"),
         ("kraft_worker --concurrency=0", "--concurrency 0 is wrong"),
+        ("kraft_worker --time-limit=nan", "--time-limit nan is wrong"),
+        ("kraft_worker --max-tasks=0", "--max-tasks 0 is wrong"),
+        ("kraft_worker --prune-days=-1", "--prune-days -1.0 is wrong"),
         ("kraft_prune --days=-1", "--days -1.0 is wrong"),
     ],
 )

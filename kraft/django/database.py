@@ -1,0 +1,133 @@
+"""A worker's use of the database: waits through outages, and keeps tasks' connections and its own apart."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import logging
+import os
+import threading
+import traceback
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from django.db import InterfaceError, InternalError, OperationalError, connections
+
+from kraft.sdk.flows.failure_policy import doubled
+from kraft.sdk.outages import OutageLog
+
+_log = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+OUTAGE_ERRORS = (OperationalError, InterfaceError, InternalError)
+"""PostgreSQL's refusal to write, as during a failover, is an InternalError."""
+_FIRST_PAUSE, _LONGEST_PAUSE = 0.1, 5.0
+"""Seconds between the tries of a statement while the database is away."""
+_POSTGRESQL_IN_TRANSACTION = (1, 2, 3)
+"""libpq's transaction states ACTIVE, INTRANS and INERROR."""
+
+_outage = OutageLog(_log, "the worker waits for the database", "the database serves the worker again")
+_INHERITED: list[object] = []
+"""Kept forever in a forked child: a driver's finalizer might end the parent's session."""
+
+
+async def in_database(statements: Callable[[], T]) -> T:
+    """Run the ORM's calls on a thread, and keep no connection."""
+
+    def run() -> T:
+        try:
+            return statements()
+        finally:
+            connections.close_all()
+
+    return await asyncio.to_thread(run)
+
+
+def patiently(statements: Callable[[], T], give_up: threading.Event) -> T:
+    """Repeat the statements through an outage. Raises one of OUTAGE_ERRORS once `give_up` is set.
+
+    The first failure is not logged: a connection may have broken while the database is fine.
+    """
+    failures = 0
+    while True:
+        try:
+            result = statements()
+        except OUTAGE_ERRORS as error:
+            failures += 1
+            if failures > 1:
+                _outage.failed(error)
+            for connection in connections.all(initialized_only=True):
+                _discard(connection)
+            if give_up.wait(min(doubled(_FIRST_PAUSE, failures), _LONGEST_PAUSE)):
+                raise
+        else:
+            if failures > 1:
+                _outage.succeeded()
+            return result
+
+
+def has_open_atomic(error: BaseException | None = None) -> bool:
+    """Let the `atomic` blocks of a task's unfinished generators end, and tell whether a block remains.
+
+    A garbage cycle, or the traceback of the task's `error`, may keep such a generator alive. Its block would
+    then end at any later time, and roll back whichever transaction its thread has at that time.
+    """
+    if not _is_in_atomic():
+        return False
+    errors, seen = [error], set()
+    while errors:
+        current = errors.pop()
+        if current is not None and id(current) not in seen:
+            seen.add(id(current))
+            traceback.clear_frames(current.__traceback__)
+            errors += [current.__cause__, current.__context__]
+            if isinstance(current, BaseExceptionGroup):
+                errors += current.exceptions
+    gc.collect()
+    return _is_in_atomic()
+
+
+def _is_in_atomic() -> bool:
+    return any(connection.in_atomic_block for connection in connections.all(initialized_only=True))
+
+
+def reset_connections() -> None:
+    """Leave this thread only healthy connections without a transaction. An open transaction rolls back."""
+    for connection in connections.all(initialized_only=True):
+        if connection.in_atomic_block or _has_transaction(connection.connection):
+            _log.warning(
+                "a task has left a transaction open in database %r, which rolls back", connection.alias
+            )
+            _discard(connection)
+        else:
+            connection.close_if_unusable_or_obsolete()
+
+
+def _has_transaction(driver_connection: Any) -> bool:
+    """Whether SQLite or PostgreSQL has a transaction. Django knows nothing of a BEGIN in raw SQL."""
+    status = getattr(getattr(driver_connection, "info", None), "transaction_status", None)
+    return status in _POSTGRESQL_IN_TRANSACTION or getattr(driver_connection, "in_transaction", False)
+
+
+def _discard(connection: Any) -> None:
+    """Close a connection, and replace its wrapper if Django would not open that wrapper again."""
+    try:
+        connection.close()
+    finally:
+        if connection.in_atomic_block:
+            del connections[connection.alias]
+
+
+def separate_forked_children() -> None:
+    """Let each child that this process forks open database connections of its own."""
+    if hasattr(os, "register_at_fork"):
+        os.register_at_fork(after_in_child=_forget_connections)
+
+
+def _forget_connections() -> None:
+    for connection in connections.all(initialized_only=True):
+        pools = getattr(connection, "_connection_pools", {})  # shared by all threads
+        _INHERITED.extend([connection, *pools.values()])
+        pools.clear()
+        del connections[connection.alias]

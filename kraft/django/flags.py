@@ -1,0 +1,81 @@
+"""The flags of `kraft_worker`, and their checks."""
+
+from __future__ import annotations
+
+import logging
+import math
+from argparse import SUPPRESS, ArgumentParser
+from collections.abc import Sequence
+from typing import Any, Literal, NamedTuple
+
+from django.core.management import CommandError
+
+from kraft.django.options import queue_problem
+from kraft.django.pruning import MOST_DAYS
+
+
+class WorkerOptions(NamedTuple):
+    """The checked flags. Times are seconds."""
+
+    queues: Sequence[str]
+    order: Literal["in_turn", "strict"]
+    concurrency: int
+    drain_timeout: float
+    check_interval: float
+    until_end: bool
+    time_limit: float | None
+    max_tasks: int | None
+    prune_days: float | None
+    log_level: int
+
+
+def add_flags(parser: ArgumentParser) -> None:
+    """Declare the flags."""
+    add = parser.add_argument
+    add("--backend", default="default", help="the alias in TASKS")
+    add("--queue", action="append", dest="queues", help="a queue, repeatable; by default all of QUEUES")
+    add("--strict", action="store_true", help="take from a queue only while the earlier queues are empty")
+    add("--concurrency", type=int, default=1, help="tasks at once; 1 by default")
+    add("--time-limit", type=float, help="seconds after which a task is killed; tasks then run in processes")
+    add("--drain-timeout", type=float, default=3600, help="seconds for running tasks after a signal")
+    add("--check-interval", type=float, default=15, help="seconds between looks for unsent and lost tasks")
+    add("--until-end", action="store_true", help="exit when the tasks that are due now have finished")
+    add("--max-tasks", type=int, help="exit after this many tasks")
+    add("--prune-days", type=float, help="delete the results of the queues after this many days")
+    add("--reload", action="store_true", help="start again when the code changes; for development")
+    add("--load-only", action="store_true", help=SUPPRESS)  # see `reloading`
+
+
+def checked_flags(flags: dict[str, Any], of_backend: set[str]) -> WorkerOptions:
+    """Check the flags against the backend's queues; raises CommandError."""
+    queues = list(dict.fromkeys(flags["queues"] or sorted(of_backend)))
+    if not queues:
+        raise CommandError("The backend's QUEUES is empty. Name the queues with --queue.")
+    if flags["strict"] and not flags["queues"]:
+        raise CommandError("--strict needs an order. Name the queues with --queue, the most urgent first.")
+    for queue in queues:
+        if of_backend and queue not in of_backend:
+            raise CommandError(
+                f"The backend's QUEUES lacks {queue!r}. It has {', '.join(sorted(of_backend))}."
+            )
+        if problem := queue_problem(queue):
+            raise CommandError(problem)
+    for name in ("concurrency", "drain_timeout", "check_interval", "time_limit", "max_tasks"):
+        if flags[name] is not None and not 0 < flags[name] < math.inf:
+            raise CommandError(f"--{name.replace('_', '-')} {flags[name]} is wrong. Pass a number above 0.")
+    if flags["prune_days"] is not None and not 0 <= flags["prune_days"] <= MOST_DAYS:
+        raise CommandError(
+            f"--prune-days {flags['prune_days']} is wrong. Pass a number from 0 to {MOST_DAYS}."
+        )
+    return WorkerOptions(
+        queues=queues,
+        order="strict" if flags["strict"] else "in_turn",
+        concurrency=flags["concurrency"],
+        drain_timeout=flags["drain_timeout"],
+        check_interval=flags["check_interval"],
+        until_end=flags["until_end"],
+        time_limit=flags["time_limit"],
+        max_tasks=flags["max_tasks"],
+        prune_days=flags["prune_days"],
+        log_level=logging.INFO if flags["verbosity"] else logging.WARNING,
+    )

@@ -1,0 +1,24 @@
+"""The one Django project of the test's process, and a client of its cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+from django.core.management import call_command
+
+import kraft.sync
+from tests.sdk.django.projects import Project
+
+
+@pytest.fixture(scope="session")
+def project(kraft_bootstrap: str, tmp_path_factory: pytest.TempPathFactory) -> Project:
+    project = Project(kraft_bootstrap, tmp_path_factory.mktemp("django"))
+    call_command("migrate", verbosity=0)
+    return project
+
+
+@pytest.fixture(scope="module")
+def k(project: Project) -> Iterator[kraft.sync.Client]:
+    with kraft.sync.connect(project.bootstrap) as client:
+        yield client

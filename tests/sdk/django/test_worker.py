@@ -1,0 +1,144 @@
+"""The life of `kraft_worker`: its start, its limits, reloading, and a cluster that comes back empty."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from datetime import timedelta
+from itertools import count
+
+import pytest
+from django.db import transaction
+from django.utils import timezone
+
+import kraft.sync
+from kraft.django.errors import TaskLostError, TaskTimeoutError
+from kraft.launch.children import reserve_port
+from tests.sdk.django.projects import NAMESPACE, ROOT, Project
+from tests.waiting import PATIENCE, eventually
+
+pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("django")]
+
+
+@pytest.fixture(autouse=True)
+def _end_workers(project: Project) -> Iterator[None]:
+    yield
+    project.close()
+
+
+def test_the_time_limit_kills_a_task_with_its_children(project: Project) -> None:
+    hanging = project.tasks.hang.using(queue_name="limited").enqueue()
+    worker = project.worker("--queue=limited", "--time-limit=1", "--max-tasks=1")
+    assert worker.wait(PATIENCE) == 0, project.log(worker)
+    assert [error.exception_class for error in project.reach(hanging).errors] == [TaskTimeoutError]
+    assert project.signals(hanging)[-1].startswith("FAILED KraftBackend TaskTimeoutError")
+    with open(project.folder / "held", "a") as held:
+        fcntl.flock(held, fcntl.LOCK_EX)  # waits for the end of the task's child
+
+
+def test_a_worker_outlives_the_processes_of_its_tasks(project: Project) -> None:
+    crashing = project.tasks.crash.using(queue_name="limited").enqueue()
+    worker = project.worker("--queue=limited", f"--time-limit={PATIENCE}")
+    assert [error.exception_class for error in project.reach(crashing).errors] == [TaskLostError]
+    assert crashing.attempts == 2
+    assert "The task's process has ended with status 3" in project.log(worker)
+    forking = project.reach(project.tasks.fork_children.using(queue_name="limited").enqueue())
+    assert forking.return_value == {"terminated": -15, "exited": 7}
+    worker.terminate()
+    assert worker.wait(PATIENCE) == 0
+
+
+def test_a_worker_starts_exactly_max_tasks_and_logs_each_line_once(project: Project) -> None:
+    results = [project.tasks.complain.using(queue_name="first").enqueue() for _ in range(5)]
+    rows = project.rows.filter(pk__in=[result.id for result in results])
+    worker = project.worker("--queue=first", "--concurrency=4", "--max-tasks=3", DEBUG=True)
+    assert worker.wait(PATIENCE) == 0, project.log(worker)
+    assert sorted(row.status for row in rows) == ["READY"] * 2 + ["SUCCESSFUL"] * 3
+    log = project.log(worker)
+    assert (log.count("of Django's logger"), log.count("of the project's logger")) == (3, 3)
+
+
+def test_a_worker_sends_the_tasks_of_a_former_topic_or_cluster_again(
+    project: Project, k: kraft.sync.Client
+) -> None:
+    divide, topic = project.tasks.divide.using(queue_name="renewed"), f"{NAMESPACE}.renewed"
+    waiting, running, old = (divide.enqueue(1, by=1) for _ in range(3))
+    scheduled = divide.using(run_after=timezone.now() + timedelta(days=7)).enqueue(1, by=1)
+    project.rows.filter(pk=running.id).update(status="RUNNING")  # its worker has died
+    project.rows.filter(pk=old.id).update(status="SUCCESSFUL", finished_at=timezone.now() - timedelta(days=3))
+    k.topic(topic).delete()  # with its delay topic
+    project.worker("--queue=renewed", "--prune-days=2")
+    assert [project.reach(result).status for result in (waiting, running)] == ["SUCCESSFUL"] * 2
+    eventually(lambda: not project.rows.filter(pk=old.id).exists())
+
+    row = project.rows.filter(pk=scheduled.id)
+    sent_to = eventually(lambda: row.get().send_at is None and row.get().sent_to)
+    assert len(k.topic(f"kraft-delayed.{topic}").values()) == 1
+    row.update(sent_to=f"another-{sent_to}", run_after=timezone.now())
+    assert (project.reach(scheduled).status, scheduled.errors) == ("SUCCESSFUL", [])
+
+
+def test_a_worker_waits_for_the_database_and_the_cluster(project: Project) -> None:
+    folder = project.folder / "mounted later"
+    database = project.settings["DATABASES"]["default"] | {"NAME": str(folder / "db.sqlite3")}
+    backends = project.backends(bootstrap_servers=f"127.0.0.1:{reserve_port()}")
+    worker = project.worker("--queue=late", DATABASES={"default": database}, TASKS=backends)
+    eventually(lambda: "waits for the database" in project.log(worker) or worker.poll() is not None)
+    folder.symlink_to(project.folder)
+    eventually(lambda: "waits for the cluster" in project.log(worker) or worker.poll() is not None)
+    worker.terminate()
+    assert worker.wait(PATIENCE) == 0, project.log(worker)
+    assert "Traceback" not in project.log(worker)
+
+
+def test_a_worker_reloads_changed_code_and_outlasts_a_mistake(project: Project) -> None:
+    module, times = project.folder / "edited.py", count(int(time.time()) + 10)
+    source = "from tests.sdk.django.tasks import task\n@task\ndef version(): return {}\n"
+
+    def save(text: str) -> None:
+        (draft := project.folder / "draft").write_text(text)
+        os.utime(draft, (moment := next(times), moment))
+        draft.replace(module)
+
+    def version() -> object:
+        with transaction.atomic():
+            result = project.tasks.divide.using(queue_name="reloaded").enqueue(1, by=1)
+            row = project.rows.filter(pk=result.id)
+            row.update(task_path="edited.version", args=[], kwargs={})
+        eventually(lambda: row.get().finished_at)
+        return row.get().return_value
+
+    (project.folder / "loader.py").write_text(
+        "from django.core import checks\nchecks.register(lambda **_: __import__('edited') and [])\n"
+    )
+    save(source.format(1))
+    worker = project.worker("--queue=reloaded", "--reload", INSTALLED_APPS=["kraft.django", "loader"])
+    assert version() == 1
+    eventually(lambda: save("def (") or "does not load" in project.log(worker))
+    assert version() == 1
+    save(source.format(2))
+    eventually(lambda: project.log(worker).count("is ready for") > 1)
+    assert (version(), worker.poll()) == (2, None)
+
+
+def test_a_projects_tests_run_tasks_and_the_admin_without_the_cluster(
+    project: Project, k: kraft.sync.Client
+) -> None:
+    variables = {"DJANGO_SETTINGS_MODULE": "tests.sdk.django.shop.settings", "BOOTSTRAP": project.bootstrap}
+    command = [sys.executable, "-m", "django", "test", "tests.sdk.django.shop.cases"]
+    run = subprocess.run(
+        command,
+        cwd=ROOT,
+        env=os.environ | variables,
+        capture_output=True,
+        text=True,
+        timeout=PATIENCE,
+        check=False,
+    )
+    assert run.returncode == 0, run.stderr
+    assert "Ran 6 tests" in run.stderr
+    assert [name for name in k.topics() if "django-shop" in name] == []
