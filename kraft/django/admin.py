@@ -42,7 +42,7 @@ class StatusFilter(admin.SimpleListFilter):  # type: ignore[misc]
 class TaskAdmin(admin.ModelAdmin):  # type: ignore[misc]
     """Nobody edits a row, because its record would not follow. The actions need the permission to change."""
 
-    list_display = ("task_path", "status", "error", "queue_name", "enqueued_at", "run_after", "finished_at")
+    list_display = ("task_path", "status", "error", "queue_name", "enqueued_at", "run_after")
     list_filter = (StatusFilter, "queue_name")
     search_fields = ("task_path", "id")
     ordering = ("-enqueued_at",)
@@ -61,8 +61,11 @@ class TaskAdmin(admin.ModelAdmin):  # type: ignore[misc]
     def has_add_permission(self, _: Any) -> bool:
         return False
 
-    def has_change_permission(self, request: Any, obj: Any = None) -> bool:
-        return obj is None and super().has_change_permission(request)
+    def has_change_permission(self, *_: object, **__: object) -> bool:
+        return False
+
+    def has_action_permission(self, request: Any) -> bool:
+        return bool(super().has_change_permission(request))
 
     def error(self, row: ListedTask) -> str | None:
         """The class of the latest error."""
@@ -84,7 +87,7 @@ class TaskAdmin(admin.ModelAdmin):  # type: ignore[misc]
     def workers(self, row: ListedTask) -> str:
         return ", ".join(row.worker_ids) or "-"
 
-    @admin.action(description="Cancel selected tasks that have not started", permissions=["change"])
+    @admin.action(description="Cancel selected tasks that have not started", permissions=["action"])
     def cancel(self, request: Any, rows: Any) -> None:
         selected, cancelled = rows.count(), 0
         for task_id, alias in rows.filter(status=READY).values_list("id", "backend"):
@@ -92,7 +95,7 @@ class TaskAdmin(admin.ModelAdmin):  # type: ignore[misc]
             cancelled += isinstance(backend, KraftBackend) and backend.cancel(str(task_id))
         self._report(request, cancelled, selected, "cancelled", "Only a READY task can be cancelled.")
 
-    @admin.action(description="Enqueue selected finished tasks again", permissions=["change"])
+    @admin.action(description="Enqueue selected finished tasks again", permissions=["action"])
     def enqueue_again(self, request: Any, rows: Any) -> None:
         """Each call makes a new task, so the old result stays."""
         selected, enqueued = rows.count(), 0
