@@ -26,6 +26,10 @@ class Command(BaseCommand):  # type: ignore[misc]
     def add_arguments(self, parser: ArgumentParser) -> None:
         add_flags(parser)
 
+    def get_check_kwargs(self, options: dict[str, Any]) -> dict[str, Any]:
+        """Leave out the system checks that ask a database, which may be away. Django 6.1 would run them."""
+        return {**super().get_check_kwargs(options), "databases": []}
+
     def handle(self, *_: object, **flags: Any) -> None:
         alias = flags["backend"]
         backend = task_backends[alias] if alias in task_backends.settings else None
