@@ -83,8 +83,8 @@ def test_mistakes_name_the_choices(kafka: Cluster) -> None:
         kafka.settings("root")
     with pytest.raises(ValueError, match="Choose from kraft, confluent-kafka"):
         kafka.settings("admin", "sarama")
-    with pytest.raises(ValueError, match="Pass True or False"):
-        Cluster(secure="no")
+    with pytest.raises(ValueError, match="Pass true or false"):
+        Cluster(secure="perhaps")
 
 
 @pytest.mark.kafka(secure=False)
