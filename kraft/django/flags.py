@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import logging
 import math
-from argparse import SUPPRESS, ArgumentParser
+from argparse import SUPPRESS, ArgumentParser, ArgumentTypeError
 from collections.abc import Sequence
 from typing import Any, Literal, NamedTuple
 
 from django.core.management import CommandError
 
+from kafkawire.durations import DurationError, duration_seconds
 from kraft.django.options import queue_problem
 from kraft.django.pruning import MOST_DAYS
 
@@ -36,14 +37,22 @@ def add_flags(parser: ArgumentParser) -> None:
     add("--queue", action="append", dest="queues", help="a queue, repeatable; by default all of QUEUES")
     add("--strict", action="store_true", help="take from a queue only while the earlier queues are empty")
     add("--concurrency", type=int, default=1, help="tasks at once; 1 by default")
-    add("--time-limit", type=float, help="seconds after which a task is killed; tasks then run in processes")
-    add("--drain-timeout", type=float, default=3600, help="seconds for running tasks after a signal")
-    add("--check-interval", type=float, default=15, help="seconds between looks for unsent and lost tasks")
+    add("--time-limit", type=_seconds, help="time after which a task is killed; tasks then run in processes")
+    add("--drain-timeout", type=_seconds, default=3600, help="time for running tasks after a signal")
+    add("--check-interval", type=_seconds, default=15, help="time between looks for unsent and lost tasks")
     add("--until-end", action="store_true", help="exit when the tasks that are due now have finished")
     add("--max-tasks", type=int, help="exit after this many tasks")
     add("--prune-days", type=float, help="delete the results of the queues after this many days")
     add("--reload", action="store_true", help="start again when the code changes; for development")
     add("--load-only", action="store_true", help=SUPPRESS)  # see `reloading`
+
+
+def _seconds(text: str) -> float:
+    """Read a duration like `30s`. A number without a unit is seconds."""
+    try:
+        return duration_seconds(text)
+    except DurationError as error:
+        raise ArgumentTypeError(str(error)) from None
 
 
 def checked_flags(flags: dict[str, Any], of_backend: set[str]) -> WorkerOptions:
