@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from itertools import islice
 from pathlib import Path
 
 import pytest
 from celery import chord
 from celery.exceptions import ChordError
 
+import kraft.sync
 from kraft.celery import DeadLetterError
 from tests.sdk.celery.sites import Site
 from tests.waiting import PATIENCE, eventually
@@ -36,6 +38,13 @@ def test_a_dead_letter_fails_its_result_and_its_chain(
         with pytest.raises(DeadLetterError, match="refused the message"):
             site.send("note", "forbidden", serializer="pickle").get(PATIENCE)
         assert site.journal == {"refuse": 2, "errback": 1}
+        if not options:
+            site.app.send_task("renamed")
+            with kraft.sync.connect(kraft_bootstrap) as k, k.topic(f"dlq.{site.namespace}").read() as letters:
+                errors = [each.dead_letter_error for each in islice(letters, 3)]
+            assert errors[0] == "Reject: not now"
+            assert errors[1].startswith("ContentDisallowed: ")
+            assert errors[2] == "NotRegistered: the worker has no task 'renamed'"
 
 
 @pytest.mark.long
