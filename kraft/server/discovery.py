@@ -23,7 +23,7 @@ from metadata.calls import QUORUM_VOTERS, copied_from
 _CALL_TIMEOUT: Final = 2.0
 _RETRY_INTERVAL: Final = 5.0
 _FOUNDING_TIMEOUT: Final = 3.0
-"""The most seconds for which a controller with an empty directory looks for an existing quorum."""
+"""Seconds for which a controller with an empty directory looks for an existing quorum."""
 _DIAL_POLL: Final = 0.002
 _OTHER_QUORUMS_TIMEOUT: Final = 30.0
 """Seconds after its start for which an only voter looks for other quorums."""
@@ -73,14 +73,32 @@ def _other_servers(config: NodeConfig) -> list[Address]:
 
 @contextlib.asynccontextmanager
 async def _dialling(peers: Sequence[Peer], seconds: float) -> AsyncIterator[None]:
-    """Keep `peers` started. The block ends quietly after `seconds`."""
+    """Keep `peers` started. The block ends quietly after `seconds`, unless a first dial makes progress.
+
+    A peer that connects late gets another `seconds` for its reply.
+    """
+
+    async def expire(timeout: asyncio.Timeout) -> None:
+        await asyncio.sleep(seconds)
+        late = [peer for peer in peers if peer.last_error is undialled[peer]]
+        while any(peer.last_error is undialled[peer] for peer in late):  # noqa: ASYNC110 - has no event
+            await asyncio.sleep(_DIAL_POLL)
+        if any(peer.connected for peer in late):
+            await asyncio.sleep(seconds)
+        timeout.reschedule(asyncio.get_running_loop().time())
+
+    undialled = {peer: peer.last_error for peer in peers}
     async with contextlib.AsyncExitStack() as stack:
         for peer in peers:
             peer.start()
             stack.push_async_callback(peer.close)
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                yield
+            async with asyncio.timeout(None) as timeout:
+                expiring = asyncio.create_task(expire(timeout))
+                try:
+                    yield
+                finally:
+                    expiring.cancel()
 
 
 async def _has_quorum(servers: Sequence[Address], make_peer: MakePeer) -> bool:

@@ -12,7 +12,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.events import Events
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.config import Address
-from kraft.server.joining.calls import ask, respond
+from kraft.server.joining.calls import SlowNodeError, ask, respond
 from kraft.server.joining.errors import JoinError
 from kraft.server.joining.exchange import Answer, Application, Deferred, Granted, Question, Refused, Waiting
 from kraft.server.joining.tokens import JoinToken
@@ -77,7 +77,11 @@ class JoinAdmission:
 
     async def _admit(self, token: JoinToken, application: Application) -> Answer:
         address = application.address
-        if problem := await self._problem_with_address(token, application):
+        try:
+            problem = await self._problem_with_address(token, application)
+        except SlowNodeError:
+            return Deferred(f"has connected to this node at {address}, but got no answer in time")
+        if problem:
             return Refused(
                 f"the node at {self._own} cannot reach this node at {address}: {problem}. "
                 f"Give an address that all nodes reach with --host, and open port {address.port}.",
@@ -108,6 +112,8 @@ class JoinAdmission:
             return "other machines cannot use a loopback address"
         try:
             found = await ask(application.address, token, Question(), CHECK_TIMEOUT)
+        except SlowNodeError:
+            raise
         except PeerUnavailable as error:
             return str(error)
         return None if found == Waiting(application.attempt) else "another node listens there"

@@ -35,6 +35,7 @@ from kraft.server.joining.exchange import (
 from kraft.server.joining.tokens import JoinToken
 from kraft.server.transport.binding import bind_host, close_server, start_listening
 from kraft.server.transport.errors import PeerUnavailable
+from kraft.server.transport.limits import DEFAULT_LIMITS
 from kraft.server.transport.server.routes import PROBES, Routes
 
 ANSWER_TIMEOUT: Final = 20.0
@@ -163,7 +164,8 @@ async def listening(address: Address, token: JoinToken, attempt: str) -> AsyncIt
 
     app = web.Application()
     Routes(app, tls=None, refused=lambda *_: None).add("*", "/{path:.*}", handle, PROBES)
-    port, loop = HttpPort(app, lambda: MAX_CALLERS), asyncio.get_running_loop()
+    port = HttpPort(app, lambda: MAX_CALLERS, silent_seconds=DEFAULT_LIMITS.handshake_seconds)
+    loop = asyncio.get_running_loop()
     await port.start()
     async with contextlib.AsyncExitStack() as stack:
         stack.push_async_callback(port.close)

@@ -33,6 +33,10 @@ from kraft.server.transport.limits import DEFAULT_LIMITS
 CONNECT_TIMEOUT: Final = 5.0
 
 
+class SlowNodeError(PeerUnavailable):
+    """The address takes connections, but the answer has not come in time."""
+
+
 async def ask(
     address: Address, token: JoinToken, question: Question, timeout: float, path: str = JOIN_PATH
 ) -> Answer:
@@ -53,8 +57,10 @@ async def ask(
             case 503:
                 return Deferred("is starting")
         raise PeerUnavailable(f"does not admit nodes (HTTP status {response.status})")
-    except TimeoutError:
+    except aiohttp.ConnectionTimeoutError:
         raise PeerUnavailable("no answer in time") from None
+    except TimeoutError:
+        raise SlowNodeError("no answer in time") from None
     except aiohttp.ClientConnectorError as error:
         number = error.os_error.errno or 0
         raise PeerUnavailable(os.strerror(number).lower() if number > 0 else _no_name(error)) from None

@@ -49,8 +49,8 @@ class Limits(msgspec.Struct, frozen=True):
     handshake_bytes: int = 1024
     """Limit of a handshake body. Nothing else is read from an unauthenticated peer."""
 
-    handshake_seconds: float = 5.0
-    """Timeout for the next handshake step, from a connection's first byte or from a challenge."""
+    handshake_seconds: float = 30.0
+    """Timeout for a caller's next handshake step. Callers of a crowded port are evicted sooner."""
 
     pending_handshakes: int = 1024
     """Limit of challenges and sessions that await their next step. The oldest is evicted."""

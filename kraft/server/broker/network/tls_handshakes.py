@@ -20,6 +20,7 @@ from kraft.server.broker.network.tls_transport import SCRATCH, TlsEngine, TlsTra
 from kraft.server.security.audit import AuditLog
 from kraft.server.security.tls.clients import NOT_TLS, RefusedClientError, certificate_user, failure_reason
 from kraft.server.security.tls.node_tls import NodeTls
+from kraft.server.transport.slow_handshakes import TOO_SLOW, HandshakeTimer
 
 TIMEOUT: Final = 30.0
 """Seconds for a whole handshake, as the clients' `socket.connection.setup.timeout.max.ms`."""
@@ -81,7 +82,8 @@ class Handshake(asyncio.BufferedProtocol):
         self._loop = asyncio.get_running_loop()
         self._engine: TlsEngine | None = None
         self._step: asyncio.Future[str | None] | None = None
-        self._has_begun = False
+        self._timer: HandshakeTimer | None = None
+        """Exists once the client has begun the handshake."""
         self._has_failed = False
         self._started = self._loop.time()
         """Moved forward by the time that the handshake has waited for the thread."""
@@ -94,7 +96,9 @@ class Handshake(asyncio.BufferedProtocol):
         self._shared.pending[self] = None
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio calls it so
-        if self._has_begun:  # a health check connects and leaves
+        if self._timer is not None and self._timer.is_slow:
+            self._report(f"the client has left during a slow handshake. {TOO_SLOW}")
+        elif self._timer is not None:  # a health check connects and leaves
             self._report("the client has left during the handshake. It may distrust the broker's certificate")
         if self._step is not None:
             self._step.cancel()
@@ -108,11 +112,11 @@ class Handshake(asyncio.BufferedProtocol):
         if self._has_failed:
             return
         data = bytes(SCRATCH.get()[:nbytes])
-        if not self._has_begun and data[0] != _HANDSHAKE_RECORD:
+        if self._timer is None and data[0] != _HANDSHAKE_RECORD:
             self._report(NOT_TLS)  # without an alert, which Java's plain clients take for a huge frame
             self._raw.close()
             return
-        self._has_begun = True
+        self._timer = self._timer or HandshakeTimer(self._raw.get_extra_info("socket"))
         self._raw.pause_reading()
         self._step = self._loop.run_in_executor(self._shared.worker, self._compute, data)
         self._step.add_done_callback(partial(self._computed, self._loop.time()))

@@ -21,6 +21,7 @@ from kraft.server.transport.bug_log import BugLog
 from kraft.server.transport.client.channel import Channel
 from kraft.server.transport.client.connection import PeerConnection
 from kraft.server.transport.client.connector import AbortableConnector
+from kraft.server.transport.client.dial_timeout import DialTimeout
 from kraft.server.transport.client.names import SharedLookupResolver
 from kraft.server.transport.errors import AuthenticationError, PeerError, PeerUnavailable, ProtocolError
 from kraft.server.transport.handshake import ClientHandshake, Identity, Signer, Transcript
@@ -35,7 +36,7 @@ from kraft.server.transport.security import (
     tls_problem,
 )
 
-_REMEMBERED_REASONS: Final = 4
+_REMEMBERED_REASONS: Final = 8
 
 _NOT_TLS = ("wrong version number", "record layer failure", "packet length too long")
 """What OpenSSL's releases make of an HTTP response."""
@@ -139,6 +140,7 @@ class Peer:
         self._on_up = on_up
         self._on_down = on_down
         self._options = _DEFAULT_OPTIONS
+        self._dial_timeout = DialTimeout(DEFAULT_LIMITS.dead_after)
         self._state: Up | Down = Down(PeerUnavailable("not started"))
         self._task: asyncio.Task[None] | None = None
         self._skip_backoff = asyncio.Event()
@@ -150,12 +152,18 @@ class Peer:
         """Set the options. Call before `start`."""
         assert self._task is None, "options are fixed from start on"
         self._options = options
+        self._dial_timeout = DialTimeout(options.limits.dead_after)
         return self
 
     @property
     def peer_id(self) -> int:
         """The peer's node id, which the server must prove in the handshake."""
         return self._peer_id
+
+    @property
+    def is_own_node(self) -> bool:
+        """Whether the link leads from one role of a node to its other role."""
+        return self._peer_id == self._self_id
 
     @property
     def connected(self) -> bool:
@@ -373,7 +381,8 @@ class Peer:
         limits = self._options.limits
         connector = AbortableConnector(
             tls,
-            to_itself=self._peer_id == self._self_id,
+            to_itself=self.is_own_node,
+            connected=self._dial_timeout.progressed,
             limit=limits.bulk_connections + 1,
             resolver=SharedLookupResolver(),
             ttl_dns_cache=None,  # bulk calls must reach the same process as the link
@@ -386,12 +395,13 @@ class Peer:
             auto_decompress=False,
         )
         try:
-            async with asyncio.timeout(limits.dead_after):
+            async with self._dial_timeout.dialling():
                 return await self._authenticate(http, connector, url)
         except TimeoutError:
             connector.abort()
             await http.close()
-            raise PeerUnavailable(f"{url.authority} did not answer within {limits.dead_after} s") from None
+            seconds = self._dial_timeout.seconds
+            raise PeerUnavailable(f"{url.authority} did not answer within {seconds:g} s") from None
         except (aiohttp.ClientError, OSError, UnicodeError) as error:  # UnicodeError: DNS label too long
             await http.close()
             explained = None if tls is None else tls_failure(error, url.authority)
@@ -460,6 +470,7 @@ class Peer:
     ) -> tuple[bytes, Mapping[str, str]]:
         """The response's body and headers."""
         async with http.post(url, data=body, allow_redirects=False, **connector.tls) as response:
+            self._dial_timeout.progressed()
             if response.status == 426:
                 raise AuthenticationError(
                     f"{url.authority} needs TLS, and this node has none. {TLS_ON_ALL_NODES}"

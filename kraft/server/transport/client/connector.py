@@ -3,23 +3,40 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import aiohttp
+from aiohttp.client_proto import ResponseHandler
 from aiohttp.connector import Connection as TcpConnection
 
 from kraft.server.transport.security import LinkTls
+
+
+def _make_protocol(make: Callable[[], ResponseHandler], connected: Callable[[], None]) -> ResponseHandler:
+    connected()
+    return make()
 
 
 class AbortableConnector(aiohttp.TCPConnector):
     """aiohttp's connector, with `abort`.
 
     Closing a connection waits for buffered writes. If the peer has stopped reading, only an abort ends the
-    connection.
+    connection. `connected` is called for each new TCP connection.
     """
 
-    def __init__(self, tls: LinkTls | None = None, *, to_itself: bool = False, **options: Any) -> None:
+    def __init__(
+        self,
+        tls: LinkTls | None = None,
+        *,
+        to_itself: bool = False,
+        connected: Callable[[], None] = lambda: None,
+        **options: Any,
+    ) -> None:
         super().__init__(**options)
+        # aiohttp makes the protocol between TCP's handshake and that of TLS, where it offers no trace.
+        self._factory = partial(_make_protocol, self._factory, connected)
         self._tls = tls
         self._to_itself = to_itself
         self._open: set[asyncio.Transport] = set()

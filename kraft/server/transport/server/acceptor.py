@@ -21,6 +21,7 @@ from kraft.server.transport.limits import Limits
 from kraft.server.transport.raw_sockets import first_byte
 from kraft.server.transport.security import TLS_ON_ALL_NODES, LinkTls, certificate_problem, tls_problem
 from kraft.server.transport.server.opening import Opening
+from kraft.server.transport.slow_handshakes import TOO_SLOW, HandshakeTimer
 
 _TLS_HANDSHAKE: Final = b"\x16"
 _KAFKA_FRAME: Final = b"\x00"
@@ -129,6 +130,7 @@ class Acceptor:
             connection.send(_NO_TLS)
             return
         opening = Opening()  # under TLS, uvloop returns its own protocol
+        timer = HandshakeTimer(connection)
         try:
             await asyncio.get_running_loop().connect_accepted_socket(
                 lambda: opening,
@@ -138,7 +140,10 @@ class Acceptor:
                 ssl_shutdown_timeout=_SHUTDOWN_SECONDS,
             )
         except OSError as error:
-            if isinstance(error, ssl.SSLError | ConnectionAbortedError) or self._breaks_again(remote):
+            is_silent_break = not isinstance(error, ssl.SSLError | ConnectionAbortedError)
+            if is_silent_break and timer.is_slow:
+                self._refused(f"{remote} has left during a slow TLS handshake. {TOO_SLOW}", remote)
+            elif not is_silent_break or self._breaks_again(remote):
                 self._refused(_handshake_failure(error, remote), remote)
         else:
             self._breaks.pop(remote, None)
