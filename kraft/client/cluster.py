@@ -18,6 +18,7 @@ import asyncio
 import logging
 import math
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from types import TracebackType
 from typing import Any, NamedTuple, Self, TypeVar
 
@@ -351,10 +352,10 @@ class ClusterClient:
         now, options = asyncio.get_running_loop().time, self.options
         if pause := self.reachability.pause_left(address, now()):
             await asyncio.sleep(pause)
+        timeout = options.connect_timeout
+        connect = partial(open_connection, self._dial, *address, options.client_id, timeout, options.security)
         try:
-            connection = await open_connection(
-                self._dial, *address, options.client_id, options.connect_timeout, options.security
-            )
+            connection = await self._pool.open(address, timeout, connect)
             await self._check_cluster(connection, address)
         except (KafkaError, *CONNECTION_FAILURES) as failure:
             self.reachability.failed(address, failure, options.reconnect, now())

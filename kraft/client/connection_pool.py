@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Awaitable, Callable, Collection
 
 from kraft.client.connections import Connection
 
 _MIN_IDLE = 1.0
 """Seconds that a new connection has for its first request, however small `max_idle` is."""
+
+LONGEST_SETUP = 30.0
+"""Seconds up to which a setup timeout doubles: Kafka's `socket.connection.setup.timeout.max.ms`."""
 
 _PoolKey = tuple[str, int, str]
 """A broker's host and port, and the connection's purpose."""
@@ -21,6 +24,26 @@ class ConnectionPool:
         self._connections: dict[_PoolKey, Connection] = {}
         self.opening: dict[_PoolKey, asyncio.Task[Connection]] = {}
         """The tasks that are still connecting, for the owner to await or cancel."""
+        self._expired_timeouts: dict[tuple[str, int], float] = {}
+        """The timeout that has ended the latest attempt, for each address where an attempt ended so."""
+
+    async def open(
+        self, address: tuple[str, int], timeout: float, connect: Callable[[float], Awaitable[Connection]]
+    ) -> Connection:
+        """Call `connect` with the seconds that a slow broker gets beyond `timeout`.
+
+        As in Kafka, each timeout doubles the time of the address's next attempt. But while another broker
+        serves, no request should wait longer for a broker that may be paused.
+        """
+        allowed = timeout
+        if self.count() == self.count(address):
+            allowed = max(timeout, min(2 * self._expired_timeouts.get(address, 0.0), LONGEST_SETUP))
+        self._expired_timeouts.pop(address, None)
+        try:
+            return await connect(allowed - timeout)
+        except TimeoutError:
+            self._expired_timeouts[address] = allowed
+            raise
 
     def count(self, address: tuple[str, int] | None = None) -> int:
         """The number of open connections, to one address or to all."""

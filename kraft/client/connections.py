@@ -458,17 +458,27 @@ def _newest_versions(theirs: tuple[tuple[int, int, int], ...]) -> Mapping[int, i
 
 
 async def open_connection(
-    dial: Dial, host: str, port: int, client_id: str, timeout: float, security: Security = PLAINTEXT
+    dial: Dial,
+    host: str,
+    port: int,
+    client_id: str,
+    timeout: float,
+    security: Security = PLAINTEXT,
+    extra_time: float = 0.0,
 ) -> Connection:
     """Connect, negotiate versions and authenticate; raises one of CONNECTION_FAILURES or KafkaError.
 
     Credentials are obtained only when a broker has responded. That time does not count towards `timeout`.
+    A broker whose machine has accepted the connection gets `extra_time` more seconds.
     """
     connection, now = Connection(client_id), asyncio.get_running_loop().time
     deadline = now() + timeout
     try:
-        async with asyncio.timeout_at(deadline):
+        async with asyncio.timeout_at(deadline) as limit:
             await dial(lambda: connection, host, port)
+            if extra_time and not limit.expired():
+                deadline += extra_time
+                limit.reschedule(deadline)
             if security.tls is None:
                 await connection.negotiate()
             else:
