@@ -38,6 +38,9 @@ from kraft.server.config.sources import from_assignments
 from logstore.checkpoints import META_PROPERTIES, MetaPropertiesError, read_meta_properties
 from logstore.disk.storage import LocalStorage, StorageError
 
+SLOW_START_SECONDS = 30.0
+"""Time after which a start says where its logs are."""
+
 
 class DevOptions(msgspec.Struct, frozen=True):
     """The command line of `dev`. Port 0 takes free ports; without `data_dir` nothing is kept."""
@@ -172,7 +175,12 @@ async def _completes(work: Awaitable[object], stop: asyncio.Event) -> bool:
 
 async def _start(cluster: LocalCluster, *, kept: bool) -> None:
     before = time.monotonic()
-    await cluster.start()
+    note = f"still starting; the logs are {cluster.plan.directory}/*.log   (Ctrl-C stops)"
+    timer = asyncio.get_running_loop().call_later(SLOW_START_SECONDS, announce, note)
+    try:
+        await cluster.start(timeout=None)
+    finally:
+        timer.cancel()
     took = time.monotonic() - before
     plan = cluster.plan
     scheme = "http" if cluster.security is None else "https"

@@ -19,6 +19,7 @@ from typing import TypeVar
 
 from kraft.process.child_exit import ChildProcess, watch_exit
 from kraft.process.complaints import complaints_in
+from kraft.process.fair_timeout import ProcessIds, fair_timeout
 from kraft.process.readiness import NodeAddresses, parse_ready_line
 
 T = TypeVar("T")
@@ -137,30 +138,31 @@ class ManagedProcess:
         """True from `start` until the process exits, even while it is paused."""
         return self._ended is not None and not self._ended.done()
 
-    async def start(self, timeout: float = 30.0) -> NodeAddresses:
+    async def start(self, timeout: float | None = 30.0, others: ProcessIds = tuple) -> NodeAddresses:
         """Start the process, and return its readiness announcement.
 
+        `timeout` is a `fair_timeout` for this process, and for the `others` that its start needs.
         Retries a few times if a port is in use, since an outgoing connection may hold it briefly. Raises
         StartError, leaving no process running.
         """
         attempt = 1
         while True:
             try:
-                return await self._start_once(timeout)
+                return await self._start_once(timeout, others)
             except PortInUseError:
                 if attempt == _PORT_ATTEMPTS:
                     raise
                 await asyncio.sleep(0.1 * attempt)
                 attempt += 1
 
-    async def _start_once(self, timeout: float) -> NodeAddresses:
+    async def _start_once(self, timeout: float | None, others: ProcessIds) -> NodeAddresses:
         if self.running:
             raise ValueError(f"{self.name} is running already")
         self._log_start = self.log_path.stat().st_size if self.log_path.exists() else 0
         self._process, read_end = self._spawn()
-        self._ended = watch_exit(self._process)
+        self._ended, pid = watch_exit(self._process), self._process.pid
         try:
-            async with asyncio.timeout(timeout):
+            async with fair_timeout(timeout, lambda: (pid, *others())):
                 line = await _read_line(read_end)
             return parse_ready_line(line)
         except (TimeoutError, ValueError) as error:

@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 HOST = "127.0.0.1"
 FIRST_CONTROLLER_ID = 101
 MAX_NODES = 100
+USERS_TIMEOUT = 60.0
+"""Seconds for the users and ACLs after a start without a timeout. A wrong setting may prevent them."""
 
 DEVELOPMENT_SETTINGS = {"group.initial.rebalance.delay.ms": "0"}
 """Overrides of production defaults, so that a lone consumer gets its partitions at once."""
@@ -209,12 +211,20 @@ class LocalCluster:
             if process.running:
                 await process.wait()
 
-    async def start(self, timeout: float = 30.0) -> dict[int, NodeAddresses]:
-        """Start all nodes at once, and wait until they and the users are ready; raises StartError."""
+    def pids(self) -> list[int]:
+        """The ids of the running processes."""
+        return [process.pid for process in self.processes.values() if process.running]
+
+    async def start(self, timeout: float | None = 30.0) -> dict[int, NodeAddresses]:
+        """Start all nodes at once, and wait until they and the users are ready; raises StartError.
+
+        `timeout` is a `fair_timeout`. With None, each node has as long as it runs.
+        """
         self.plan.directory.mkdir(parents=True, exist_ok=True)
-        addresses = await concurrently([process.start(timeout) for process in self.processes.values()])
+        starts = [process.start(timeout, self.pids) for process in self.processes.values()]
+        addresses = await concurrently(starts)
         if self.security is not None:
-            await self.security.set_up(self.plan.brokers, timeout)
+            await self.security.set_up(self.plan.brokers, timeout or USERS_TIMEOUT, self.pids)
         return dict(zip(self.processes, addresses, strict=True))
 
     async def stop(self, timeout: float = 15.0) -> None:

@@ -15,6 +15,7 @@ from kraft.client.admin import Admin
 from kraft.client.cluster import CachedTopic, ClusterClient, describe_topics
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.launch.children import concurrently
+from kraft.process.fair_timeout import ProcessIds, fair_timeout
 
 T = TypeVar("T")
 
@@ -28,17 +29,18 @@ def _is_in_sync(topic: CachedTopic) -> bool:
 
 
 class Observer:
-    """Queries through `client`. Every wait raises TimeoutError after `timeout` seconds."""
+    """Queries through `client`. Every wait raises TimeoutError after a `fair_timeout` for the `nodes`."""
 
-    def __init__(self, client: ClusterClient, timeout: float) -> None:
+    def __init__(self, client: ClusterClient, timeout: float, nodes: ProcessIds = tuple) -> None:
         self.client = client
+        self._nodes = nodes
         self.timeout = timeout
         self.admin = Admin(client, timeout=timeout)
 
     async def until(self, condition: Callable[[], Awaitable[T | None]]) -> T:
         """Poll `condition` until it is true, retrying failed requests."""
         pause = FIRST_PAUSE
-        async with asyncio.timeout(self.timeout):
+        async with fair_timeout(self.timeout, self._nodes):
             while True:
                 with contextlib.suppress(KafkaError, *CONNECTION_FAILURES):
                     result = await condition()

@@ -11,6 +11,7 @@ import asyncio
 import re
 import secrets
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Final
@@ -37,6 +38,7 @@ from kraft.launch.secure.accounts import (
     read_accounts,
     remove_accounts,
 )
+from kraft.process.fair_timeout import ProcessIds, fair_timeout
 
 ADMIN, WRITER, READER = USERS = ("admin", "writer", "reader")
 LAUNCHER: Final = "kraft-launcher"
@@ -119,12 +121,13 @@ class LocalSecurity:
         """The security of the launcher's own connections."""
         return self.login().security()._replace(sasl=PlainLogin(LAUNCHER, self._launcher_password))
 
-    async def set_up(self, brokers: Sequence[int], timeout: float) -> None:
+    async def set_up(self, brokers: Sequence[int], timeout: float, nodes: ProcessIds = tuple) -> None:
         """Create the users and their ACLs, and write the clients' files. Raises StartError or OSError.
 
         A cluster that was set up before keeps its users and ACLs, unless it has lost `admin`.
         """
-        await self._provide(accounts_of(USERS, ACLS), brokers, timeout, unless_set_up=bool(self._kept))
+        limit = fair_timeout(timeout, nodes)
+        await self._provide(accounts_of(USERS, ACLS), brokers, limit, unless_set_up=bool(self._kept))
         self._kept = self.passwords
         replace_file(
             self._password_file, msgspec.json.format(msgspec.json.encode(self._kept)).decode() + "\n"
@@ -135,7 +138,7 @@ class LocalSecurity:
 
     async def grant(self, acls: Collection[Acl], brokers: Sequence[int], timeout: float) -> None:
         """Create more ACLs, and wait until the brokers know them. Raises StartError."""
-        await self._provide(accounts_of((), acls), brokers, timeout, unless_set_up=False)
+        await self._provide(accounts_of((), acls), brokers, asyncio.timeout(timeout), unless_set_up=False)
 
     async def restore(self, client: ClusterClient, brokers: Sequence[int]) -> bool:
         """Undo all changes of users and ACLs; returns whether no broker knew of a change."""
@@ -148,12 +151,17 @@ class LocalSecurity:
         return True
 
     async def _provide(
-        self, wanted: Accounts, brokers: Sequence[int], timeout: float, *, unless_set_up: bool
+        self,
+        wanted: Accounts,
+        brokers: Sequence[int],
+        limit: AbstractAsyncContextManager[object],
+        *,
+        unless_set_up: bool,
     ) -> None:
         options = ClusterOptions(LAUNCHER, security=self.launcher())
         reason, backoff, written = "no broker responds", Backoff(), False
         try:
-            async with ClusterClient(self._bootstrap, options) as client, asyncio.timeout(timeout):
+            async with ClusterClient(self._bootstrap, options) as client, limit:
                 while True:
                     try:
                         await client.metadata([])

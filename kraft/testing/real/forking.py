@@ -41,11 +41,10 @@ class ForkedChild:
 
 
 class ForkServer:
-    """Runs the fork server until `close`. The server has `timeout` seconds for each request."""
+    """Runs the fork server until `close`."""
 
-    def __init__(self, log_path: Path, timeout: float) -> None:
+    def __init__(self, log_path: Path) -> None:
         self._log_path = log_path
-        self._timeout = timeout
         self._requests, theirs = socket.socketpair()
         theirs.setblocking(True)  # despite an application's socket.setdefaulttimeout
         command = [sys.executable, "-P", "-m", "kraft.testing.real.fork_server", str(os.getpid())]
@@ -60,7 +59,7 @@ class ForkServer:
         """A `Spawn` for `kraft-node run …`. The first call blocks during the imports. Raises StartError."""
         ours, theirs = socket.socketpair()
         theirs.setblocking(True)
-        ours.settimeout(self._timeout)
+        ours.setblocking(True)  # the imports take as long as the machine needs, and an exit closes the socket
         with ours:
             channel = ours.makefile("rb")
             try:
@@ -71,8 +70,7 @@ class ForkServer:
             except (OSError, ValueError):
                 channel.close()
                 logged = self._log_path.read_text(errors="replace").strip() or "its log is empty"
-                raise StartError(f"the process that forks the nodes does not respond: {logged}") from None
-            ours.settimeout(None)
+                raise StartError(f"the process that forks the nodes has ended: {logged}") from None
             return ForkedChild(pid, channel)
 
     def close(self) -> None:

@@ -28,7 +28,7 @@ from kraft.testing.real.forking import ForkServer
 from kraft.testing.real.layout import ClusterLayout
 
 TIMEOUT: Final = 60.0
-"""Seconds for each wait. The machine may be busy with many test workers."""
+"""Seconds for each wait. The nodes' waits for a CPU or a disk do not count."""
 
 CLIENTS: Final = (CLIENT, OUTSIDE)
 """The proxy's names for callers that are not nodes."""
@@ -79,7 +79,7 @@ async def supervised(layout: ClusterLayout) -> AsyncIterator[ClusterSupervisor]:
         directory = Path(tempfile.mkdtemp(prefix="kraft-test-"))
         stack.callback(shutil.rmtree, directory, ignore_errors=True)
         plan = behind_proxies(plan_cluster(layout.controllers, layout.brokers, directory), layout.host)
-        forks = ForkServer(directory / "fork-server.log", TIMEOUT)
+        forks = ForkServer(directory / "fork-server.log")
         stack.callback(forks.close)
         # Without an id, each node would derive the id from the secret by a slow password hash.
         settings = {"cluster.id": secrets.token_urlsafe(16), **dict(layout.settings)}
@@ -101,6 +101,7 @@ class ClusterSupervisor:
     def __init__(self, nodes: LocalCluster, network: Network) -> None:
         self.plan = nodes.plan
         self.processes = nodes.processes
+        self._pids = nodes.pids
         self.security = nodes.security
         self.brokers = self.plan.brokers
         self.controllers = [node.node_id for node in self.plan.nodes if node.votes]
@@ -115,7 +116,7 @@ class ClusterSupervisor:
         self._observer = self._new_observer()
 
     def _new_observer(self) -> Observer:
-        return Observer(ClusterClient(self.plan.bootstrap, self._options, self._dial), TIMEOUT)
+        return Observer(ClusterClient(self.plan.bootstrap, self._options, self._dial), TIMEOUT, self._pids)
 
     async def _dial(self, make: Callable[[], Connection], _host: str, port: int) -> None:
         """Connect past the proxy, and only to brokers whose metadata are current."""
@@ -297,7 +298,7 @@ class ClusterSupervisor:
             process.send_signal(signal.SIGCONT)
         else:
             self._disturbed = True
-            await process.start(TIMEOUT)
+            await process.start(TIMEOUT, self._pids)
 
     async def _until_caught_up(self) -> None:
         """Wait until every node has the present metadata. A resumed broker may be unaware of its fencing."""

@@ -14,6 +14,7 @@ from typing import Final
 from coordinator.schemas.errors import Code, RegistryError
 from kraft.process.child_exit import watch_exit
 from kraft.process.events import Events
+from kraft.process.fair_timeout import fair_timeout
 
 CPU_SECONDS: Final = 10.0
 WALL_SECONDS: Final = 60.0
@@ -42,6 +43,7 @@ class _Worker:
             )
             self.socket = socket.socket(fileno=ours.detach())
         self.socket.setblocking(False)
+        self.pid = self._child.pid
         self.ended = watch_exit(self._child)
 
     async def run(self, job: bytes) -> bytes:
@@ -74,7 +76,7 @@ class Workers:
         """See `jobs.perform`. Raises RegistryError."""
         worker = self._take()
         try:
-            async with asyncio.timeout(WALL_SECONDS):
+            async with fair_timeout(WALL_SECONDS, lambda: (worker.pid,)):
                 outcome = await worker.run(job)
         except OSError:  # the timeout too
             self._end(worker)

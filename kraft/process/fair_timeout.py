@@ -1,0 +1,68 @@
+"""A timeout for the work of other processes, which leaves out their waits for a CPU or a disk.
+
+A process that hangs either sleeps or uses CPU time, and both count. So the limit ends a hang, and no work on
+an overloaded machine. Without Linux's /proc, all time counts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from pathlib import Path
+from typing import Final, NamedTuple
+
+CHECK_INTERVAL: Final = 0.25
+_RUNNABLE_OR_IN_DISK_WAIT: Final = (b"R", b"D")
+
+ProcessIds = Callable[[], Iterable[int]]
+
+
+class Activity(NamedTuple):
+    """Whether a process has work to do now, and its CPU seconds since its start."""
+
+    has_work: bool
+    cpu_seconds: float
+
+
+def activities(pids: Iterable[int]) -> dict[int, Activity]:
+    """The activity of each process that /proc shows."""
+    found = {}
+    for pid in pids:
+        with contextlib.suppress(OSError, IndexError):
+            fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+            ticks = int(fields[11]) + int(fields[12])
+            found[pid] = Activity(fields[0] in _RUNNABLE_OR_IN_DISK_WAIT, ticks / os.sysconf("SC_CLK_TCK"))
+    return found
+
+
+def counted_seconds(elapsed: float, before: Mapping[int, Activity], after: Mapping[int, Activity]) -> float:
+    """The part of `elapsed` that counts: while any process has work, only the CPU time that it got."""
+    used = [
+        activity.cpu_seconds - before.get(pid, activity).cpu_seconds
+        for pid, activity in after.items()
+        if activity.has_work
+    ]
+    return min(elapsed, max(used, default=elapsed))
+
+
+@contextlib.asynccontextmanager
+async def fair_timeout(seconds: float | None, pids: ProcessIds) -> AsyncIterator[None]:
+    """Like `asyncio.timeout`, for a block that waits for the processes `pids`."""
+
+    async def expire(left: float, timeout: asyncio.Timeout) -> None:
+        interval, before = min(left, CHECK_INTERVAL), activities(pids())
+        while left > 0:
+            await asyncio.sleep(interval)  # if this process wakes late, the others were not seen meanwhile
+            after = activities(pids())
+            left -= counted_seconds(interval, before, after)
+            before = after
+        timeout.reschedule(asyncio.get_running_loop().time())
+
+    is_watched = seconds is not None and any(pids())
+    async with asyncio.timeout(None if is_watched else seconds) as timeout:
+        with contextlib.ExitStack() as stack:
+            if seconds is not None and is_watched:
+                stack.callback(asyncio.create_task(expire(seconds, timeout)).cancel)
+            yield
