@@ -1,19 +1,21 @@
 """DeleteRecords (key 21): advances a partition's log start offset. Versions 0-2 (KIP-107).
 
-The response is sent when every live replica has advanced, or when the request times out.
+The response is sent when every live replica has advanced, or when the request times out. As in Kafka, the
+timeout limits only the wait for followers: the leader's own log always advances first.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Callable
 
 import msgspec
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.records.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 from kraft.server.broker.context import BrokerContext
-from kraft.server.broker.handlers.request_timeouts import request_timeout
+from kraft.server.broker.handlers.request_timeouts import MAX_TIMEOUT, request_timeout
 from kraft.server.broker.handlers.topic_names import by_topic
 from kraft.server.broker.network.dispatch import Request
 from kraft.server.broker.replica_watch import watching
@@ -51,23 +53,31 @@ class _Deletion(msgspec.Struct):
             return True
         return self.low_watermark >= self.wanted
 
+    def has_left_leader(self) -> bool:
+        """Like `poll`, but also True if only followers still have the records."""
+        return self.poll() or self.partition is None or self.partition.log.start_offset >= self.wanted
+
+
+async def _await_all(
+    deletions: list[_Deletion], is_done: Callable[[_Deletion], bool], timeout: float
+) -> None:
+    """Wait until each deletion `is_done`, for at most `timeout` seconds."""
+    partitions = [each.partition for each in deletions if each.partition is not None]
+    with contextlib.suppress(TimeoutError), watching(partitions) as change:
+        async with asyncio.timeout(timeout):
+            while not all(map(is_done, deletions)):
+                change.clear()
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(POLL_INTERVAL):
+                        await change.wait()
+
 
 async def _await_replicas(deletions: list[_Deletion], timeout: float) -> None:
-    """Wait for all replicas. Partitions that lag after `timeout` seconds get REQUEST_TIMED_OUT."""
-
-    def lagging() -> list[_Deletion]:
-        return [each for each in deletions if not each.poll()]
-
-    try:
-        with watching([each.partition for each in deletions if each.partition is not None]) as change:
-            async with asyncio.timeout(timeout):
-                while lagging():
-                    change.clear()
-                    with contextlib.suppress(TimeoutError):
-                        async with asyncio.timeout(POLL_INTERVAL):
-                            await change.wait()
-    except TimeoutError:
-        for each in lagging():
+    """Wait for all replicas. Partitions whose followers lag for `timeout` seconds get REQUEST_TIMED_OUT."""
+    await _await_all(deletions, _Deletion.has_left_leader, MAX_TIMEOUT)
+    await _await_all(deletions, _Deletion.poll, timeout)
+    for each in deletions:
+        if not each.poll():
             each.error = ErrorCode.REQUEST_TIMED_OUT
 
 
