@@ -434,7 +434,10 @@ class Node:
             control = AccessControl(config.settings.__getitem__, image, self._clock.monotonic)
         else:
             control = broker.context.rights.control
-        permission = operators_permission(config, authenticator, self._tls, image, control, self._clock)
+        is_current = partial(self._has_current_metadata, member, broker)
+        permission = operators_permission(
+            config, authenticator, self._tls, image, is_current, control, self._clock
+        )
         add_health_route(server.routes, config, broker, self._tls, self._further)
         add_status_routes(
             server.routes, permission, config.node_id, cluster_id, member, broker, watch, self._further
@@ -456,9 +459,20 @@ class Node:
 
     def _http_callers(self, broker: BrokerServer, authenticator: Authenticator) -> HttpCallers:
         from kraft.server.security.http_callers import HttpCallers
+        from kraft.server.security.http_logins import KnownMetadata
 
         control, image = broker.context.rights.control, partial(_newest_image, None, broker)
-        return HttpCallers(self._config, authenticator, control, image, self._tls, self._clock)
+        metadata = KnownMetadata(image, partial(self._has_current_metadata, None, broker))
+        return HttpCallers(
+            self._config, authenticator, control, metadata, self._tls, self._clock, lambda: broker.has_started
+        )
+
+    def _has_current_metadata(self, member: QuorumMember | None, broker: BrokerServer | None) -> bool:
+        """Whether this node has caught up with the cluster's metadata, and still follows them."""
+        if broker is not None:  # a founder has started when its first user exists
+            return self._started.is_set() and broker.serving
+        assert member is not None, "a node has a role"
+        return member.has_current_metadata
 
     async def _quorum_member(self) -> QuorumMember:
         config, network = self._config, self._config.network

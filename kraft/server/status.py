@@ -39,15 +39,17 @@ def operators_permission(
     authenticator: Authenticator,
     tls: NodeTls,
     image: Callable[[], MetadataImage],
+    is_current: Callable[[], bool],
     control: AccessControl,
     clock: Clock,
 ) -> RoutePermission:
     """The permission of `/status` and `/metrics`."""
     if not config.needs_login:
         return RoutePermission("anybody, since this node does not tell callers apart")
-    from kraft.server.security.http_logins import HttpLogins
+    from kraft.server.security.http_logins import HttpLogins, KnownMetadata
 
-    logins = HttpLogins(config.network.node_listener_name, authenticator, control, image, tls, clock)
+    metadata = KnownMetadata(image, is_current)
+    logins = HttpLogins(config.network.node_listener_name, authenticator, control, metadata, tls, clock)
     return RoutePermission("users with DESCRIBE on the cluster", logins.may_describe_cluster)
 
 

@@ -422,6 +422,8 @@ class BrokerServer:
         network: BrokerNetwork,
         on_failure: Callable[[BaseException], None],
     ) -> None:
+        self.has_started = False
+        """Whether the listeners are open. The broker has then had current metadata."""
         turns, make_peer = Turns(clock.monotonic), network.make_peer
         # The controller counts a link as broken until the next heartbeat, and its grace time is short.
         links = ControllerLinks(identity.node_id, network.controllers, make_peer, self._heartbeat_now)
@@ -523,7 +525,7 @@ class BrokerServer:
     def serving(self) -> bool:
         """Whether clients may connect, the controller lets this broker lead, and other nodes reach it."""
         liveness = self._liveness
-        if self._base.configuration.awaits_restore(self.metadata.image):
+        if not self.has_started or self._base.configuration.awaits_restore(self.metadata.image):
             return False
         return liveness.lifecycle.unfenced.is_set() and self._is_listed() and not liveness.contact.is_aside
 
@@ -562,6 +564,7 @@ class BrokerServer:
             await self.context.bucket.restore_cluster(admit_nodes)
             await self._await_listing()  # the broker may have been fenced during a restore
             self.listeners.listen()
+            self.has_started = True
             self._start_parts(group, Stage.SERVING)
             started()
 

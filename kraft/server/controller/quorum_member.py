@@ -139,6 +139,12 @@ class QuorumMember:
         return self.driver.is_voter
 
     @property
+    def has_current_metadata(self) -> bool:
+        """Whether the active controller is within reach, and an entry of its term is committed here."""
+        status, (_, committed_term) = self.driver.status(), self.driver.last_committed
+        return status.leader_id is not None and committed_term == status.term
+
+    @property
     def voter_addresses(self) -> dict[int, tuple[str, int]]:
         """The newest voters; empty until a learner has found its quorum."""
         voters = self.driver.voters

@@ -24,12 +24,11 @@ from kraft.server.config import NodeConfig
 from kraft.server.config.sasl_model import ListenerSasl
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.audit import AuditedAction, AuditedCaller
-from kraft.server.security.http_logins import HttpLogins, peer_of
+from kraft.server.security.http_logins import HttpLogins, KnownMetadata, peer_of
 from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.security.sasl.steps import LoginIdentity, LoginRefused
 from kraft.server.security.tls.clients import certificate_user
 from kraft.server.security.tls.node_tls import NodeTls
-from metadata.image import MetadataImage
 
 _HOSTS: Final = "console.allowed.hosts"
 _NOBODY: Final = LoginIdentity(ANONYMOUS)
@@ -43,20 +42,21 @@ class HttpCaller(NamedTuple):
 
 
 class HttpCallers(HttpLogins):
-    """The callers of one HTTP port. `listener` names the port's TLS settings; by default node.listener."""
+    """The callers of a broker's HTTP ports. `has_started` tells whether the Kafka listeners are open."""
 
     def __init__(
         self,
         config: NodeConfig,
         authenticator: Authenticator,
         control: AccessControl,
-        image: Callable[[], MetadataImage],
+        metadata: KnownMetadata,
         tls: NodeTls,
         clock: Clock,
-        listener: str = "",
+        has_started: Callable[[], bool],
     ) -> None:
         self._node_listener = config.network.node_listener_name
-        super().__init__(listener or self._node_listener, authenticator, control, image, tls, clock)
+        super().__init__(self._node_listener, authenticator, control, metadata, tls, clock)
+        self._has_started = has_started
         self._hosts = (
             *cast("tuple[str, ...]", config.settings[_HOSTS] or ()),
             *config.network.advertised_hosts,
@@ -75,7 +75,9 @@ class HttpCallers(HttpLogins):
         return self._listener not in self._tls.of_file and any(each.endswith("SSL") for each in protocols)
 
     async def admit(self, request: web.Request) -> HttpCaller:
-        """Check the origin and the login, before the body is read. Raises HttpRefusalError: 401, 403, 429."""
+        """Check origin and login, before the body is read. Raises HttpRefusalError: 401, 403, 429, 503."""
+        if not self._has_started():  # until then, the cluster seems to have no logins, topics or schemas
+            raise HttpRefusalError(503, "This broker is starting. Try another.", {"Retry-After": "1"})
         if is_from_other_origin(request):
             raise HttpRefusalError(403, "The request comes from a page of another origin.")
         address = peer_of(request)

@@ -2,6 +2,9 @@
 
 A caller logs in with a SASL user's password (Basic), an OAuth token (Bearer) or a client certificate. There
 are no anonymous callers, whatever the ACLs grant `User:ANONYMOUS` for the sake of a plain listener.
+
+Users, tokens and ACLs are metadata. While its metadata may be missing or old, a node cannot know that a
+password is wrong or a permission absent. It then answers 503 in place of 401 and 403, and callers try again.
 """
 
 from __future__ import annotations
@@ -40,7 +43,15 @@ _DESCRIBE_CLUSTER: Final = AuditedAction(AclOperation.DESCRIBE, ResourceType.CLU
 _CHALLENGE: Final = {"WWW-Authenticate": 'Basic realm="kraft-node", charset="UTF-8"'}
 _LOG_IN: Final = "Log in: send a user and password (Basic), a token (Bearer) or a client certificate.\n"
 _REFUSED: Final = "The login was refused. Check the user and the password, the token or the certificate.\n"
+_NOT_CURRENT: Final = "the password cannot be confirmed, since this node's metadata are not current"
 _CERTIFICATE: Final = "certificate"
+
+
+class KnownMetadata(NamedTuple):
+    """A node's newest metadata, and whether the node has caught up with its cluster and still follows."""
+
+    image: Callable[[], MetadataImage]
+    is_current: Callable[[], bool]
 
 
 class _Remembered(NamedTuple):
@@ -59,14 +70,14 @@ class HttpLogins:
         listener: str,
         authenticator: Authenticator,
         control: AccessControl,
-        image: Callable[[], MetadataImage],
+        metadata: KnownMetadata,
         tls: NodeTls,
         clock: Clock,
     ) -> None:
         self._listener = listener
         self._authenticator = authenticator
         self._control = control
-        self._image = image
+        self._image, self._is_current = metadata
         self._tls = tls
         self._now = clock.monotonic
         self._key = secrets.token_bytes(32)
@@ -78,12 +89,15 @@ class HttpLogins:
         """Proofs under a check. A client's parallel first requests wait for one verdict."""
 
     async def may_describe_cluster(self, request: web.Request) -> None:
-        """Raise status 401, 403 or 429 unless the caller logs in and has the permission."""
+        """Raise status 401, 403, 429 or 503 unless the caller logs in and has the permission."""
         address = peer_of(request)
         identity = await self._log_in(request, address)
         caller = AuditedCaller(
             identity.principal, address, self._listener, f"{request.method} {request.path}"
         )
+        is_allowed = self._control.would_allow(identity.principal, address[0], _DESCRIBE_CLUSTER)
+        if not is_allowed and not self._is_current():
+            raise _undecided()
         if not self._control.allows(caller, _DESCRIBE_CLUSTER):
             raise web.HTTPForbidden(
                 text=f"{identity.principal} needs the permission DESCRIBE on the cluster.\n"
@@ -108,6 +122,7 @@ class HttpLogins:
             raise _busy()
         refuse_at = self._now() + self._authenticator.config.failure_delay
         self._by_address[address[0]] += 1
+        was_current = self._is_current()
         try:
             verdict = await self._check_if_room(digest, scheme, proof, closed)
             if isinstance(verdict, LoginIdentity):
@@ -115,10 +130,14 @@ class HttpLogins:
                 self._control.audit.logged_in(verdict.principal, address, self._listener, scheme)
                 return verdict
             refusal = verdict or LoginRefused("too many logins wait for their check")
+            if verdict is not None and scheme == "Basic" and not (was_current and self._is_current()):
+                refusal = LoginRefused(_NOT_CURRENT, refusal.user, is_temporary=True)
             self._control.audit.login_failed(address, self._listener, scheme, refusal.reason, refusal.user)
             await asyncio.sleep(refuse_at - self._now())
         finally:
             self._by_address -= Counter(address[:1])
+        if refusal.is_temporary:
+            raise _undecided()
         text = _REFUSED if proof else _LOG_IN
         raise _busy() if verdict is None else web.HTTPUnauthorized(text=text, headers=_CHALLENGE)
 
@@ -203,6 +222,11 @@ def peer_of(request: web.BaseRequest) -> tuple[str, int]:
     if not (peer := request.get_extra_info("peername")):
         raise ConnectionResetError
     return peer[0], peer[1]
+
+
+def _undecided() -> web.HTTPError:
+    text = "This node cannot check the login or its permissions now. Try again, or ask another node.\n"
+    return web.HTTPServiceUnavailable(text=text, headers={"Retry-After": "1"})
 
 
 def _busy() -> web.HTTPError:

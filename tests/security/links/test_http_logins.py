@@ -21,9 +21,11 @@ from kafkawire.apis import ApiKey
 from kafkawire.messages import request_class
 from kraft.credentials.certificates import Validity, issue_client, issue_node, make_authority
 from kraft.credentials.initial_users import initial_user, write_initial_users
+from kraft.launch.children import reserve_port
+from kraft.server.node import Node
 from kraft.server.security import http_logins
 from metadata.configs.acl_keys import STANDARD_AUTHORIZER
-from tests.security.sasl.logins import SHA_256, TIMEOUT, RunningNode, node_config, running
+from tests.security.sasl.logins import SHA_256, TIMEOUT, RunningNode, ShiftedClock, node_config, running
 from tests.waiting import until
 
 VALID = Validity.days(30)
@@ -188,6 +190,7 @@ async def test_a_controller_takes_stored_users_and_certificates(start: Start, tm
         "ssl.principal.mapping.rules": "RULE:^CN=(a.*|b.*)$/$1/",
     }
     node = await start(WITHOUT_SASL | STORES | ACLS | own)
+    await until(lambda: get(node, tls=caller(tmp_path, "bob")), lambda status: status != 503)
     names = (None, "unmapped", "bob", "ann")
     assert [await get(node, tls=caller(tmp_path, name)) for name in names] == [401, 401, 403, 200]
     await until(
@@ -240,3 +243,29 @@ async def test_a_node_that_only_encrypts_asks_for_no_login(start: Start, tmp_pat
         WITHOUT_SASL | STORES | {"listener.security.protocol.map": "LOGIN:SSL,OPEN:SSL,NODE:SSL"}
     )
     assert await get(node, tls=caller(tmp_path)) == 200
+
+
+@pytest.mark.parametrize("roles", ["controller", "broker,controller"])
+async def test_a_node_without_metadata_refuses_no_password_and_no_permission(
+    tmp_path: Path, roles: str
+) -> None:
+    own = {"process.roles": roles} | ({"listeners": None} | WITHOUT_SASL if roles == "controller" else {})
+    own |= {"listener.security.protocol.map": "NODE:PLAINTEXT"} if roles == "controller" else {}
+    port, absent = reserve_port(), reserve_port()
+    own |= {
+        "node.listener": f"127.0.0.1:{port}",
+        "controller.quorum.voters": f"1@127.0.0.1:{port},2@127.0.0.1:{absent}",
+    }
+    handle = RunningNode(node_config(tmp_path, ACLS | own), ShiftedClock())
+    node = Node(handle.config, lambda _: None)
+    task = asyncio.create_task(node.run())
+    try:
+        assert await until(lambda: get(handle), despite=(aiohttp.ClientError,)) == 401
+        assert await get(handle, basic("eve", "a stored password")) == 503
+        if "broker" in roles:
+            assert await get(handle, basic("bob", "b")) == 503
+            assert await get(handle, basic("ann", "a")) == 200  # a super user of the node's own file
+            assert await get(handle, basic("ann", "a"), "/subjects") == 503
+    finally:
+        node.stop()
+        await task

@@ -153,7 +153,9 @@ class Authenticator:
 
     def _best_verdict(self, token: str, configs: list[OAuthConfig]) -> LoginIdentity | LoginRefused:
         verdicts = [self._verify(oauth, token) for oauth in configs]
-        return next((each for each in verdicts if isinstance(each, LoginIdentity)), verdicts[0])
+        logins = [each for each in verdicts if isinstance(each, LoginIdentity)]
+        undecided = [each for each in verdicts if isinstance(each, LoginRefused) and each.is_temporary]
+        return (logins or undecided or verdicts)[0]
 
     def _verify(self, oauth: OAuthConfig, token: str) -> LoginIdentity | LoginRefused:
         return self._provider(oauth).verify(token, oauth, self._clock.wall_ms())
