@@ -10,19 +10,25 @@ reads, for people and for programs,
 
 The standard library's logging carries the events below the logger `kraft`, so a program that embeds a node
 can redirect them. Log lines of other libraries get the event name `log`.
+
+Only a bug has a traceback. A problem that repeats is thinned out here (`repeated_lines`), so a loop that
+retries needs no limit of its own.
 """
 
 from __future__ import annotations
 
 import json
 import logging
+import math
 import sys
-from collections.abc import Mapping
+import time
+from collections.abc import Hashable, Mapping
 from datetime import UTC, datetime
 from enum import Enum
 from typing import TextIO
 
 from kraft.process.printable import printable, printable_json
+from kraft.process.repeated_lines import RepeatedLines
 
 ROOT_LOGGER = "kraft"
 _FIELDS = "kraft_fields"
@@ -63,8 +69,13 @@ class Events:
         """Log a problem that the node is handling."""
         self._log(logging.WARNING, event, values)
 
-    def error(self, event: str, /, *, failure: BaseException | None = None, **values: object) -> None:
-        """Log a problem with consequences. `failure` adds its traceback."""
+    def error(self, event: str, /, *, failure: BaseException | str | None = None, **values: object) -> None:
+        """Log a problem with consequences.
+
+        `failure` is the exception of a bug, which adds its traceback, or the `reason` of an expected failure.
+        """
+        if isinstance(failure, str):
+            values, failure = {**values, "reason": failure}, None
         self._log(logging.ERROR, event, values, failure)
 
     def _log(
@@ -133,6 +144,32 @@ class JsonFormatter(logging.Formatter):
         return printable_json(json.dumps(line, default=str, ensure_ascii=False))
 
 
+class _ThinningHandler(logging.StreamHandler):  # type: ignore[type-arg]
+    """Leaves out repeated warnings and errors. The audit log has its own limits."""
+
+    def __init__(self, stream: TextIO) -> None:
+        super().__init__(stream)
+        self._repeated = RepeatedLines()
+
+    def emit(self, record: logging.LogRecord) -> None:
+        fields = getattr(record, _FIELDS, None)
+        if record.levelno >= logging.WARNING and record.name != f"{ROOT_LOGGER}.audit":
+            omitted = self._repeated.take(time.monotonic(), _identity(record))
+            if omitted is None:
+                return
+            if omitted and fields is not None:
+                setattr(record, _FIELDS, {**fields, "repeated": omitted})
+        super().emit(record)
+
+
+def _identity(record: logging.LogRecord) -> Hashable:
+    """Equal for equal lines. Measurements, such as seconds, are equal within one power of two."""
+    values = getattr(record, _FIELDS, {}).values()
+    texts = (math.frexp(value)[1] if isinstance(value, float) else str(value) for value in values)
+    failure = record.exc_info and repr(record.exc_info[1])
+    return hash((record.name, str(record.msg), str(record.args), failure, *texts))
+
+
 def configure_logging(
     log_format: LogFormat,
     *,
@@ -141,7 +178,7 @@ def configure_logging(
     stream: TextIO | None = None,
 ) -> None:
     """Send all events, and warnings of other libraries, to `stream` (stderr); a later call replaces this."""
-    handler = logging.StreamHandler(sys.stderr if stream is None else stream)
+    handler = _ThinningHandler(sys.stderr if stream is None else stream)
     match log_format:
         case LogFormat.HUMAN:
             handler.setFormatter(HumanFormatter(node_id))

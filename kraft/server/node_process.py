@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from kraft.process.complaints import FAILURE, complain
 from kraft.process.events import Events, LogFormat, configure_logging
 from kraft.process.huge_pages import move_heap_to_huge_pages
+from kraft.process.loop_errors import report_loop_error
 from kraft.process.readiness import NodeAddresses, announce_ready
 from kraft.process.signals import stop_signals
 from kraft.server.config import NodeConfig
@@ -43,6 +44,7 @@ async def run_node(
     """Run one node until a stop signal; `ready` is called once when it serves. Raises as `Node.run`."""
     node = Node(config, ready or (lambda _: None), further=further)
     loop = asyncio.get_running_loop()
+    loop.set_exception_handler(report_loop_error)
 
     def stop(number: signal.Signals) -> None:
         Events("node").info("node.signalled", signal=number.name)

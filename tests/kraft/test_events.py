@@ -5,11 +5,13 @@ from __future__ import annotations
 import io
 import json
 import logging
+from collections import Counter
 from collections.abc import Iterator
 
 import pytest
 
 from kraft.process.events import Events, LogFormat, configure_logging
+from kraft.process.repeated_lines import RepeatedLines
 
 
 @pytest.fixture(autouse=True)
@@ -80,3 +82,30 @@ def test_configuring_again_replaces() -> None:
     assert first.getvalue() == ""
     assert "node.loud" in second.getvalue()
     assert "node.quiet" not in second.getvalue()
+
+
+def test_an_outage_does_not_flood_the_log() -> None:
+    out = io.StringIO()
+    configure_logging(LogFormat.JSON, stream=out)
+    for number in range(100):
+        Events("broker").warning("heartbeat.failed", reason="no controller", seconds=1 + number / 100)
+        Events("broker").warning("log.damaged", partition=number)
+        Events("audit").warning("audit.denied", principal="User:eve")
+    Events("broker").warning("heartbeat.failed", reason="no controller", seconds=30.0)
+    events = Counter(json.loads(line)["event"] for line in out.getvalue().splitlines())
+    assert events == {"heartbeat.failed": 4, "log.damaged": 100, "audit.denied": 100}
+
+
+def test_a_repeated_line_comes_once_a_minute_with_its_count_and_is_new_after_a_pause() -> None:
+    repeated = RepeatedLines()
+    taken = {now: repeated.take(now, "line") for now in [*range(130), *range(200, 205)]}
+    written = {now: omitted for now, omitted in taken.items() if omitted is not None}
+    assert written == {0: 0, 1: 0, 2: 0, 62: 59, 122: 59, 200: 7, 201: 0, 202: 0}
+
+
+def test_an_expected_failure_has_a_reason_and_no_traceback() -> None:
+    out = io.StringIO()
+    configure_logging(LogFormat.JSON, stream=out)
+    Events("broker").error("load.failed", failure="a wrong checksum")
+    line = json.loads(out.getvalue())
+    assert (line["reason"], "trace" in line) == ("a wrong checksum", False)

@@ -23,7 +23,9 @@ DEAD_AFTER = 0.1
 async def test_a_peer_whose_every_answer_takes_longer_than_a_dead_link_is_reached(loopback: Any) -> None:
     @web.middleware
     async def slowly(request: web.Request, handler: Any) -> Any:
-        await asyncio.sleep(1.5 * DEAD_AFTER)
+        is_due = asyncio.Event()
+        asyncio.get_running_loop().call_later(1.5 * DEAD_AFTER, is_due.set)
+        await is_due.wait()
         return await handler(request)
 
     server = loopback.server(security=security())

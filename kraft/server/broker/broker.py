@@ -413,6 +413,9 @@ class BrokerNetwork(msgspec.Struct, frozen=True):
 class BrokerServer:
     """The broker role of a node. The caller closes `controller_links`, also after a failure."""
 
+    has_started = False
+    """Whether the listeners are open. The broker has then had current metadata."""
+
     def __init__(
         self,
         identity: BrokerIdentity,
@@ -422,8 +425,6 @@ class BrokerServer:
         network: BrokerNetwork,
         on_failure: Callable[[BaseException], None],
     ) -> None:
-        self.has_started = False
-        """Whether the listeners are open. The broker has then had current metadata."""
         turns, make_peer = Turns(clock.monotonic), network.make_peer
         # The controller counts a link as broken until the next heartbeat, and its grace time is short.
         links = ControllerLinks(identity.node_id, network.controllers, make_peer, self._heartbeat_now)

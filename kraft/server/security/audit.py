@@ -20,6 +20,8 @@ PERIOD: Final = 60.0
 """Seconds to which the limits apply."""
 LONGEST_TEXT: Final = 300
 """Characters that are kept of a text. Clients choose names, ids and user names."""
+FIRST_LOGINS: Final = 2
+"""Equal logins in a period that get a line each."""
 MAX_SUMMARIES: Final = 100
 """Limit of one category's counts of omitted lines. Further principals share one count."""
 
@@ -62,6 +64,15 @@ class PolledChange(str):
     __slots__ = ()
 
 
+class _Login(NamedTuple):
+    """Logins that differ only in the caller's port."""
+
+    principal: str
+    peer: str
+    listener: str
+    mechanism: str
+
+
 class _Budget:
     """The lines of one category in the current period."""
 
@@ -81,6 +92,8 @@ class AuditLog:
         self._now = now
         self._period_ends = -PERIOD
         self._budgets: dict[Category, _Budget] = {}
+        self._logins: Counter[_Login] = Counter()
+        """The logins of this period, for each caller that has a line."""
         self._summary: asyncio.TimerHandle | None = None
         self.counts: Counter[Category] = Counter()
         """All events since the start, whether or not their category is logged."""
@@ -88,8 +101,18 @@ class AuditLog:
         """The lines that were left out since the start, as repetitions or beyond a limit."""
 
     def logged_in(self, principal: str, address: tuple[str, int], listener: str, mechanism: str) -> None:
-        """Record a login. `mechanism` is a SASL mechanism, or another word for the kind of proof."""
-        if self._admits(Category.LOGINS, principal, "login"):
+        """Record a login. `mechanism` is a SASL mechanism, or another word for the kind of proof.
+
+        A caller that connects for each request logs in again and again. After FIRST_LOGINS lines in a period,
+        its logins share one line at the period's end.
+        """
+        login = _Login(principal[:LONGEST_TEXT], address[0], listener, mechanism)
+        if self._now() < self._period_ends and self._logins[login] >= FIRST_LOGINS:
+            self.counts[Category.LOGINS] += 1
+            self._logins[login] += 1
+            self._flush_at_end_of_period()
+        elif self._admits(Category.LOGINS, principal, "login"):
+            self._logins[login] += 1
             texts = _safe(principal=principal, peer=_peer(address), listener=listener, mechanism=mechanism)
             _EVENTS.info("audit.login", **texts)
 
@@ -174,15 +197,22 @@ class AuditLog:
         key = subject, request[:LONGEST_TEXT]
         is_listed = key in budget.omitted or len(budget.omitted) < MAX_SUMMARIES
         budget.omitted[key if is_listed else _EVERYONE] += 1
-        if self._summary is None:
-            self._summary = asyncio.get_running_loop().call_later(self._period_ends - now, self.flush)
+        self._flush_at_end_of_period()
         return False
+
+    def _flush_at_end_of_period(self) -> None:
+        if self._summary is None:
+            self._summary = asyncio.get_running_loop().call_later(self._period_ends - self._now(), self.flush)
 
     def flush(self) -> None:
         """Log the counts of omitted lines. Call it before the node ends."""
         if self._summary is not None:
             self._summary.cancel()
             self._summary = None
+        for login, count in self._logins.items():
+            if count > FIRST_LOGINS:
+                _EVENTS.info("audit.login", **_safe(**login._asdict()), repeated=count - FIRST_LOGINS)
+        self._logins.clear()
         for category, budget in self._budgets.items():
             for (subject, request), lines in budget.omitted.items():
                 texts = _safe(category=category.value, caller=subject, request=request)

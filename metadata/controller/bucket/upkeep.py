@@ -14,8 +14,10 @@ def expire_catalogs(image: MetadataImage, command: ExpireCatalogs) -> list[Bucke
     """Always a record, which a deposed controller cannot commit. Raises KafkaError."""
     bucket = image.bucket
     _check_url(bucket, command.url)
-    if any(each.restored for each in image.topics) or not set(bucket.revivals) <= set(command.revivals):
-        raise KafkaError(ErrorCode.INVALID_UPDATE_VERSION, "A topic was restored meanwhile.")
+    if any(each.restored for each in image.topics):
+        raise KafkaError(ErrorCode.INVALID_UPDATE_VERSION, "A topic is being restored.")
+    if not set(bucket.revivals) <= set(command.revivals):
+        raise KafkaError(ErrorCode.INVALID_UPDATE_VERSION, "A new restore point may need older objects.")
     revivals = tuple(each for each in bucket.revivals if each in command.kept_revivals)
     return [replace(bucket, expired_below=max(command.below, bucket.expired_below), revivals=revivals)]
 

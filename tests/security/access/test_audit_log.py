@@ -160,3 +160,21 @@ async def test_nothing_is_open_before_the_metadata_arrive() -> None:
     assert client.answers() == {False}
     client.grant()
     assert client.answers() == {True}
+
+
+async def test_repeated_logins_share_a_line_that_counts_them(caplog: pytest.LogCaptureFixture) -> None:
+    now = [0.0]
+    audit = AuditLog(DEFAULT, 1000, lambda: now[0])
+    for port in range(60):
+        audit.logged_in("User:poller", ("10.0.0.1", port), "CLIENTS", "PLAIN")
+    audit.logged_in("User:poller", ("10.0.0.2", 1), "CLIENTS", "PLAIN")
+    now[0] += PERIOD
+    audit.logged_in("User:poller", ("10.0.0.1", 60), "CLIENTS", "PLAIN")
+    assert [(each["peer"], each.get("repeated")) for each in lines(caplog)] == [
+        ("10.0.0.1:0", None),
+        ("10.0.0.1:1", None),
+        ("10.0.0.2:1", None),
+        ("10.0.0.1", 58),
+        ("10.0.0.1:60", None),
+    ]
+    assert audit.counts[Category.LOGINS] == 62

@@ -152,7 +152,7 @@ class ControllerClient:
                 self._on_active(peer.peer_id)
                 return reply.value
             if self._monotonic() + RETRY_BACKOFF >= deadline:
-                states = "; ".join(map(self._describe, self.peers.values()))
+                states = "; ".join(self._describe(peer) for _, peer in sorted(self.peers.items()))
                 raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, f"no active controller responded: {states}")
             await asyncio.sleep(RETRY_BACKOFF)
 
@@ -176,7 +176,8 @@ class ControllerClient:
         else:
             state = f"failed the handshake: {peer.last_error}"
         host, port = peer.address
-        return f"controller {peer.peer_id} at {host}:{port} {state}"
+        place = "on the same node" if peer.is_own_node else f"at {host}:{port}"  # the own link uses loopback
+        return f"controller {peer.peer_id} {place} {state}"
 
     def _replied(self, peer: Peer) -> None:
         if self._silent == peer.peer_id:

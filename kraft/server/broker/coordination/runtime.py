@@ -403,7 +403,7 @@ class CoordinatorRuntime(Generic[S]):
             if not await self._take_steps(loading, replay_log(partition, shard)):
                 return False
         except (KafkaError, StorageError) as failure:
-            self._events.error("load.failed", partition=index, failure=failure)
+            self._events.error("load.failed", partition=index, failure=str(failure))
             if isinstance(failure, StorageError):
                 self._context.on_failure(failure)
             wanted = self._states.get(index) is loading
