@@ -36,7 +36,7 @@ class Forks:
                 folder = Path(self._owned.enter_context(tempfile.TemporaryDirectory()))
                 # The server dies with the thread that starts it, and a test's thread may end early.
                 owner = self._owned.enter_context(ThreadPoolExecutor(1, "fork-server"))
-                self._server = owner.submit(ForkServer, folder / "forks.log", PATIENCE).result()
+                self._server = owner.submit(ForkServer, folder / "forks.log").result()
                 self._owned.callback(self._server.close)
             return self._server.spawn(arguments, environment, log, ready)
 

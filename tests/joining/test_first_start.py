@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import socket
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from uuid import UUID
@@ -20,10 +21,10 @@ from kraft.process.events import HumanFormatter
 from kraft.server.config import Address, ConfigError, NodeConfig, SecurityProtocol
 from kraft.server.config.start import Start
 from kraft.server.data_directories import FormatError, check_stays_secure, claim_directories
-from kraft.server.joining import applicant, entry, former_cluster, own_host
+from kraft.server.joining import admission, applicant, entry, former_cluster, own_host
 from kraft.server.joining.calls import ask
 from kraft.server.joining.errors import JoinError
-from kraft.server.joining.exchange import Question, Waiting
+from kraft.server.joining.exchange import Application, Deferred, Question, Waiting
 from kraft.server.joining.membership import ClusterSecrets, MembershipFile, read_membership, write_membership
 from kraft.server.joining.own_host import choose_host, present_host, routed_interfaces
 from kraft.server.joining.secure_files import SecureFiles
@@ -369,3 +370,14 @@ def test_a_restart_also_asks_the_nodes_of_a_newer_token() -> None:
     write_membership("data", MEMBER)
     newer = replace(founding_token([Address("z", 1)], is_secure=False), cluster_id="cluster")
     assert enter("", KRAFT_JOIN=newer.text).cluster.bootstrap_servers == (Address("a", 9093), Address("z", 1))
+
+
+async def test_a_slow_applicant_is_asked_to_wait_and_not_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(admission, "CHECK_TIMEOUT", 0.05)
+    with socket.create_server(("127.0.0.1", 0)) as starved:
+        address = Address(*starved.getsockname())
+        member = admission.JoinAdmission(address, None, None, None, None, None)
+        answer = await member._admit(
+            founding_token([address], is_secure=False), Application(address, "attempt")
+        )
+    assert isinstance(answer, Deferred)
