@@ -253,6 +253,9 @@ def dev(
     registry_port: Annotated[
         int | None, typer.Option(help="Port of the schema registry, usually 8081; 0 picks a free port")
     ] = None,
+    rest_port: Annotated[
+        int | None, typer.Option(help="Opens the HTTP API on this port, usually 8082; 0 picks a free port")
+    ] = None,
 ) -> None:
     """Run a whole cluster on this machine until Ctrl-C.
 
@@ -260,5 +263,7 @@ def dev(
     """
     from cli.dev import DevOptions, run_dev
 
-    options = DevOptions(controllers, brokers, data_dir, port, tuple(set_ or ()), secure, registry_port)
+    options = DevOptions(
+        controllers, brokers, data_dir, port, tuple(set_ or ()), secure, registry_port, rest_port
+    )
     raise typer.Exit(run_dev(options))

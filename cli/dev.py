@@ -27,6 +27,7 @@ from kraft.launch.local_cluster import (
     ClusterPlan,
     LocalCluster,
     plan_cluster,
+    with_http_api,
     with_registry,
 )
 from kraft.launch.secure import PASSWORD_FILE
@@ -52,6 +53,7 @@ class DevOptions(msgspec.Struct, frozen=True):
     assignments: tuple[str, ...]
     secure: bool = False
     registry_port: int | None = None
+    rest_port: int | None = None
 
 
 def run_dev(options: DevOptions) -> int:
@@ -62,6 +64,9 @@ def run_dev(options: DevOptions) -> int:
         plan = plan_cluster(options.controllers, options.brokers, directory.absolute(), options.port or None)
         if options.registry_port is not None:
             plan = with_registry(plan, options.registry_port)
+        if options.rest_port is not None:
+            plan = with_http_api(plan, options.rest_port)
+            given = {"http.api.enable": "true", **given}
         kept = _kept_cluster(plan)
         _check_ports(plan)
         _check_security(plan, secure=options.secure, has_data=bool(kept))
@@ -132,7 +137,9 @@ def _check_security(plan: ClusterPlan, *, secure: bool, has_data: bool) -> None:
 def _check_ports(plan: ClusterPlan) -> None:
     """Raise StartError if a port is in use, before any node starts."""
     ports = [(node.kafka_port, "--port") for node in plan.nodes]
-    for port, flag in ports + [(node.registry_port, "--registry-port") for node in plan.nodes]:
+    ports += [(node.registry_port, "--registry-port") for node in plan.nodes]
+    ports += [(node.rest_port, "--rest-port") for node in plan.nodes]
+    for port, flag in ports:
         if port is None:
             continue
         with socket.socket() as probe:
@@ -196,6 +203,8 @@ async def _start(cluster: LocalCluster, *, kept: bool) -> None:
         announce(f"console: {scheme}://{HOST}:{plan.nodes[0].node_port}/")
     for port in filter(None, (node.registry_port for node in plan.nodes)):
         announce(f"schema registry: {scheme}://{HOST}:{port}")
+    for port in filter(None, (node.rest_port for node in plan.nodes)):
+        announce(f"HTTP API: {scheme}://{HOST}:{port}")
     if cluster.security is not None:
         _announce_clients(cluster.security.clients, cluster.security.authority)
     announce(f"bootstrap: {plan.bootstrap}   (Ctrl-C stops)")

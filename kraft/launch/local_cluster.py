@@ -57,6 +57,7 @@ class NodePlan(msgspec.Struct, frozen=True):
     reached_at: tuple[int, int] | None = None
     registry_port: int | None = None
     plain_port: int | None = None
+    rest_port: int | None = None
 
     @property
     def votes(self) -> bool:
@@ -139,8 +140,17 @@ def plan_cluster(controllers: int, brokers: int, directory: Path, port: int | No
 
 def with_registry(plan: ClusterPlan, port: int | None = None) -> ClusterPlan:
     """Give the first broker a listener for the schema registry, by default on a free port."""
+    return _with_first_broker(plan, registry_port=port or reserve_port(HOST))
+
+
+def with_http_api(plan: ClusterPlan, port: int | None = None) -> ClusterPlan:
+    """Likewise for the HTTP API."""
+    return _with_first_broker(plan, rest_port=port or reserve_port(HOST))
+
+
+def _with_first_broker(plan: ClusterPlan, **ports: int) -> ClusterPlan:
     first = next(node for node in plan.nodes if node.serves)
-    changed = msgspec.structs.replace(first, registry_port=port or reserve_port(HOST))
+    changed = msgspec.structs.replace(first, **ports)
     return msgspec.structs.replace(
         plan, nodes=tuple(changed if node is first else node for node in plan.nodes)
     )
@@ -250,6 +260,8 @@ def _arguments(plan: ClusterPlan, node: NodePlan, listener: str, settings: Mappi
         arguments += ["--listeners", f"{listener}://{HOST}:{node.kafka_port}{plain}"]
     if node.registry_port is not None:
         arguments += ["--set", f"schema.registry.listener={HOST}:{node.registry_port}"]
+    if node.rest_port is not None:
+        arguments += ["--set", f"http.api.listener={HOST}:{node.rest_port}"]
     if node.reached_at is not None:
         arguments += ["--set", f"advertised.node.listener={HOST}:{node.public_node_port}"]
     if node.reached_at is not None and node.serves:

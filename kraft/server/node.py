@@ -103,6 +103,7 @@ class _Starts(NamedTuple):
 
     node: Bind
     registry: Bind | None = None
+    http_api: Bind | None = None
     drain: Drain | None = None
 
 
@@ -309,7 +310,7 @@ class Node:
     ) -> BrokerAddresses:
         try:
             return await ports.bind(
-                starts.node, None if broker is None else broker.listeners, starts.registry
+                starts.node, None if broker is None else broker.listeners, starts.registry, starts.http_api
             )
         except ListenError as error:
             if broker is not None:
@@ -453,9 +454,11 @@ class Node:
         if broker is None:
             return _Starts(start)
         callers = cache(partial(self._http_callers, broker, authenticator))
-        drain = add_http_api(server, broker, callers)
+        api, drain = add_http_api(server, broker, callers)
         registry = add_registry_routes(server.routes, broker.context.registry, callers)
-        return _Starts(start, partial(server.start_beside, registry), drain)
+        return _Starts(
+            start, partial(server.start_beside, registry), partial(server.start_beside, api), drain
+        )
 
     def _http_callers(self, broker: BrokerServer, authenticator: Authenticator) -> HttpCallers:
         from kraft.server.security.http_callers import HttpCallers

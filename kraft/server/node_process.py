@@ -140,8 +140,8 @@ def _advice(failure: NodeFailureError | FormatError) -> str:
             return "Check the path, its permissions and its disk, then start the node again."
         case _, OSError():
             return (
-                "Choose a free port and an address of this machine in listeners, node.listener "
-                "or schema.registry.listener."
+                "Choose a free port and an address of this machine in listeners, node.listener, "
+                "http.api.listener or schema.registry.listener."
             )
     return ""
 

@@ -32,7 +32,11 @@ class NodePorts:
         self._bound: dict[str, Address] = {}
 
     async def bind(
-        self, start_server: Bind, listeners: Listeners | None, start_registry: Bind | None = None
+        self,
+        start_server: Bind,
+        listeners: Listeners | None,
+        start_registry: Bind | None,
+        start_http_api: Bind | None,
     ) -> BrokerAddresses:
         """Bind every port; returns the addresses to advertise. Raises ListenError."""
         network = self._network
@@ -43,6 +47,8 @@ class NodePorts:
                 endpoints.append(Endpoint(name, advertised.host, advertised.port or port))
         if network.registry_listener is not None and start_registry is not None:
             await self._bind(REGISTRY_LISTENER, network.registry_listener, start_registry)
+        if network.http_api_listener is not None and start_http_api is not None:
+            await self._bind("http.api.listener", network.http_api_listener, start_http_api)
         port = await self._bind("node.listener", network.node_listener, start_server)
         node = network.advertised_node_listener
         secured = tuple(

@@ -218,6 +218,20 @@ CONSOLE: Final = (
 
 HTTP_API: Final = (
     broker_setting(
+        "access.control.allow.origin",
+        _LIST,
+        (),
+        "As in Confluent's registry and proxy. Origins of the web pages that may call the registry and the "
+        "HTTP API, such as `https://ui.example.org`. `*` counts only on a cluster without logins.",
+    ),
+    broker_setting(
+        "http.api.listener",
+        ConfigType.STRING,
+        None,
+        "Ours. A further address that serves only the HTTP API, such as `:8082`, with the TLS of "
+        "`node.listener`.",
+    ),
+    broker_setting(
         "http.api.enable",
         _BOOLEAN,
         None,

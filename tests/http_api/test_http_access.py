@@ -53,6 +53,32 @@ async def test_pages_of_other_sites_are_refused_and_programs_use_any_name(start:
         assert await api.code(ANY, None, headers) == code, headers
 
 
+@pytest.mark.parametrize("has_logins", [False, True])
+async def test_a_key_lets_the_pages_of_an_origin_call(start: Start, has_logins: bool) -> None:
+    """The page may be behind a proxy that changes the host. With logins, `*` allows no page."""
+    _, api = await start(
+        (ACLS if has_logins else OPEN) | {"access.control.allow.origin": "https://UI.example/,*"}
+    )
+    login = api.as_user("ann", "a").headers if has_logins else {}
+
+    async def seen(method: str, path: str, origin: str, headers: dict[str, str]) -> tuple[int, str | None]:
+        page = {"Origin": origin, "Host": "kafka:8081", "Sec-Fetch-Site": "cross-site"}
+        async with api.http.request(method, api.url + path, headers=page | headers) as response:
+            if response.status == 204:
+                assert response.headers["Access-Control-Allow-Headers"] == "authorization"
+            return response.status, response.headers.get("Access-Control-Allow-Origin")
+
+    ours, other = "https://ui.example", "https://other.example"
+    for path, status in (("/subjects", 200), (ANY, 200), ("/v3/clusters/other", 404)):
+        assert await seen("OPTIONS", path, ours, {"Access-Control-Request-Headers": "authorization"}) == (
+            204,
+            ours,
+        )
+        assert await seen("GET", path, ours, login) == (status, ours)
+        assert await seen("GET", path, ours, {}) == (401 if has_logins else status, ours)
+        assert await seen("GET", path, other, login) == ((403, None) if has_logins else (status, other))
+
+
 async def test_the_acls_of_the_kafka_port_apply(start: Start, caplog: pytest.LogCaptureFixture) -> None:
     node, nobody = await start(ACLS)
     ann, bob, one = nobody.as_user("ann", "a"), nobody.as_user("bob", "b"), {"records": [{}]}

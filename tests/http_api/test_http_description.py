@@ -16,7 +16,7 @@ async def test_each_described_route_is_served_and_on_the_page(start: Start) -> N
     async with api.http.get(f"{api.url}/http") as response:
         page = await response.text()
     described = [(method.upper(), path) for path, methods in document["paths"].items() for method in methods]
-    assert described == [(each.method, each.path) for each in ROUTES]
+    assert sorted(described) == sorted((each.method, each.path) for each in ROUTES)
     for method, path in described:
         assert f"<b>{method}</b> {path}<" in page
         assert await api.code(re.sub(r"\{\w+\}", "1", path), None if method == "GET" else {}) == 403

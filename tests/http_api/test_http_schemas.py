@@ -30,7 +30,7 @@ async def test_each_format_writes_confluents_bytes(api: Caller) -> None:
         assert (await api.ask(path, {"value_schema": text, "records": records}, v2(kind)))[
             "value_schema_id"
         ] == number
-        misfit = {"value_schema_id": number, "records": [*records, {"value": {"other": 1}}]}
+        misfit = {"value_schema_id": str(number), "records": [*records, {"value": {"other": 1}}]}
         failure = await api.ask(path, misfit, v2(kind), 422)
         assert (failure["error_code"], "record 2" in failure["message"]) == (42203, True)
         stored = [each and b64decode(each) for each in await api.values(kind, "offset=0&format=binary")]

@@ -48,6 +48,7 @@ class NetworkConfig(msgspec.Struct, frozen=True):
     node_listener_name: str
     """The name of `node_listener`: NODE, or its name in `controller.listener.names`."""
     registry_listener: Address | None = None
+    http_api_listener: Address | None = None
 
     @property
     def node_protocol(self) -> SecurityProtocol:

@@ -62,7 +62,9 @@ def read_network(
     }
 
     own_name, own = _node_listener(reader, membership, listeners, controller_names)
-    registry = reader.take(REGISTRY_LISTENER, lambda text: parse_address(text) if text else None)
+    registry, http_api = (
+        reader.take(key, _optional_address) for key in (REGISTRY_LISTENER, "http.api.listener")
+    )
     if reader.valid(*MEMBERSHIP_KEYS, "node.listener"):
         _check_ports(reader, {**clients, own_name: own})
     for_nodes = (
@@ -82,7 +84,12 @@ def read_network(
         protocols=protocols,
         node_listener_name=node_name,
         registry_listener=registry if clients else None,
+        http_api_listener=http_api if clients else None,
     )
+
+
+def _optional_address(text: str) -> Address | None:
+    return parse_address(text) if text else None
 
 
 def _check_names(reader: SettingsReader, clients: _Named, advertised: set[str], inter_broker: str) -> None:

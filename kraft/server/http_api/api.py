@@ -49,6 +49,8 @@ class HttpApi:
         """Serve a request. The page and the description are the same on every cluster, and need no login."""
         if request.method in ("GET", "HEAD") and (document := DOCUMENTS.get(request.path.rstrip("/"))):
             return document()
+        if (preflight := self._callers.origins.preflight(request)) is not None:
+            return preflight
         try:
             return await self._serve(request)
         except FAILURES as error:
@@ -57,7 +59,9 @@ class HttpApi:
                 body=msgspec.json.encode(failure) + b"\n",
                 status=status_of(failure.error_code),
                 content_type=JSON,
-                headers=HEADERS | (error.headers if isinstance(error, HttpRefusalError) else {}),
+                headers=HEADERS
+                | self._callers.origins.headers(request)
+                | (error.headers if isinstance(error, HttpRefusalError) else {}),
             )
 
     async def _serve(self, request: web.Request) -> web.StreamResponse:

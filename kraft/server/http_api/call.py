@@ -60,7 +60,7 @@ class RestCall(msgspec.Struct, frozen=True):
         if not self.callers.is_current(self.caller):
             raise RestError(RestCode.NO_LOGIN, "The login has expired, or its user was removed.")
 
-    async def body(self, kind: type[T]) -> T:
+    async def body(self, kind: type[T], *, takes_quoted_numbers: bool = False) -> T:
         """Read the body. An empty body counts as `{}`."""
         self.memory.check(self.principal)
         limit, request = self.max_bytes, self.request
@@ -68,7 +68,7 @@ class RestCall(msgspec.Struct, frozen=True):
         with self.memory.holding(self.principal, expected):
             data = await read_bounded(request, limit)
         self.hold(len(data))
-        return parsed(data.removeprefix(codecs.BOM_UTF8) or b"{}", kind)
+        return parsed(data.removeprefix(codecs.BOM_UTF8) or b"{}", kind, strict=not takes_quoted_numbers)
 
     def query(self, kind: type[T]) -> T:
         """The parameters of the URL."""
@@ -86,6 +86,8 @@ class RestCall(msgspec.Struct, frozen=True):
 
     async def write(self, response: web.StreamResponse, data: bytes, *, is_whole: bool = False) -> None:
         """Send bytes, which count until the caller has read them. Raises OSError."""
+        if not response.prepared:
+            response.headers.update(self.callers.origins.headers(self.request))
         try:
             with self.memory.holding(self.principal, len(data)):
                 async with asyncio.timeout(WRITE_SECONDS):
@@ -97,13 +99,13 @@ class RestCall(msgspec.Struct, frozen=True):
             raise
 
 
-def parsed(document: bytes, kind: type[T], invalid_code: int = 422) -> T:
+def parsed(document: bytes, kind: type[T], invalid_code: int = 422, *, strict: bool = True) -> T:
     """Decode JSON. Raises RestError."""
     if document.count(b"{") > MAX_OBJECTS:
         raise RestError(413, f"The JSON has more than {MAX_OBJECTS:,} opening braces. Send fewer records.")
     try:
         document.decode()  # msgspec does not check the text of raw values
-        return msgspec.json.decode(document, type=kind)
+        return msgspec.json.decode(document, type=kind, strict=strict)
     except msgspec.ValidationError as error:
         raise RestError(invalid_code, f"The request is invalid: {error}") from None
     except (msgspec.DecodeError, UnicodeError, RecursionError) as error:

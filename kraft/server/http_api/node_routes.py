@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from aiohttp import web
+from aiohttp.typedefs import Handler
 
 from kraft.server.broker.broker import BrokerServer
 from kraft.server.http_api import FINISH_CALL, RELAY_CHANNEL
@@ -22,11 +23,13 @@ if TYPE_CHECKING:
 
 Drain = Callable[[], Awaitable[None]]
 
-_PATH: Final = r"/{path:(?:topics|consumers|queues|v3|http)(?:/[\s\S]*)?}"
+_PATH: Final = r"/{path:(?:topics|brokers|consumers|queues|v3|http)(?:/[\s\S]*)?}"
 
 
-def add_http_api(server: NodeServer, broker: BrokerServer, callers: Callable[[], HttpCallers]) -> Drain:
-    """Add the routes and the handlers. The API ends with the server. For the result, see `HttpApi.drain`."""
+def add_http_api(
+    server: NodeServer, broker: BrokerServer, callers: Callable[[], HttpCallers]
+) -> tuple[Handler, Drain]:
+    """Add the API, which ends with the server. Returns the handler of its routes, and `HttpApi.drain`."""
 
     def build() -> HttpApi:
         from kraft.server.http_api.api import HttpApi
@@ -59,4 +62,4 @@ def add_http_api(server: NodeServer, broker: BrokerServer, callers: Callable[[],
     server.handlers.handle(FINISH_CALL, broker.broker_links.registered_only(finish))
     server.app.on_shutdown.append(close)  # ends long polls, for which the server would wait
     server.app.on_cleanup.append(close)
-    return drain
+    return respond, drain

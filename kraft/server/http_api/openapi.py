@@ -10,7 +10,7 @@ import msgspec
 
 from kraft.server.http_api.call import JSON
 from kraft.server.http_api.errors import RestFailure
-from kraft.server.http_api.table import NO_CONSUMERS, ROUTES, RestRoute
+from kraft.server.http_api.table import NO_CONSUMERS, NUMBERS_IN_PATHS, ROUTES, RestRoute
 from kraft.version import __version__
 
 _Schema = dict[str, Any]
@@ -33,17 +33,20 @@ def description() -> dict[str, Any]:
     """The document."""
     types = [each for route in ROUTES for each in (route.takes, *route.gives) if each is not None]
     components = msgspec.json.schema_components(types, ref_template=_REFERENCE)[1]
+    paths: dict[str, _Schema] = {}
+    for route in ROUTES:
+        paths.setdefault(route.path, {})[route.method.lower()] = _operation(route, components)
     return {
         "openapi": "3.1.0",
         "info": {"title": "kraft-node HTTP API", "version": __version__, "description": "\n\n".join(_ABOUT)},
-        "paths": {route.path: {route.method.lower(): _operation(route, components)} for route in ROUTES},
+        "paths": paths,
         "security": [{}, *({name: []} for name in _LOGINS)],
         "components": {"schemas": components, "securitySchemes": _LOGINS},
     }
 
 
-def _one_of(*types: type) -> _Schema:
-    references = [{"$ref": _REFERENCE.format(name=each.__name__)} for each in dict.fromkeys(types)]
+def _one_of(*types: Any) -> _Schema:
+    references = list(msgspec.json.schema_components(list(dict.fromkeys(types)), ref_template=_REFERENCE)[0])
     return {"schema": references[0] if len(references) == 1 else {"anyOf": references}}
 
 
@@ -53,7 +56,7 @@ def _operation(route: RestRoute, components: dict[str, _Schema]) -> _Schema:
             "name": name,
             "in": "path",
             "required": True,
-            "schema": {"type": "integer" if name == "partition" else "string"},
+            "schema": {"type": "integer" if name in NUMBERS_IN_PATHS else "string"},
         }
         for name in re.findall(r"\{(\w+)\}", route.path)
     ]

@@ -73,10 +73,13 @@ def _section(line: str, operation: _Schema) -> Iterator[str]:
 
 
 def _object(reference: _Schema) -> Iterator[str]:
-    schema = _resolved(reference)
-    yield f"<p>{escape(schema['description'])}</p><table>"
-    yield from _rows(schema["properties"], schema["required"], "")
-    yield "</table>"
+    schema = _resolved(reference.get("items", reference))
+    if "items" in reference:
+        yield f"<p>A list of {schema['type']}s.</p>"
+    if "properties" in schema:
+        yield f"<p>{escape(schema['description'])}</p><table>"
+        yield from _rows(schema["properties"], schema["required"], "")
+        yield "</table>"
 
 
 def _resolved(schema: _Schema) -> _Schema:

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Awaitable, Callable
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 from urllib.parse import unquote
 
 from aiohttp import web
 
 from kraft.server.http_api.call import JSON, RestCall
-from kraft.server.http_api.clusters import ClustersV3, ClusterV3, describe_clusters
+from kraft.server.http_api.describing import v2, v3
 from kraft.server.http_api.errors import RestError, RestFailure
 from kraft.server.http_api.producing.schemas import SchemaWriters
 from kraft.server.http_api.producing.v2 import KINDS, RESPONSE_TYPE, ProducedV2, ProduceV2, produce_v2
@@ -24,6 +24,7 @@ NO_CONSUMERS: Final = (
     "Consumer instances are left out, because an instance lives in one process and is lost behind a load "
     "balancer. Read /topics/TOPIC/partitions/N/records, or take tasks from /queues/QUEUE/take."
 )
+NUMBERS_IN_PATHS: Final = ("partition", "broker")
 _LONGEST_NAME: Final = 249
 
 
@@ -45,7 +46,7 @@ class RestRoute(NamedTuple):
     description: str
     serve: Callable[[RestServices, RestCall], Awaitable[web.StreamResponse]]
     takes: type | None
-    gives: tuple[type, ...]
+    gives: tuple[Any, ...]
     body_types: tuple[str, ...] = (JSON,)
     response_type: str = JSON
     polls: bool = False
@@ -78,15 +79,59 @@ _PRODUCE: Final = RestRoute(
     tuple(KINDS),
     RESPONSE_TYPE,
 )
-_CLUSTERS: Final = RestRoute(
-    "list_clusters",
-    "GET",
-    "/v3/clusters",
-    "Get the cluster's id",
-    "Needs no permission.",
-    lambda _, call: describe_clusters(call),
-    None,
-    (ClustersV3,),
+_V3: Final = "/v3/clusters/{cluster_id}"
+_V2_PARTITION: Final = "/topics/{topic}/partitions/{partition}"
+_V3_TOPIC: Final = f"{_V3}/topics/{{topic}}"
+_V3_PARTITION: Final = _V3 + _V2_PARTITION
+_ANYBODY: Final = "Needs no permission."
+_VISIBLE: Final = "Lists the topics on which the caller has DESCRIBE, without internal topics."
+_DESCRIBE: Final = "Needs DESCRIBE on the topic."
+_CONFIGS: Final = "Needs DESCRIBE and DESCRIBE_CONFIGS on the topic."
+
+
+def _describing(
+    name: str,
+    path: str,
+    needs: str,
+    serve: Callable[[RestCall], Awaitable[web.StreamResponse]],
+    gives: object,
+) -> RestRoute:
+    is_v3 = path.startswith("/v3/")
+    summary = f"{name.replace('_', ' ').capitalize().removesuffix(' v2')}, version {3 if is_v3 else 2}"
+    route = RestRoute(name, "GET", path, summary, needs, lambda _, call: serve(call), None, (gives,))
+    return route if is_v3 else route._replace(response_type=RESPONSE_TYPE)
+
+
+_DESCRIBING: Final = (
+    _describing("list_topics_v2", "/topics", _VISIBLE, v2.list_topics, list[str]),
+    _describing("get_topic_v2", "/topics/{topic}", _CONFIGS, v2.get_topic, v2.TopicV2),
+    _describing(
+        "list_partitions_v2",
+        "/topics/{topic}/partitions",
+        _DESCRIBE,
+        v2.list_partitions,
+        list[v2.PartitionV2],
+    ),
+    _describing("get_partition_v2", _V2_PARTITION, _DESCRIBE, v2.get_partition, v2.PartitionV2),
+    _describing("get_offsets_v2", f"{_V2_PARTITION}/offsets", _DESCRIBE, v2.get_offsets, v2.OffsetsV2),
+    _describing("list_brokers_v2", "/brokers", _ANYBODY, v2.list_brokers, v2.BrokersV2),
+    _describing("list_clusters", "/v3/clusters", _ANYBODY, v3.describe_clusters, v3.ClustersV3),
+    _describing("get_cluster", _V3, _ANYBODY, v3.describe_clusters, v3.ClusterV3),
+    _describing("list_brokers", f"{_V3}/brokers", _ANYBODY, v3.describe_brokers, v3.BrokersV3),
+    _describing("get_broker", f"{_V3}/brokers/{{broker}}", _ANYBODY, v3.describe_brokers, v3.BrokerV3),
+    _describing("list_topics", f"{_V3}/topics", _VISIBLE, v3.describe_topics, v3.TopicsV3),
+    _describing("get_topic", _V3_TOPIC, _DESCRIBE, v3.describe_topics, v3.TopicV3),
+    _describing(
+        "list_topic_configs", f"{_V3_TOPIC}/configs", _CONFIGS, v3.describe_topic_configs, v3.TopicConfigsV3
+    ),
+    _describing(
+        "list_partitions", f"{_V3_TOPIC}/partitions", _DESCRIBE, v3.describe_partitions, v3.PartitionsV3
+    ),
+    _describing("get_partition", _V3_PARTITION, _DESCRIBE, v3.describe_partitions, v3.PartitionV3),
+    _describing("list_replicas", f"{_V3_PARTITION}/replicas", _DESCRIBE, v3.describe_replicas, v3.ReplicasV3),
+    _describing(
+        "get_replica", f"{_V3_PARTITION}/replicas/{{broker}}", _DESCRIBE, v3.describe_replicas, v3.ReplicaV3
+    ),
 )
 ROUTES: Final = (
     _PRODUCE,
@@ -105,13 +150,6 @@ ROUTES: Final = (
         lambda services, call: produce_v3(services.writers, call, services.stopping),
         RecordV3,
         (ProducedV3, RestFailure),
-    ),
-    _CLUSTERS,
-    _CLUSTERS._replace(
-        name="get_cluster",
-        path="/v3/clusters/{cluster_id}",
-        summary="Check the cluster's id",
-        gives=(ClusterV3,),
     ),
     RestRoute(
         "read",
@@ -141,12 +179,15 @@ ROUTES: Final = (
         TaskVerb.REJECT, "The tasks are finished, after their dead letters if the group has a topic for them."
     ),
     _finishing(TaskVerb.RENEW, "The lock time of the tasks starts again."),
+    *_DESCRIBING,
 )
 
 
 def _pattern(path: str) -> re.Pattern[str]:
-    named = re.sub(r"\{(\w+)\}", r"(?P<\1>[^/]+)", path)
-    return re.compile(named.replace("<partition>[^/]+", "<partition>-?[0-9]{1,10}") + "/?")
+    def group(parameter: re.Match[str]) -> str:
+        return f"(?P<{parameter[1]}>{'-?[0-9]{1,10}' if parameter[1] in NUMBERS_IN_PATHS else '[^/]+'})"
+
+    return re.compile(re.sub(r"\{(\w+)\}", group, path) + "/?")
 
 
 _PATTERNS: Final = [(_pattern(each.path), each) for each in ROUTES]
@@ -154,16 +195,17 @@ _PATTERNS: Final = [(_pattern(each.path), each) for each in ROUTES]
 
 def find_route(method: str, raw_path: str) -> tuple[RestRoute, dict[str, str]]:
     """The route, and the parameters in its path. Raises RestError."""
-    for pattern, route in _PATTERNS:
-        if found := pattern.fullmatch(raw_path):
-            if method != route.method:
-                raise RestError(405, f"{route.path} takes {route.method}.", {"Allow": route.method})
-            names = {
-                name: unquote(text, errors="surrogateescape") for name, text in found.groupdict().items()
-            }
-            if not all(len(each) <= _LONGEST_NAME and each.isprintable() for each in names.values()):
-                raise RestError(400, f"A name has at most {_LONGEST_NAME} printable characters, in UTF-8.")
-            return route, names
+    matches = {
+        route.method: (route, found) for pattern, route in _PATTERNS if (found := pattern.fullmatch(raw_path))
+    }
+    if method in matches:
+        route, found = matches[method]
+        names = {name: unquote(text, errors="surrogateescape") for name, text in found.groupdict().items()}
+        if not all(len(each) <= _LONGEST_NAME and each.isprintable() for each in names.values()):
+            raise RestError(400, f"A name has at most {_LONGEST_NAME} printable characters, in UTF-8.")
+        return route, names
+    if matches:
+        raise RestError(405, f"This route takes {' or '.join(matches)}.", {"Allow": ", ".join(matches)})
     if raw_path.startswith("/consumers"):
         raise RestError(501, NO_CONSUMERS)
     raise RestError(404, "No such route. /http lists the routes.")

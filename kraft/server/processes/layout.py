@@ -97,6 +97,7 @@ def _shifted_network(network: NetworkConfig, step: int) -> NetworkConfig:
         node_listener=shifted(network.node_listener),
         advertised_node_listener=shifted(network.advertised_node_listener),
         registry_listener=None,  # the first process answers for the node
+        http_api_listener=None,
     )
 
 
@@ -127,5 +128,5 @@ def _bound(config: NodeConfig) -> tuple[Address, ...]:
     network = config.network
     return (
         *dict(network.listeners).values(),
-        *filter(None, (network.node_listener, network.registry_listener)),
+        *filter(None, (network.node_listener, network.registry_listener, network.http_api_listener)),
     )

@@ -29,11 +29,14 @@ class Responder:
 
     async def respond(self, request: web.Request) -> web.Response:
         """Every response is in Confluent's form."""
+        if (preflight := self._callers.origins.preflight(request)) is not None:
+            return preflight
         accepted = request.headers.get("Accept", "")
         wants_json = "application/json" in accepted and MEDIA_TYPE not in accepted
         headers = {
             "Content-Type": "application/json" if wants_json else MEDIA_TYPE,
             "X-Content-Type-Options": "nosniff",  # subjects and schemas may hold markup
+            **self._callers.origins.headers(request),
         }
         try:
             caller = await self._callers.admit(request)

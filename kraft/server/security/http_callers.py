@@ -25,12 +25,14 @@ from kraft.server.config.sasl_model import ListenerSasl
 from kraft.server.security.access_control import AccessControl
 from kraft.server.security.audit import AuditedAction, AuditedCaller
 from kraft.server.security.http_logins import HttpLogins, KnownMetadata, peer_of
+from kraft.server.security.http_origins import AllowedOrigins
 from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.security.sasl.steps import LoginIdentity, LoginRefused
 from kraft.server.security.tls.clients import certificate_user
 from kraft.server.security.tls.node_tls import NodeTls
 
 _HOSTS: Final = "console.allowed.hosts"
+_ORIGINS: Final = "access.control.allow.origin"
 _NOBODY: Final = LoginIdentity(ANONYMOUS)
 
 
@@ -61,6 +63,9 @@ class HttpCallers(HttpLogins):
             *cast("tuple[str, ...]", config.settings[_HOSTS] or ()),
             *config.network.advertised_hosts,
         )
+        self.origins = AllowedOrigins(
+            cast("tuple[str, ...]", config.settings[_ORIGINS] or ()), self.has_logins
+        )
 
     def has_logins(self) -> bool:
         """Whether any broker has a SASL listener, or this broker asks its clients for certificates."""
@@ -78,8 +83,10 @@ class HttpCallers(HttpLogins):
         """Check origin and login, before the body is read. Raises HttpRefusalError: 401, 403, 429, 503."""
         if not self._has_started():  # until then, the cluster seems to have no logins, topics or schemas
             raise HttpRefusalError(503, "This broker is starting. Try another.", {"Retry-After": "1"})
-        if is_from_other_origin(request):
-            raise HttpRefusalError(403, "The request comes from a page of another origin.")
+        is_allowed_page = self.origins.allows(request)
+        if is_from_other_origin(request) and not is_allowed_page:
+            reason = f"The request comes from a page of another origin, which {_ORIGINS} does not name."
+            raise HttpRefusalError(403, reason)
         address = peer_of(request)
         if self.has_logins():  # a browser has no login for a name that another site has rebound
             try:
@@ -87,7 +94,11 @@ class HttpCallers(HttpLogins):
             except web.HTTPError as error:
                 headers = {name: text for name, text in error.headers.items() if name != "Content-Type"}
                 raise HttpRefusalError(error.status, (error.text or "").strip(), headers) from None
-        elif is_from_browser(request) and not is_known_host(request.host.lower(), self._hosts):
+        elif (
+            is_from_browser(request)
+            and not is_allowed_page
+            and not is_known_host(request.host.lower(), self._hosts)
+        ):
             reason = f"Browsers cannot use this host name. Use an IP address, or add the name to {_HOSTS}."
             raise HttpRefusalError(403, reason)
         else:

@@ -1,0 +1,1 @@
+"""The REST Proxy's routes that describe topics, partitions and brokers."""
