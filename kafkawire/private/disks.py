@@ -36,6 +36,8 @@ class CutLog(msgspec.Struct, frozen=True):
     topic: str
     partition: int
     size: int
+    is_ordered: bool = False
+    """Whether an operator has ordered the cut, for a mirror."""
 
 
 class DirectorySpace(msgspec.Struct, frozen=True):

@@ -77,8 +77,11 @@ def _without_intact_state(lost: _Damage) -> Finding:
 
 
 def cut_records(evidence: Evidence) -> Iterator[Finding]:
-    """Finds the copies of committed records that replicas had to cut to follow their leader."""
-    cuts = [(each.broker, cut) for each in evidence.directories for cut in each.cuts]
+    """Finds the copies of committed records that replicas had to cut to follow their leader.
+
+    The copy of a cut that an operator has ordered is an ordinary stray log.
+    """
+    cuts = [(each.broker, cut) for each in evidence.directories for cut in each.cuts if not cut.is_ordered]
     if cuts:
         partitions = counted(len({(cut.topic, cut.partition) for _, cut in cuts}), "partition")
         is_mirrored = evidence.mirrored_topics.intersection(cut.topic for _, cut in cuts)

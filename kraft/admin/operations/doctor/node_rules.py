@@ -185,8 +185,8 @@ def strays(evidence: Evidence) -> Iterator[Finding]:
     without_cuts = (  # `damage_rules` names those
         replace(
             each,
-            strays=each.strays - len(each.cuts),
-            stray_size=each.stray_size - sum(cut.size for cut in each.cuts),
+            strays=each.strays - sum(not cut.is_ordered for cut in each.cuts),
+            stray_size=each.stray_size - sum(cut.size for cut in each.cuts if not cut.is_ordered),
         )
         for each in evidence.directories
     )

@@ -16,13 +16,14 @@ from kafkawire.errors import KafkaError
 from kraft.process.events import Events
 from kraft.server.broker.disks.log_names import deleted_name, parent_of, stem_of
 from kraft.server.broker.disks.reserve import DiskReserve
-from kraft.server.broker.disks.stray_census import CUT, StrayCensus
+from kraft.server.broker.disks.stray_census import CUT, ORDERED, StrayCensus
 from kraft.server.broker.disks.stray_logs import STRAY
 from logstore.disk.files import LOG, path_of
 from logstore.disk.storage import DirectoryNames, Storage, StorageFullError, Syncable
 from logstore.log import Log
 from logstore.owed_syncs import SyncedChange
 from logstore.segments.segment_files import FileSync
+from replication.mirrors.rules import due_cut
 from replication.partition import LocalReplica
 
 MAX_BYTES_PER_CUT: Final = 64 << 20
@@ -80,6 +81,8 @@ class CutRecords:
         unfinished = deleted_name(storage, stem + CUT)
         try:
             storage.make_directory(unfinished)
+            if _is_ordered(replica):
+                storage.open(f"{unfinished}/{ORDERED}", create=True).close()
             kept_to = self._copy(replica.log, offset, room, path_of(unfinished, offset, LOG))
             yield FileSync(storage, path_of(unfinished, offset, LOG))
             yield DirectoryNames(storage, unfinished)
@@ -101,3 +104,11 @@ class CutRecords:
                 file.write_at(size, batches.verified())
                 size, offset = size + batches.size, batches.next_offset
         return offset
+
+
+def _is_ordered(replica: LocalReplica) -> bool:
+    """Whether the log has yet to obey `kraft mirrors reverse` or `truncate`."""
+    mirrored = replica.settings.mirrored
+    return (
+        mirrored is not None and due_cut(mirrored, replica.index, replica.log, mirrored.cut_epoch) is not None
+    )

@@ -14,6 +14,8 @@ from kraft.server.stepping.disk_threads import in_disk_thread
 from logstore.disk.storage import Storage, StorageError
 
 CUT: Final = ".cut"
+ORDERED: Final = "ordered"
+"""An empty file in the copy of a cut that an operator has ordered for a mirror."""
 _NAME: Final = re.compile(r"(.+?)-([0-9]+)(?:\.([0-9a-f]{32}|unknown)(?:\.[0-9]+)?)?(\.old|\.cut)?" + STRAY)
 
 
@@ -26,6 +28,7 @@ class StrayLog(NamedTuple):
     topic_id: UUID | None
     is_outdated: bool
     size: int
+    is_ordered: bool = False
 
     @property
     def is_cut(self) -> bool:
@@ -61,11 +64,14 @@ class StrayCensus:
         if parts is None:
             return None
         try:
-            size = sum(self._size(f"{directory}/{file}") for file in self._storage.list(directory))
+            files = list(self._storage.list(directory))
+            size = sum(self._size(f"{directory}/{file}") for file in files)
         except StorageError:  # not a directory
             return None
         topic_id = None if parts[3] in (None, "unknown") else UUID(parts[3])
-        return StrayLog(directory, parts[1], int(parts[2]), topic_id, parts[4] is not None, size)
+        return StrayLog(
+            directory, parts[1], int(parts[2]), topic_id, parts[4] is not None, size, ORDERED in files
+        )
 
     def _size(self, path: str) -> int:
         try:

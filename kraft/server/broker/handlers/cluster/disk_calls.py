@@ -38,7 +38,7 @@ async def describe_space(context: BrokerContext, _: Nothing) -> DiskSpace:
         volume, size = context.log_directories.reserve.volumes[path], sum(each.size for each in strays)
         logs = tuple(log for directory, log in damaged if directory == path)
         cuts = tuple(
-            CutLog(absolute_path(each.directory), each.topic, each.partition, each.size)
+            CutLog(absolute_path(each.directory), each.topic, each.partition, each.size, each.is_ordered)
             for each in strays
             if each.is_cut
         )
