@@ -55,7 +55,8 @@ async def await_equal_ends(partitions: list[PartitionName], cluster: ClusterClie
     while True:
         shares = await _describe(cluster, refreshes=True)
         found = [each for one in shares for each in one.partitions]
-        groups = {each.state for one in shares for each in one.groups}
+        # The operator keeps the own offsets of a group that commits on both sides.
+        groups = {each.state for one in shares for each in one.groups if not each.differences}
         is_sound = calls.GroupState.BEHIND not in groups and not any(one.problems for one in shares)
         if (
             is_sound

@@ -2,6 +2,7 @@
 
 A mirror replaces only its own offsets, and offsets from before the topic was mirrored. So a reset at the
 source arrives, and a group that has moved here is never rewound, even while the group has no members.
+A deletion at the source arrives too, unless the group has moved.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ import msgspec
 
 from coordinator.group.commands import NewOffset
 from coordinator.group.formats import CommittedOffset, OffsetKey
+from kafkawire.aliases import PartitionName
 
 MIRRORED: Final = -2
 """The stored leader epoch of a copied offset. Clients get -1: the source's epochs mean nothing here."""
@@ -26,6 +28,37 @@ class MirrorOffsets(msgspec.Struct, frozen=True):
     group_id: str
     offsets: tuple[NewOffset, ...]
     since_ms: Mapping[str, int]
+
+
+class DroppedOffsets(msgspec.Struct, frozen=True):
+    """The partitions in which the source has no offset of a group. See `MirrorOffsets` for `since_ms`."""
+
+    group_id: str
+    partitions: frozenset[PartitionName]
+    since_ms: Mapping[str, int]
+
+
+def copied_offsets(
+    stored: Mapping[str, Mapping[int, CommittedOffset]], since_ms: Mapping[str, int]
+) -> set[PartitionName]:
+    """The mirrored partitions whose offsets a deletion at the source removes.
+
+    One commit here, in any topic, shows that the group has moved. Such a group needs all its offsets, also
+    those of idle partitions, which it may never commit again. A group that was only prepared here, at offset
+    0 of a topic that was still empty, keeps its offsets too.
+    """
+    mirrored = [committed for topic in stored if topic in since_ms for committed in stored[topic].values()]
+    if not any(committed.offset or committed.leader_epoch == MIRRORED for committed in mirrored):
+        return set()
+    earliest_ms = min(since_ms.values())
+    for topic, partitions in stored.items():
+        for committed in partitions.values():
+            is_recent = committed.committed_ms >= since_ms.get(topic, earliest_ms)
+            if is_recent and committed.leader_epoch != MIRRORED:
+                return set()
+    return {
+        (topic, index) for topic, partitions in stored.items() if topic in since_ms for index in partitions
+    }
 
 
 def due_offsets(

@@ -5,7 +5,7 @@ A shard holds consumer groups of both protocols with their offsets, and share gr
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -49,17 +49,19 @@ from coordinator.group.formats import (
     storable,
 )
 from coordinator.group.housekeeping import Housekeeping
-from coordinator.group.mirrored_offsets import MirrorOffsets, due_offsets
+from coordinator.group.mirrored_offsets import DroppedOffsets, MirrorOffsets, copied_offsets, due_offsets
 from coordinator.group.offsets import Offsets
 from coordinator.group.outcome import Effects
 from coordinator.group.parts import BYTES_AT_ONCE
 from coordinator.group.share.groups import ShareGroupContext, ShareGroups
 from coordinator.group.topics import KnownTopics
+from kafkawire.aliases import PartitionName
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.share_settings import ShareSettings
 
 DEFAULT_ROOM: Final = 1_000_000
 """Somewhat less than the default of `max.message.bytes`."""
+DROPPED_AT_ONCE: Final = 100
 
 
 class GroupShard:
@@ -274,6 +276,32 @@ class GroupShard:
         for code in filter(None, self.offsets.commit(CommitOffsets(group_id, due), out, now_ms)):
             raise KafkaError(code)
         return ShardDecision(tuple(out.records), has_moved)
+
+    def copied_partitions(self, group_id: str, since_ms: Mapping[str, int]) -> set[PartitionName]:
+        """The mirrored partitions in which an idle group may follow a deletion at the source."""
+        if (queue := self.shares.groups.get(group_id)) is not None:
+            topics = () if queue.members else queue.stored.initialized.values()
+            return {(name, index) for name, indexes in topics if name in since_ms for index in indexes}
+        if (
+            not self.offsets.has(group_id)
+            or self.offsets.pending_of(group_id)
+            or not self._is_empty(group_id)
+        ):
+            return set()
+        return copied_offsets(self.offsets.by_topic(group_id), since_ms)
+
+    def drop_copied(self, command: DroppedOffsets) -> ShardDecision[bool]:
+        """Follow a deletion at a mirror's source. The reply is False if the offsets need another call.
+
+        A group without any other offset is deleted too. Raises KafkaError for a share group.
+        """
+        group_id, out = command.group_id, Effects()
+        self._refuse_share(group_id)
+        dropped = sorted(self.copied_partitions(group_id, command.since_ms).intersection(command.partitions))
+        if dropped and len(dropped) == sum(map(len, self.offsets.by_topic(group_id).values())):
+            return self._housekeeping.delete_part(group_id)
+        self.offsets.forget((OffsetKey(group_id, *key) for key in dropped[:DROPPED_AT_ONCE]), out)
+        return out.decision(len(dropped) <= DROPPED_AT_ONCE)
 
     def _check_commit(self, command: CommitOffsets, now: float) -> None:
         group = self.classic.groups.get(command.group_id)

@@ -16,6 +16,8 @@ from kafkawire.access.acls import AclOperation
 from kafkawire.private.call import Nothing, PrivateCall
 
 MAX_TOPICS_PER_CALL: Final = 500
+MAX_DIFFERENCES: Final = 100
+"""The partitions that are named for one group."""
 
 
 class MirrorState(Enum):
@@ -233,23 +235,59 @@ class PartitionProgress(msgspec.Struct, frozen=True):
 
 
 class GroupState(Enum):
-    """The result of the last copy of a group's offsets."""
+    """The result of the last comparison of a group's offsets with the source's."""
 
     SYNCED = "synced"
     BEHIND = "behind"
-    """The group is ahead of the copied records, or the copy of its offsets has failed."""
+    """The group is ahead of the copied records, the copy of its offsets has failed, or it has differences."""
     MOVED = "moved"
     """The group has members or offsets of its own in this cluster. The mirror leaves those offsets alone."""
 
 
+class OffsetDifference(msgspec.Struct, frozen=True):
+    """A group's own offset here that is lower or older than the source's. `here` is -1 without an offset."""
+
+    topic: str
+    partition: int
+    here: int
+    source: int
+
+
 class GroupProgress(msgspec.Struct, frozen=True):
-    """A group of the source with offsets in the mirrored `topics`."""
+    """A group of the source with offsets in the mirrored `topics`.
+
+    `repeated_tasks` counts a queue's tasks that are finished at the source, and may run again here.
+    """
 
     group_id: str
     state: GroupState
     topics: tuple[str, ...]
     is_queue: bool = False
     is_active_at_source: bool = False
+    differences: tuple[OffsetDifference, ...] = ()
+    repeated_tasks: int | None = 0
+
+
+class LateRecords(msgspec.Struct, frozen=True):
+    """Offsets from `start` up to `end` that the source has, and the promoted copy lacks."""
+
+    topic: str
+    partition: int
+    start: int
+    end: int
+
+
+class LateChanges(msgspec.Struct, frozen=True):
+    """The differences between the promoted topics and the source.
+
+    `groups` are ahead at the source. `deleted` names the topics that the source has deleted, and perhaps
+    created again. `unknown` has a reason for each part that could not be compared.
+    """
+
+    records: tuple[LateRecords, ...] = ()
+    groups: tuple[GroupProgress, ...] = ()
+    deleted: tuple[str, ...] = ()
+    unknown: tuple[str, ...] = ()
 
 
 class MirrorProgress(msgspec.Struct, frozen=True):
@@ -265,6 +303,10 @@ class MirrorProgress(msgspec.Struct, frozen=True):
     copied_bytes: int = 0
     schema_versions: int | None = None
     """The versions of the source's registry, if this broker is the coordinator and has copied them all."""
+    blind_spots: tuple[str, ...] = ()
+    """Clauses on the things that the source may hide from the mirror's login."""
+    late: LateChanges | None = None
+    """None unless the query `refreshes`. Brokers before 0.10.0 always leave it out."""
 
 
 class MirrorTopics(msgspec.Struct, frozen=True):

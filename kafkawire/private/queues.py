@@ -1,4 +1,4 @@
-"""The call that describes the tasks of share groups. None stands for an unknown number."""
+"""The calls that describe the tasks of share groups. None stands for an unknown number."""
 
 from __future__ import annotations
 
@@ -62,3 +62,23 @@ DESCRIBE_TASKS: Final = PrivateCall(
     is_checked_by_handler=True,
 )
 """Goes to the groups' coordinator. As in DescribeShareGroupOffsets, ACLs may hide some topics."""
+
+
+class FinishedTasks(msgspec.Struct, frozen=True):
+    """The finished tasks of a share partition: all offsets below `start`, and the half-open `ranges`."""
+
+    topic: str
+    partition: int
+    start: int
+    ranges: tuple[tuple[int, int], ...] = ()
+
+
+FINISHED_TASKS: Final = PrivateCall(
+    "queues.finished",
+    str,
+    list[FinishedTasks],
+    AclOperation.DESCRIBE,
+    changes=False,
+    is_checked_by_handler=True,
+)
+"""A mirror's question to the coordinator of one group. The reply may leave out partitions."""

@@ -12,7 +12,7 @@ from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS
 from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
 from kafkawire.private.joining import ROTATE_JOIN_TOKEN
 from kafkawire.private.mirrors import MIRROR_CALLS
-from kafkawire.private.queues import DESCRIBE_TASKS
+from kafkawire.private.queues import DESCRIBE_TASKS, FINISHED_TASKS
 from kafkawire.private.registry import ASK_REGISTRY
 from kafkawire.private.restore_points import POINT_CALLS
 
@@ -38,6 +38,7 @@ _CALLS: Final[list[PrivateCall[Any, Any]]] = [
     REMOVE_STRAYS,
     # queues
     DESCRIBE_TASKS,
+    FINISHED_TASKS,
     *MIRROR_CALLS,
     ASK_REGISTRY,
 ]

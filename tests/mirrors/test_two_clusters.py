@@ -130,8 +130,19 @@ async def test_groups_follow_until_they_move_and_queues_follow(source, copy):
     await reset(source, "billing", 3)
     await source.kraft("queues create mail --topic orders")
     await reset(source, "mail", 2)
-    assert await committed(billing="moved", mail="synced") == (2, -1)
+    assert await committed(billing="behind", mail="synced") == (2, -1)
     assert [each["start_offset"] for each in (await copy.json("queues describe mail"))["partitions"]] == [2]
+    refused = await copy.kraft(f"mirrors promote {MIRROR} --execute --wait 0", status=1)
+    assert "billing has worked on at the source: orders-0 at 2 here and at 3 there" in refused.stderr
+    await reset(copy, "billing", 3)
+    await reset(source, "mail", 1)
+    assert await committed(billing="moved", mail="synced") == (3, -1)
+    assert [each["start_offset"] for each in (await copy.json("queues describe mail"))["partitions"]] == [1]
+
+    await reset(source, "audit", 1)
+    await committed(audit="synced", billing="moved", mail="synced")
+    await source.kraft("groups delete audit billing mail --execute")
+    await until(lambda: copy.kraft("groups list -o name"), lambda found: found.rows == ["billing"])
 
 
 async def test_a_group_without_a_coordinator_at_the_source_is_not_taken_for_deleted(copy, tmp_path):
@@ -235,3 +246,4 @@ async def test_a_reversal_cuts_the_old_sides_own_records(source, copy):
     await source.has("orders", {2: b"c", 4: b"new"})
     (kept,) = source.nodes.plan.directory.rglob("*.cut-stray/*.log")
     assert b"late" in kept.read_bytes()
+    assert "records-cut" not in (await source.kraft("doctor -o json", status=None)).stdout

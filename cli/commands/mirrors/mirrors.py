@@ -15,11 +15,16 @@ from kraft.admin.operations.errors import OperationError, invalid
 from kraft.admin.operations.mirrors.changes import delete_mirror, put_mirror, set_paused
 from kraft.admin.operations.mirrors.comparison import verify_mirror
 from kraft.admin.operations.mirrors.creation import plan_mirror, wait_for_topics
-from kraft.admin.operations.mirrors.obstacles import find_obstacles, some_of
+from kraft.admin.operations.mirrors.obstacles import find_caveats, find_obstacles, some_of
 from kraft.admin.operations.mirrors.promotion import Promotion, PromotionReport
 from kraft.admin.operations.mirrors.reversal import Reversal
 from kraft.admin.operations.mirrors.source import mirror_source, source_warnings
-from kraft.admin.operations.mirrors.status import describe_mirror, find_mirror, list_mirrors, read_listing
+from kraft.admin.operations.mirrors.status import (
+    describe_with_late_changes,
+    find_mirror,
+    list_mirrors,
+    read_listing,
+)
 from kraft.admin.operations.mirrors.truncation import apply_cut, plan_cuts, wait_for_cuts
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_duration, parse_duration_ms
@@ -45,11 +50,12 @@ async def describe(session: Invocation, name: options.Name, topics: options.Topi
     """Show the lag, the groups, and what stands in the way of a promotion.
 
     Named topics are shown with their partitions. The source's ends are those of the last fetch.
+    For promoted topics, the command asks the source for late records and commits.
     """
-    status = await describe_mirror(session.target, name)
+    status = await describe_with_late_changes(session.target, name)
     obstacles = find_obstacles(status, topics or ())
-    status = replace(status, topics=status.select(topics or ()))
-    session.warn(*status.gaps)
+    status = status.narrowed(topics or ())
+    session.warn(*status.gaps, *find_caveats(status, status.topics))
     session.show(
         {**asdict(status), "obstacles": obstacles},
         lambda: views.description(status, obstacles, has_partitions=bool(topics)),
@@ -279,14 +285,17 @@ async def _promote(session: Invocation, promotion: Promotion, wait_ms: int) -> P
     "verify", task="verify mirror {name!r}", examples=["kraft mirrors verify old  # needs a mirror"]
 )
 async def verify(session: Invocation, name: options.Name, topics: options.Topics = None) -> int:
-    """Compare the copied records with the source's, by checksums. A difference gives exit status 1.
+    """Compare the records and the groups' offsets with the source's. A difference gives exit status 1.
 
-    The brokers read both sides in full. A promoted topic is compared up to its promotion.
+    The brokers read both sides in full. Records that the source took after a promotion are a difference too.
     """
     with session.progress("comparing") as bar:
         found = await verify_mirror(session.target, name, topics or (), bar.update)
     differing = [*(each.name for each in found.topics if each.differences), *found.without_source]
-    session.show(found, lambda: views.verification(found), differing)
+    differing += (records.topic for records in found.late)
+    differing += (difference.topic for group in found.groups for difference in group.differences)
+    session.warn(*found.warnings)
+    session.show(found, lambda: views.verification(found), dict.fromkeys(differing))
     return FAILURE if differing else 0
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from cli.terminal.tables import Block, Cell, Fields, Heading, Remark, Styled, Table, age, count
-from kafkawire.private.mirrors import MirrorSettings, MirrorState
+from kafkawire.private.mirrors import GroupProgress, LateRecords, MirrorSettings, MirrorState
 from kraft.admin.operations.mirrors.comparison import Verification
 from kraft.admin.operations.mirrors.creation import MirrorCreation
 from kraft.admin.operations.mirrors.obstacles import Obstacle, some_of
@@ -67,6 +67,10 @@ def description(
             for each in status.groups
         ]
         yield from ("", Table(("group", "kind", "offsets", "active at source"), rows))
+    if status.late is not None:
+        yield from (*_late_records(status.late.records), *_group_differences(status.late.groups))
+        if status.late.deleted:
+            yield from ("", f"The source has deleted {some_of(status.late.deleted)}.")
     if obstacles or any(each.state is MirrorState.MIRRORING for each in status.topics):
         yield from _verdict(obstacles)
     elif status.problems:
@@ -143,15 +147,28 @@ def promotion(report: PromotionReport) -> Iterator[Block]:
         if names
         else "No topic was left to promote."
     )
-    if report.late:
+    yield from _late_records(report.late)
+
+
+def _late_records(late: Sequence[LateRecords]) -> Iterator[Block]:
+    if late:
         rows = [
-            (each.topic, each.partition, each.start, count(each.end - each.start, "red"))
-            for each in report.late
+            (each.topic, each.partition, each.start, count(each.end - each.start, "red")) for each in late
         ]
-        yield from (
-            Heading("Only at the source"),
-            Table(("topic", "partition", "from offset", "records"), rows),
-        )
+        yield Heading("Only at the source")
+        yield Table(("topic", "partition", "from offset", "records"), rows)
+        yield Remark("Unless `kraft copy` has written them, see docs/mirrors/moving.md#late-records.")
+
+
+def _group_differences(groups: Sequence[GroupProgress]) -> Iterator[Block]:
+    if groups:
+        rows = [
+            (group.group_id, each.topic, each.partition, None if each.here < 0 else each.here, each.source)
+            for group in groups
+            for each in group.differences
+        ]
+        yield Heading("Groups that have worked on at the source")
+        yield Table(("group", "topic", "partition", "offset here", "at the source"), rows)
 
 
 def verification(found: Verification) -> Iterator[Block]:
@@ -162,9 +179,12 @@ def verification(found: Verification) -> Iterator[Block]:
         "",
     )
     differences = [(topic.name, *each) for topic in found.topics for each in topic.differences.items()]
-    yield Table(("topic", "partition", "differs at offset"), differences, "No differences.")
+    is_complete = not (found.late or found.groups or found.without_source or found.warnings)
+    verdict = "No differences." if is_complete else "No differences in the compared records."
+    yield Table(("topic", "partition", "differs at offset"), differences, verdict)
     if found.without_source:
         yield f"Not compared, since the source has deleted them: {some_of(list(found.without_source))}."
+    yield from (*_late_records(found.late), *_group_differences(found.groups))
 
 
 def cuts(topics: Sequence[TopicCut], *, will_save: bool, empty: str) -> Iterator[Block]:

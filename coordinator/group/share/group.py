@@ -11,6 +11,8 @@ from coordinator.group.consumer.members import PartitionSet
 
 NOTHING: Final[PartitionSet] = frozenset()
 FIRST_EPOCH: Final = 1
+MIRRORED_HASH: Final = -2
+"""The metadata hash of a group whose state a mirror has written. The first member replaces the hash."""
 
 
 class ShareMember(msgspec.Struct, frozen=True):
@@ -79,6 +81,11 @@ class ShareGroup:
         self.stored = StoredTopics()
         self.checked: int | None = None
         """The version of the topics at which a heartbeat found nothing to change."""
+
+    @property
+    def is_copy(self) -> bool:
+        """Whether the state is a mirror's, which no member and no operator has touched since."""
+        return self.metadata_hash == MIRRORED_HASH
 
     @property
     def state(self) -> str:

@@ -19,7 +19,7 @@ from coordinator.group.share.commands import (
     ShareHeartbeatReply,
     StateChanges,
 )
-from coordinator.group.share.group import Current, ShareGroup, StoredTopics
+from coordinator.group.share.group import MIRRORED_HASH, Current, ShareGroup, StoredTopics
 from coordinator.group.share.heartbeats import Beat, check_epoch, check_heartbeat, updated
 from coordinator.group.timers import Timers
 from coordinator.group.topics import KnownTopic, KnownTopics
@@ -210,16 +210,28 @@ class ShareGroups:
         return StoredTopics() if group is None else group.stored
 
     def begin_reset(
-        self, group_id: str, wanted: Collection[tuple[KnownTopic, Iterable[int]]]
+        self, group_id: str, wanted: Collection[tuple[KnownTopic, Iterable[int]]], *, is_copy: bool = False
     ) -> ShardDecision[None]:
-        """Prepare new start offsets, and create a missing group. Raises KafkaError(NON_EMPTY_GROUP)."""
+        """Prepare new start offsets, and create a missing group. Raises KafkaError(NON_EMPTY_GROUP).
+
+        See `ShareGroup.is_copy`.
+        """
         group = _empty(self._found_or_new(group_id))
         if any(topic.topic_id in group.stored.deleting for topic, _ in wanted):
             raise _being_deleted()
         out = _storing(group, stored_topics.mark_initializing(group.stored, wanted))
-        out.records.append(formats.epoch_record(group_id, group.epoch + 1, group.metadata_hash))
+        own_hash = 0 if group.is_copy else group.metadata_hash
+        out.records.append(
+            formats.epoch_record(group_id, group.epoch + 1, MIRRORED_HASH if is_copy else own_hash)
+        )
         out.records.append(formats.target_epoch_record(group_id, group.epoch + 1, 0))
         return out.decision(None)
+
+    def check_unchanged(self, group_id: str, epoch: int | None) -> None:
+        """Raise KafkaError(NON_EMPTY_GROUP) if a member or a reset has come since a mirror saw `epoch`."""
+        group = self._find(group_id)
+        if epoch != (None if group is None else group.epoch):
+            raise KafkaError(ErrorCode.NON_EMPTY_GROUP, "The group has changed meanwhile.")
 
     def begin_deletion(self, group_id: str, topic_ids: Collection[bytes] | None) -> ShardDecision[set[bytes]]:
         """Begin to delete the state of these topics, or of all. The reply has the topics with a state.

@@ -105,6 +105,17 @@ async def test_a_promotion_waits_and_tells_of_late_records(old, new, name, monke
     for warning in ("still has members", "still takes writes", "lack 1 record"):
         assert warning in output.stderr
 
+    await old("topics alter --partitions 3", name)
+    await old(f"produce {name} --partition 2 later")
+    await commit_offsets(old.target, f"{name}-forgotten", {(name, 0): 2})
+    expected = {f"{name} 0 4 1", f"{name} 2 0 1", f"{name}-forgotten {name} 0 - 2"}
+    await until(lambda: new("mirrors verify", name, status=1), lambda seen: expected <= {*seen.rows})
+    assert expected <= {*(await new("mirrors describe", name)).rows}
+    await old("topics delete --execute", name)
+    await until(
+        lambda: new("mirrors verify", name, status=None), lambda seen: f"deleted them: {name}" in seen.stdout
+    )
+
 
 async def test_a_forced_promotion_needs_no_source(new, name, offline_cli, tmp_path):
     async with two_brokers(tmp_path) as address, (lost := Site(address, offline_cli)).target:
@@ -146,6 +157,7 @@ async def test_a_reversal_sets_records_aside_and_can_be_reversed(old, new, name)
     await new("produce", name, "refused", status=1)
     await old.write(name, "home")
     await new.has(name, FIRST | {3: "new", 4: "last", 6: "home"})
+    assert (await old.json("mirrors describe", name))["late"]["records"] == []
     assert [each["equal"] for each in (await new.json("mirrors verify", name))["topics"]] == [7]
 
 

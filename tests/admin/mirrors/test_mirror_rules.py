@@ -17,13 +17,14 @@ from kafkawire.private.mirrors import (
     MirrorSettings,
     MirrorSource,
     MirrorState,
+    OffsetDifference,
     PartitionProgress,
     ProblemKind,
     RangeComparison,
     TokenIssuer,
 )
 from kraft.admin.operations.mirrors.comparison import find_common_end
-from kraft.admin.operations.mirrors.obstacles import find_obstacles
+from kraft.admin.operations.mirrors.obstacles import find_caveats, find_obstacles
 from kraft.admin.operations.mirrors.source import mirror_source, source_warnings
 from kraft.admin.operations.mirrors.status import merge_progress
 from kraft.admin.operations.target import Target
@@ -32,6 +33,7 @@ from kraft.client.security.stores import pem_blocks
 from kraft.credentials.certificates import Validity, issue_client, make_authority
 
 COMPLETE = PartitionProgress("a", 0, 0, 5, 5, 0)
+STALE = GroupProgress("g", GroupState.BEHIND, ("a", "b"), differences=(OffsetDifference("a", 0, 1, 5),))
 ADDRESS = {"bootstrap.servers": "localhost:9092"}
 
 
@@ -55,6 +57,7 @@ def status_of(*partitions, gaps=(), **more):
         (status_of(replace(COMPLETE, source_end=4)), 0, "is ahead"),
         (status_of(replace(COMPLETE, open_transaction=0)), 0, "is open"),
         (status_of(COMPLETE, groups=(GroupProgress("g", GroupState.BEHIND, ("a",)),)), 0, "offsets of g"),
+        (status_of(COMPLETE, groups=(STALE,)), 0, "a-0 at 1 here and at 5 there"),
         *(
             (status_of(COMPLETE, problems=(MirrorProblem(kind, "why", "a", 0),)), 0, "a-0: why")
             for kind in ProblemKind
@@ -74,6 +77,19 @@ def test_an_obstacle_holds_up_only_its_own_topic(status, lag, words):
 def test_a_silent_broker_or_a_problem_of_the_mirror_holds_up_each_topic():
     status = status_of(COMPLETE, gaps=("silent",), problems=(MirrorProblem(ProblemKind.LOGIN, "refused"),))
     assert [each.reason for each in find_obstacles(status, ["b"])] == ["refused", "silent"]
+
+
+def test_repeated_tasks_and_blind_spots_are_named_and_hold_up_nothing():
+    queues = tuple(
+        GroupProgress(name, GroupState.SYNCED, ("a",), is_queue=True, repeated_tasks=count)
+        for name, count in (("exact", 0), ("mail", 300), ("old", None))
+    )
+    status = status_of(COMPLETE, groups=queues, blind_spots=("hidden",))
+    mail, old, hidden = find_caveats(status, status.topics)
+    assert "mail may run 300 tasks again" in mail
+    assert "old may run an unknown number" in old
+    assert (hidden, find_obstacles(status)) == ("hidden", ())
+    assert list(find_caveats(status, status.select(["b"]))) == ["hidden"]
 
 
 async def test_a_common_end_is_proven_unless_compaction_hides_it():

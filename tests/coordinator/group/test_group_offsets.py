@@ -11,7 +11,8 @@ import pytest
 from coordinator.decision import TransactionOwner
 from coordinator.group.commands import DeleteOffsets, NewOffset
 from coordinator.group.formats import encode_offset_key
-from coordinator.group.mirrored_offsets import MirrorOffsets
+from coordinator.group.mirrored_offsets import DroppedOffsets, MirrorOffsets
+from coordinator.group.moved_positions import Positions, compare_positions
 from coordinator.group.topics import KnownTopic
 from kafkawire.errors import ErrorCode
 from kafkawire.records import ControlType
@@ -113,6 +114,54 @@ def test_a_mirror_does_not_undo_the_first_transaction_of_a_moved_group(groups: A
     groups.do(groups.shard.mirror, MirrorOffsets("g", (NewOffset("t", 0, 5, -1, ""),), {"t": 0}))
     groups.end_transaction(ControlType.COMMIT, 77)
     assert groups.committed() == 9
+
+
+def copy_two_offsets(groups: Any) -> None:
+    offsets = tuple(NewOffset("t", index, 5, -1, "") for index in range(2))
+    groups.do(groups.shard.mirror, MirrorOffsets("g", offsets, {"t": 0}))
+
+
+def drop(groups: Any, *indexes: int, since_ms: int = 0) -> list[int]:
+    command = DroppedOffsets("g", frozenset(("t", index) for index in indexes), {"t": since_ms})
+    groups.do(lambda *_: groups.shard.drop_copied(command), command)
+    return [groups.committed(partition=index) for index in range(2)]
+
+
+def test_a_copied_group_follows_deletions_at_the_source(groups: Any) -> None:
+    copy_two_offsets(groups)
+    assert drop(groups, 1) == [5, -1]
+    assert drop(groups, 0) == [-1, -1]
+    assert groups.describe().state == "Dead"
+
+
+@pytest.mark.parametrize("producer", [None, TransactionOwner(77, 0)])
+def test_a_moved_group_keeps_also_the_offsets_of_its_idle_partitions(groups: Any, producer: Any) -> None:
+    copy_two_offsets(groups)
+    groups.commit(offset=5, producer=producer)
+    assert drop(groups, 0, 1) == [5, 5]
+
+
+@pytest.mark.parametrize(("offset", "kept"), [(9, -1), (0, 0)])
+def test_a_group_from_before_a_reversal_follows_a_deletion(groups: Any, offset: int, kept: int) -> None:
+    groups.commit(offset=offset)
+    assert drop(groups, 0, since_ms=2**62) == [kept, -1]
+
+
+@pytest.mark.parametrize(
+    ("rounds", "is_stale"),
+    [
+        ([(11, 10), (50, 10)], False),  # a move
+        ([(11, 1000)], True),
+        ([(900, 10), (900, 20), (900, 20)], True),  # a trial has read ahead of the real consumers
+        ([(900, 10), (900, 20), (901, 20)], False),
+        ([(900, 10), (900, 900)], False),
+    ],
+)
+def test_an_own_offset_is_stale_if_the_sources_is_higher_or_newer(rounds: Any, is_stale: bool) -> None:
+    compared: Any = {}
+    for here, source in rounds:
+        compared = compare_positions({("t", 0): Positions(here, source)}, compared)
+    assert compared["t", 0].is_stale == is_stale
 
 
 def test_a_group_that_only_transactions_know_appears_with_the_commit(groups: Any) -> None:

@@ -222,3 +222,25 @@ def test_the_assignor_keeps_to_subscriptions():
     partitions = {"x": [(b"x", 0)], "y": [(b"y", 0), (b"y", 1)]}
     assigned = assign({"a": ("x",), "b": ("x", "y"), "c": ("missing",)}, partitions, {})
     assert assigned == {"a": {(b"x", 0)}, "b": {(b"x", 0), (b"y", 0), (b"y", 1)}, "c": set()}
+
+
+@pytest.mark.parametrize("toucher", ["worker", "operator"])
+def test_a_mirrors_queue_is_a_copy_until_somebody_touches_it(toucher):
+    coordinator = Coordinator()
+    wanted = [(coordinator.topics.get("jobs"), [0, 1])]
+    coordinator.shares.check_unchanged("g", None)
+    coordinator.apply(coordinator.shares.begin_reset("g", wanted, is_copy=True))
+    coordinator.work_off()
+    coordinator.reload()
+    group = coordinator.shares.groups["g"]
+    seen = group.epoch
+    assert group.is_copy
+    if toucher == "worker":
+        coordinator.beat("a")
+        coordinator.beat("a", -1)
+    else:
+        coordinator.apply(coordinator.shares.begin_reset("g", wanted))
+    coordinator.reload()
+    assert not coordinator.shares.groups["g"].is_copy
+    with pytest.raises(KafkaError, match="changed meanwhile"):
+        coordinator.shares.check_unchanged("g", seen)

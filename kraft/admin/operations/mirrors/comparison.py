@@ -1,16 +1,27 @@
-"""Compares a mirror's topics with their sources, by the checksums of the batches."""
+"""Compares a mirror's topics with their sources, by the checksums of the batches, and the positions."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 import msgspec
 
-from kafkawire.private.mirrors import COMPARE_MIRROR, ComparedRange, MirrorState, ProblemKind, RangeComparison
+from kafkawire.private.mirrors import (
+    COMPARE_MIRROR,
+    ComparedRange,
+    GroupProgress,
+    GroupState,
+    LateChanges,
+    LateRecords,
+    MirrorState,
+    ProblemKind,
+    RangeComparison,
+)
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.mirrors.calls import ask
-from kraft.admin.operations.mirrors.status import describe_mirror
+from kraft.admin.operations.mirrors.obstacles import find_caveats, some_of
+from kraft.admin.operations.mirrors.status import MirrorStatus, describe_mirror, groups_with_differences
 from kraft.admin.operations.records.known_topics import known_topic
 from kraft.admin.operations.requests import retry_while_unavailable
 from kraft.admin.operations.target import Target
@@ -38,6 +49,11 @@ class Verification(msgspec.Struct, frozen=True):
     topics: tuple[VerifiedTopic, ...]
     without_source: tuple[str, ...] = ()
     """The topics that the source has deleted, which are not compared."""
+    late: tuple[LateRecords, ...] = ()
+    groups: tuple[GroupProgress, ...] = ()
+    """The groups whose offsets here are lower or older than the source's."""
+    warnings: tuple[str, ...] = ()
+    """Clauses on the tasks that may run again, and on everything that was not compared."""
 
 
 class CommonEnd(NamedTuple):
@@ -61,11 +77,11 @@ async def verify_mirror(
     target: Target, name: str, words: Sequence[str], on_progress: Callable[[int, int], None]
 ) -> Verification:
     """Compare all copied records. `on_progress` gets the done and all offsets. Raises OperationError."""
-    status = await describe_mirror(target, name)
+    status = (await describe_mirror(target, name, refreshes=True)).narrowed(words)
+    late, chosen = status.late or LateChanges(), status.topics
     gone = {
         each.topic for each in status.problems if each.kind in (ProblemKind.DELETED, ProblemKind.RECREATED)
-    }
-    chosen = status.select(words)
+    }.union(late.deleted)
     topics = [each for each in chosen if each.name not in gone]
     ranges = await offset_ranges(target, (each.name for each in topics))
     for topic in topics:
@@ -90,7 +106,26 @@ async def verify_mirror(
                 on_progress(done + offset - span.start, total)
             done += len(span)
         verified.append(VerifiedTopic(topic.name, equal, skipped, topic.lag, differences))
-    return Verification(name, tuple(verified), tuple(each.name for each in chosen if each.name in gone))
+    without_source = tuple(each.name for each in chosen if each.name in gone)
+    groups = groups_with_differences((*status.groups, *late.groups), {each.name for each in chosen})
+    return Verification(
+        name, tuple(verified), without_source, late.records, groups, tuple(_unchecked(status))
+    )
+
+
+def _unchecked(status: MirrorStatus) -> Iterator[str]:
+    names = {topic.name for topic in status.topics}
+    yield from find_caveats(status, status.topics)
+    yield from status.gaps
+    yield from (problem.summary for problem in status.problems if problem.topic is None)
+    if behind := [
+        group.group_id
+        for group in status.groups
+        if group.state is GroupState.BEHIND and not group.differences and names.intersection(group.topics)
+    ]:
+        yield f"the offsets of {some_of(behind)} are not copied yet"
+    if status.late is None:
+        yield "late records and groups' offsets are not compared: the brokers are older than 0.10.0"
 
 
 def probe_of(target: Target, name: str, topic: str, partition: int) -> Probe:

@@ -7,8 +7,13 @@ from typing import Final
 
 import msgspec
 
-from kafkawire.private.mirrors import GroupState, MirrorState
-from kraft.admin.operations.mirrors.status import MirroredPartition, MirroredTopic, MirrorStatus
+from kafkawire.private.mirrors import GroupProgress, GroupState, MirrorState
+from kraft.admin.operations.mirrors.status import (
+    MirroredPartition,
+    MirroredTopic,
+    MirrorStatus,
+    groups_with_differences,
+)
 from kraft.admin.operations.safe_text import counted
 
 _NAMED: Final = 5
@@ -42,15 +47,57 @@ def find_obstacles(status: MirrorStatus, names: Sequence[str] = ()) -> tuple[Obs
     if status.state == "paused":
         found.append(Obstacle("the mirror is paused", f"Run `kraft mirrors resume {status.name}`."))
     found += (Obstacle(gap, "See `kraft doctor`.") for gap in status.gaps)
+    stale = groups_with_differences(status.groups, chosen)
+    found += (_of_stale_group(status.name, group) for group in stale)
     found += _of_partitions(topics)
     if status.settings.schemas and status.schema_versions is None:
         found.append(Obstacle("the schemas are not all copied yet", "Wait, and see `kraft doctor`."))
     if behind := [
-        each.group_id for each in status.groups if each.state is GroupState.BEHIND and chosen & {*each.topics}
+        group.group_id
+        for group in status.groups
+        if group.state is GroupState.BEHIND and not group.differences and chosen & {*group.topics}
     ]:
         remedy = "Wait. If an offset lies beyond the source's end, reset the group at the source."
         found.append(Obstacle(f"the offsets of {some_of(behind)} are not copied yet", remedy))
     return tuple(found)
+
+
+def describe_differences(group: GroupProgress) -> str:
+    """A clause with a group's offsets on both sides."""
+    places = [
+        f"{each.topic}-{each.partition} at {'no offset' if each.here < 0 else f'{each.here:,}'} here "
+        f"and at {each.source:,} there"
+        for each in group.differences
+    ]
+    kind = "queue" if group.is_queue else "group"
+    return f"{kind} {group.group_id} has worked on at the source: {some_of(places)}"
+
+
+def _of_stale_group(mirror: str, group: GroupProgress) -> Obstacle:
+    command = f"`kraft {'queues' if group.is_queue else 'groups'} delete {group.group_id}`"
+    remedy = (
+        f"To take the source's offsets, stop the members here, and run {command} here. To keep the offsets "
+        f"here, run that command at the source, or take the group out of mirror {mirror}."
+    )
+    return Obstacle(describe_differences(group), remedy)
+
+
+def find_caveats(
+    status: MirrorStatus, topics: Sequence[MirroredTopic], *, waits: bool = False
+) -> Iterator[str]:
+    """Clauses on the tasks that may run again, and on the blind spots.
+
+    A caller that `waits` for the queues that are behind gets no clause on those queues.
+    """
+    names = {topic.name for topic in topics if topic.state is MirrorState.MIRRORING}
+    for queue in status.groups:
+        count, is_awaited = queue.repeated_tasks, waits and queue.state is GroupState.BEHIND
+        if count != 0 and names.intersection(queue.topics) and not is_awaited:
+            tasks = "an unknown number of tasks" if count is None else counted(count, "task")
+            yield f"queue {queue.group_id} may run {tasks} again that the source has finished"
+    yield from status.blind_spots
+    if status.late is not None and status.late.unknown:
+        yield f"the promoted topics are not fully compared with the source: {some_of(status.late.unknown, 2)}"
 
 
 def copied_partitions(topics: Sequence[MirroredTopic]) -> dict[str, MirroredPartition]:

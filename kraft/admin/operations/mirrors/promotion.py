@@ -9,31 +9,35 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from kafkawire.private.mirrors import STOP_MIRROR_TOPICS, MirrorListing, MirrorState, MirrorTopics
+from kafkawire.private.mirrors import (
+    STOP_MIRROR_TOPICS,
+    LateRecords,
+    MirrorListing,
+    MirrorState,
+    MirrorTopics,
+)
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.mirrors.calls import ask, change_topics, wait_until_listed
 from kraft.admin.operations.mirrors.obstacles import (
     Obstacle,
     copied_partitions,
+    describe_differences,
+    find_caveats,
     find_obstacles,
     forced_losses,
     some_of,
 )
-from kraft.admin.operations.mirrors.status import MirroredTopic, MirrorStatus, describe_mirror
+from kraft.admin.operations.mirrors.status import (
+    MirroredTopic,
+    MirrorStatus,
+    describe_mirror,
+    groups_with_differences,
+)
 from kraft.admin.operations.requests import retry_while_unavailable
 from kraft.admin.operations.target import Target
 
 LOOK_INTERVAL: Final = 0.5
 """Seconds between two looks at the source."""
-
-
-class LateRecords(msgspec.Struct, frozen=True):
-    """Offsets from `start` up to `end` that the source has, and the promoted copy lacks."""
-
-    topic: str
-    partition: int
-    start: int
-    end: int
 
 
 class PromotionReport(msgspec.Struct, frozen=True):
@@ -77,6 +81,10 @@ class Promotion:
             self._words = [each.name for each in chosen]
         topics = tuple(each for each in chosen if each.name not in self._earlier)
         warnings = list(forced_losses(topics) if self._is_forced else self._activity(status, topics))
+        warnings += find_caveats(status, topics, waits=not self._is_forced)
+        if self._is_forced:
+            stale = groups_with_differences(status.groups, {each.name for each in topics})
+            warnings += map(describe_differences, stale)
         if status.settings.schemas and status.state != "stopped":
             if self._words:
                 warnings.append("the registry takes new schemas only after the whole mirror is promoted")
@@ -153,6 +161,15 @@ class Promotion:
                     unknown.append(f"{topic.name}-{index}")
                 elif end > stop_offset:
                     late.append(LateRecords(topic.name, index, stop_offset, end))
+        if status.late is not None:
+            stop_offsets = {topic.name: topic.stop_offsets for topic in topics}
+            late += (  # partitions that the source has added meanwhile
+                records
+                for records in status.late.records
+                if records.topic in stop_offsets and records.partition not in stop_offsets[records.topic]
+            )
+            warnings += map(describe_differences, groups_with_differences(status.late.groups, stop_offsets))
+            warnings += find_caveats(status, ())
         if unknown:
             warnings.append(f"the source has not said whether {some_of(unknown)} got records meanwhile")
         self.report = replace(

@@ -88,7 +88,8 @@ class Reversal:
             raise invalid(reason, "Give --source this cluster's address, as the brokers there need it.")
         status = await describe_mirror(self._new, self._name, refreshes=True)
         states = {each.state for each in status.topics}
-        if status.problems or status.state == "paused" or MirrorState.PREPARING in states:
+        has_stale_groups = any(group.differences for group in status.groups)
+        if status.problems or has_stale_groups or status.state == "paused" or MirrorState.PREPARING in states:
             for each in find_obstacles(status):  # a failed promotion would leave both sides read-only
                 raise OperationError(FailureKind.CONFLICT, each.reason, each.remedy)
         pairs = await self._pending()

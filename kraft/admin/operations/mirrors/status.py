@@ -6,16 +6,18 @@ partition that is not promoted. Each function raises OperationError; its kind is
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from typing import Literal
 
 import msgspec
+from msgspec.structs import replace
 
 from kafkawire.private.call import Nothing
 from kafkawire.private.mirrors import (
     DESCRIBE_MIRROR,
     LIST_MIRRORS,
     GroupProgress,
+    LateChanges,
     ListedMirror,
     ListedTopic,
     MirrorListing,
@@ -82,6 +84,10 @@ class MirrorStatus(msgspec.Struct, frozen=True):
     gaps: tuple[str, ...]
     schema_versions: int | None = None
     """The versions of the source's registry, if all of them are copied."""
+    blind_spots: tuple[str, ...] = ()
+    """Clauses on the things that the comparison with the source cannot see."""
+    late: LateChanges | None = None
+    """The differences in the promoted topics. None if the source was not asked."""
 
     def select(self, words: Sequence[str]) -> tuple[MirroredTopic, ...]:
         """The topics with these names or patterns; all topics without a word. Raises OperationError."""
@@ -94,12 +100,36 @@ class MirrorStatus(msgspec.Struct, frozen=True):
                 raise OperationError(FailureKind.NOT_FOUND, reason, advice)
         return tuple(known[name] for name in names) or self.topics
 
+    def narrowed(self, words: Sequence[str]) -> MirrorStatus:
+        """The status with only these topics and their late changes. Raises OperationError."""
+        topics, late = self.select(words), self.late
+        if words and late is not None:
+            names = {topic.name for topic in topics}
+            late = replace(
+                late,
+                records=tuple(records for records in late.records if records.topic in names),
+                groups=groups_with_differences(late.groups, names),
+                deleted=tuple(name for name in late.deleted if name in names),
+            )
+        return replace(self, topics=topics, late=late)
+
 
 class MirrorList(msgspec.Struct, frozen=True):
     """The mirrors by name."""
 
     mirrors: tuple[MirrorStatus, ...] = ()
     gaps: tuple[str, ...] = ()
+
+
+def groups_with_differences(
+    groups: Iterable[GroupProgress], topics: Container[str]
+) -> tuple[GroupProgress, ...]:
+    """The groups that have differences in these topics, each with only those differences."""
+    narrowed = (
+        replace(group, differences=tuple(each for each in group.differences if each.topic in topics))
+        for group in groups
+    )
+    return tuple(group for group in narrowed if group.differences)
 
 
 async def read_listing(target: Target) -> MirrorListing:
@@ -131,6 +161,21 @@ async def describe_mirror(target: Target, name: str, *, refreshes: bool = False)
     asked = await ask_each(target, DESCRIBE_MIRROR, ProgressQuery(name, refreshes), timeout)
     listing = await read_listing(target)  # afterwards, because a refresh may add topics and partitions
     return merge_progress(find_mirror(listing, name), listing.topics, asked.responses, asked.gaps)
+
+
+async def describe_with_late_changes(target: Target, name: str) -> MirrorStatus:
+    """Describe a mirror. If it has promoted topics, give the source a short time to show its late changes."""
+    status = await describe_mirror(target, name)
+    if not any(topic.state is MirrorState.STOPPED and topic.stop_offsets for topic in status.topics):
+        return status
+    asked = await ask_each(
+        target, DESCRIBE_MIRROR, ProgressQuery(name, refreshes=True), target.broker_timeout
+    )
+    unknown = ("the source or a broker has not answered in time",) if asked.gaps else ()
+    late = _merge_late(asked.responses, unknown) or LateChanges(
+        unknown=("the brokers are older than 0.10.0",)
+    )
+    return replace(status, late=late, blind_spots=_blind_spots(status.settings, asked.responses))
 
 
 def merge_progress(
@@ -167,6 +212,37 @@ def merge_progress(
         problems=with_remedies(mirror.name, (each for share in shares.values() for each in share.problems)),
         gaps=gaps,
         schema_versions=max((each for each in counts if each is not None), default=None),
+        blind_spots=_blind_spots(mirror.settings, shares),
+        late=_merge_late(shares, ()),
+    )
+
+
+def _blind_spots(settings: MirrorSettings, shares: Mapping[int, MirrorProgress]) -> tuple[str, ...]:
+    found = [clause for share in shares.values() for clause in share.blind_spots]
+    if not settings.groups:
+        found.append("the mirror copies and compares no groups")
+    elif "*" not in settings.groups:
+        found.append("groups that match none of the mirror's patterns are neither copied nor compared")
+    return tuple(dict.fromkeys(found))
+
+
+def _merge_late(shares: Mapping[int, MirrorProgress], unknown: tuple[str, ...]) -> LateChanges | None:
+    """Each broker reports all late records, and its own groups. The highest end of a partition counts."""
+    reports = [share.late for share in shares.values() if share.late is not None]
+    if not reports and not unknown:
+        return None
+    if len(reports) < len(shares):
+        unknown = (*unknown, "a broker is older than 0.10.0")
+    by_end = sorted(
+        (records for late in reports for records in late.records), key=lambda records: records.end
+    )
+    records = {(each.topic, each.partition): each for each in by_end}
+    groups = {group.group_id: group for late in reports for group in late.groups}
+    return LateChanges(
+        tuple(records[key] for key in sorted(records)),
+        tuple(groups[key] for key in sorted(groups)),
+        tuple(sorted({name for late in reports for name in late.deleted})),
+        tuple(dict.fromkeys((*unknown, *(reason for late in reports for reason in late.unknown)))),
     )
 
 

@@ -16,7 +16,7 @@ from kraft.server.broker.monitoring.high_watermarks import HighWatermarks, Offse
 from kraft.server.broker.registry.registry import Registry
 from kraft.server.broker.shares.groups.service import ShareGroupService
 from metadata.controller.commands.mirror_commands import MirrorCommand, MirrorReply
-from metadata.image import MetadataImage, TopicImage
+from metadata.image import CONSUMER_OFFSETS, MetadataImage, TopicImage
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
@@ -49,6 +49,11 @@ class MirrorContext(msgspec.Struct, frozen=True):
         ):
             raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, "the metadata did not arrive in time")
         return reply
+
+    def coordinates(self, group_id: str) -> bool:
+        """Whether this broker coordinates the group, or nobody does."""
+        partition = self.image.topics.partition(CONSUMER_OFFSETS, self.groups.partition_of(group_id))
+        return partition is None or partition.leader in (-1, self.base.identity.node_id)
 
     def led(self, topic: TopicImage) -> Iterator[LocalReplica]:
         """The topic's replicas that lead on this broker."""

@@ -1,97 +1,129 @@
 """Copies the offsets of the source's groups and queues that this broker coordinates here.
 
-An offset never lies outside the copy. `coordinator.group.mirrored_offsets` keeps a moved group's own offsets.
-A queue keeps only its start offset, which only rises.
+An offset never lies outside the copy. `coordinator.group.mirrored_offsets` keeps a moved group's own offsets,
+and `coordinator.group.moved_positions` compares them with the source's. `queue_sync` copies the queues.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
 
 from coordinator.group.commands import NewOffset
-from coordinator.group.mirrored_offsets import MirrorOffsets
-from coordinator.group.topics import KnownTopic
-from kafkawire.apis import ApiKey
+from coordinator.group.mirrored_offsets import DroppedOffsets, MirrorOffsets
+from coordinator.group.moved_positions import Positions, compare_positions
+from coordinator.group.shard import GroupShard
+from coordinator.share_state.mirrored import SourceTasks
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.private.mirrors import GroupProgress, GroupState, MirrorProblem, MirrorState, ProblemKind
-from kafkawire.protocol.groups.list_groups import ListGroupsRequest, ListGroupsResponse
-from kafkawire.protocol.groups.offset_fetch import OffsetFetchRequest
-from kafkawire.protocol.share_groups.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
+from kafkawire.private.mirrors import (
+    MAX_DIFFERENCES,
+    GroupProgress,
+    GroupState,
+    MirrorProblem,
+    MirrorState,
+    OffsetDifference,
+    ProblemKind,
+)
 from kraft.server.broker.mirrors.context import MirrorContext
 from kraft.server.broker.mirrors.copies import is_recreated
-from kraft.server.broker.mirrors.source import (
-    LATEST,
-    SourceCluster,
-    SourceError,
-    SourcePartition,
-    check,
-    in_chunks,
+from kraft.server.broker.mirrors.queue_sync import CopiedGroup, belongs_to_source, copy_queue, drop_queue
+from kraft.server.broker.mirrors.source import SourceCluster, SourceError, SourcePartition, in_chunks
+from kraft.server.broker.mirrors.source_groups import (
+    GROUPS_AT_ONCE,
+    PENDING,
+    ListedGroup,
+    is_active,
+    is_queue,
+    list_groups,
+    read_group,
 )
 from kraft.server.broker.monitoring.high_watermarks import OffsetRange
-from metadata.image import CONSUMER_OFFSETS, SHARE_GROUP_STATE, TopicImage
-from metadata.levels import require_share_groups
+from metadata.image import CONSUMER_OFFSETS, TopicImage
 from metadata.records import MirrorRecord
 
-GROUPS_AT_ONCE: Final = 50
-"""Groups whose requests are in flight together. Kafka before 3.0 takes one group in each request."""
 OFFSETS_PER_DECISION: Final = 100
 MAX_KNOWN_GROUPS: Final = 100_000
-_PENDING: Final = -2
-"""Stands for an offset that the source cannot tell now, as during the group's transaction."""
-
-_Listed = ListGroupsResponse.ListedGroup
-KnownGroups = dict[str, _Listed]
-"""The groups of earlier rounds. No broker lists a group while its coordinator fails over, or is away."""
 
 
-class _QueuePosition(NamedTuple):
-    """A queue in one partition of the source. -1 stands for an unknown value."""
+class KnownGroups(msgspec.Struct):
+    """The results of earlier rounds, by group id."""
 
-    start: int
-    lag: int
+    listed: dict[str, ListedGroup] = {}
+    """No broker lists a group while its coordinator fails over, or is away."""
+    positions: dict[str, dict[SourcePartition, Positions]] = {}
+    """The last comparison of each moved group."""
+    missing: dict[str, set[SourcePartition]] = {}
+    """The copied offsets that the source lacked in the last round."""
 
 
 class GroupSurvey:
     """One round. With `is_final`, a group with an open transaction counts as behind."""
 
     def __init__(
-        self, context: MirrorContext, source: SourceCluster, mirror: MirrorRecord, *, is_final: bool
+        self,
+        context: MirrorContext,
+        source: SourceCluster,
+        mirror: MirrorRecord,
+        known: KnownGroups,
+        *,
+        is_final: bool,
     ) -> None:
         self.groups: list[GroupProgress] = []
         self.problems: list[MirrorProblem] = []
         self._context = context
         self._source = source
         self._mirror = mirror
+        self._known = known
         self._is_final = is_final
         self._topics: dict[str, TopicImage] = {}
         self._since_ms: dict[str, int] = {}
-        self._finished: dict[tuple[str, SourcePartition], int] = {}
-        """The highest start offset that each queue can have at the source."""
+        self._tasks: dict[str, dict[SourcePartition, SourceTasks]] = {}
+        self._copied: dict[str, set[SourcePartition]] = {}
+        """The partitions in which each group here has a position that may follow the source's deletion."""
+        self._missing: dict[str, set[SourcePartition]] = {}
 
-    async def run(self, known: KnownGroups) -> None:
-        """Copy, fill `groups` and `problems`, and update `known`. Raises KafkaError."""
+    async def run(self) -> None:
+        """Copy, fill `groups` and `problems`, and update the known groups. Raises KafkaError."""
         await self._find_topics()
         if not self._topics:
             return
-        unlisted = dict(known)
+        known = self._known.listed
+        unlisted = await self._find_copied_groups() | known
         for broker_id in tuple(self._source.client.brokers):
             listed = await self._list(broker_id)
-            for each in listed:
-                unlisted.pop(each.group_id, None)
+            for group in listed:
+                unlisted.pop(group.group_id, None)
                 if len(known) < MAX_KNOWN_GROUPS:
-                    known[each.group_id] = each
+                    known[group.group_id] = group
             for groups in in_chunks(list(filter(self._is_ours, listed)), GROUPS_AT_ONCE):
-                found = await asyncio.gather(*(self._listed_offsets(broker_id, each) for each in groups))
+                found = await asyncio.gather(*(self._listed_offsets(broker_id, group) for group in groups))
                 await self._copy_all(groups, found)
         for groups in in_chunks(list(unlisted.values()), GROUPS_AT_ONCE):
-            found = await asyncio.gather(*(self._unlisted_offsets(each, known) for each in groups))
-            await self._copy_all(groups, found)
+            await self._copy_all(groups, await asyncio.gather(*map(self._unlisted_offsets, groups)))
             if self.problems:  # each further chunk might wait for the same absent broker
                 break
+        self._known.missing = self._missing
 
-    async def _copy_all(self, groups: Sequence[_Listed], found: Sequence[list[NewOffset]]) -> None:
+    def with_unanswered(self, earlier: Sequence[GroupProgress]) -> list[GroupProgress]:
+        """The groups, and the last result of each group that this round could not compare.
+
+        So a promotion without the source can still name the tasks that will run again.
+        """
+        if self._mirror.is_stopped or (self._mirror.is_running and not self.problems):
+            return self.groups
+        unanswered = self._known.listed.keys() - {group.group_id for group in self.groups}
+        return self.groups + [
+            replace(group, state=GroupState.BEHIND) if group.state is GroupState.SYNCED else group
+            for group in earlier
+            if group.group_id in unanswered and self._is_ours(self._known.listed[group.group_id])
+        ]
+
+    async def _copy_all(self, groups: Sequence[ListedGroup], found: Sequence[list[NewOffset]]) -> None:
         names = dict.fromkeys(each.topic for offsets in found for each in offsets)
         ranges = await self._context.ranges(self._topics[name] for name in names)
         pairs = zip(groups, found, strict=True)
@@ -111,39 +143,63 @@ class GroupSurvey:
                 if not is_recreated(state.source_topic_id, each.topic_id):
                     self._topics[topic.name], self._since_ms[topic.name] = topic, state.since_ms
 
+    async def _find_copied_groups(self) -> dict[str, ListedGroup]:
+        """The groups here that the source must have too. Memory alone would miss them after a restart."""
+        runtime, found = self._context.groups.runtime, {}
+        for index in runtime.indices():
+            if (shard := runtime.shard(index)) is None:
+                continue
+            for group_ids in in_chunks(
+                sorted({*shard.offsets.groups(), *shard.shares.groups}), GROUPS_AT_ONCE
+            ):
+                for group_id in filter(self._mirror.settings.covers_group, group_ids):
+                    partitions = shard.copied_partitions(group_id, self._since_ms)
+                    if partitions and not await self._is_own_queue(shard, group_id):
+                        self._copied[group_id] = partitions
+                        kind = "share" if shard.is_share(group_id) else "classic"
+                        found[group_id] = ListedGroup(group_id=group_id, group_type=kind)
+                await asyncio.sleep(0)
+        return found
+
+    async def _is_own_queue(self, shard: GroupShard, group_id: str) -> bool:
+        """The source is not asked for such a queue: an older Kafka would refuse the request."""
+        queue = shard.shares.groups.get(group_id)
+        if queue is None or queue.is_copy:
+            return False
+        try:
+            return not belongs_to_source(
+                self._context, await self._context.share_groups.states.read(group_id)
+            )
+        except KafkaError:
+            return True
+
     def _is_copied(self, offset: NewOffset) -> bool:
-        topic = self._topics.get(offset.topic)
-        state = None if topic is None else topic.mirrored
+        state = self._topics[offset.topic].mirrored
         return state is not None and offset.partition not in state.failures and offset.offset != -1
 
-    async def _list(self, broker_id: int) -> list[_Listed]:
+    async def _list(self, broker_id: int) -> list[ListedGroup]:
         """The mirror's groups at a broker of the source."""
         try:
-            response = await self._source.call(ApiKey.LIST_GROUPS, ListGroupsRequest(), broker_id)
-            check(response.error_code, "the list of groups")
+            listed = await list_groups(self._source, broker_id)
         except SourceError as error:
             self.problems.append(error.problem)
             return []
-        covered = [each for each in response.groups if self._mirror.settings.covers_group(each.group_id)]
+        covered = [group for group in listed if self._mirror.settings.covers_group(group.group_id)]
         if covered:
             await self._context.internal_topics.ensure(CONSUMER_OFFSETS)
         return covered
 
-    def _is_ours(self, group: _Listed) -> bool:
-        """Whether this broker coordinates the group here, or nobody does."""
-        context = self._context
-        index = context.groups.partition_of(group.group_id)
-        partition = context.image.topics.partition(CONSUMER_OFFSETS, index)
-        return partition is None or partition.leader in (-1, context.base.identity.node_id)
+    def _is_ours(self, group: ListedGroup) -> bool:
+        return self._context.coordinates(group.group_id)
 
-    async def _listed_offsets(self, broker_id: int, group: _Listed) -> list[NewOffset]:
+    async def _listed_offsets(self, broker_id: int, group: ListedGroup) -> list[NewOffset]:
         try:
             return await self._offsets(broker_id, group)
         except SourceError as error:
             self.problems.append(error.problem)
             return []
 
-    async def _unlisted_offsets(self, group: _Listed, known: KnownGroups) -> list[NewOffset]:
+    async def _unlisted_offsets(self, group: ListedGroup) -> list[NewOffset]:
         """Ask the group's coordinator. Forget a group that is deleted, or that the ACLs hide."""
         offsets: list[NewOffset] = []
         try:
@@ -154,117 +210,111 @@ class GroupSurvey:
                 self.problems.append(error.problem)
                 return []
         if not offsets:
-            del known[group.group_id]
+            self._known.listed.pop(group.group_id, None)
+            self._known.positions.pop(group.group_id, None)
         return offsets if self._is_ours(group) else []
 
-    async def _offsets(self, broker_id: int, group: _Listed) -> list[NewOffset]:
-        ask = self._start_offsets if _is_queue(group) else self._committed_offsets
-        return list(filter(self._is_copied, await ask(broker_id, group.group_id)))
+    async def _offsets(self, broker_id: int, group: ListedGroup) -> list[NewOffset]:
+        offsets, self._tasks[group.group_id] = await read_group(
+            self._source, broker_id, group, self._topics, is_stable=self._is_final
+        )
+        await self._follow_deletions(group, offsets)
+        return list(filter(self._is_copied, offsets))
 
-    async def _committed_offsets(self, broker_id: int, group_id: str) -> list[NewOffset]:
-        asked = OffsetFetchRequest.OffsetFetchRequestGroup(group_id, topics=None)
-        request = OffsetFetchRequest(groups=[asked], require_stable=self._is_final)
-        found = []
-        for group in (await self._source.call(ApiKey.OFFSET_FETCH, request, broker_id)).groups:
-            _check_group(group.error_code, f"the offsets of group {group_id!r}")
-            found += [
-                NewOffset(
-                    topic.name,
-                    each.partition_index,
-                    _PENDING if each.error_code else max(-1, each.committed_offset),
-                    -1,
-                    each.metadata or "",
-                )
-                for topic in group.topics
-                for each in topic.partitions
-            ]
-        return found
+    async def _follow_deletions(self, group: ListedGroup, offsets: Sequence[NewOffset]) -> None:
+        """Delete the positions that the group's coordinator has lacked in two rounds in a row.
 
-    async def _start_offsets(self, broker_id: int, group_id: str) -> list[NewOffset]:
-        """Kafka stores a start offset only with the next acknowledgement, so the offset may be stale.
-
-        A drained queue starts at an end that the partition had before the lag was 0.
+        One answer is not enough: a deposed coordinator may not know a young group.
         """
-        before = await self._queue(broker_id, group_id)
-        ends = await self._source.offsets(before, LATEST)
-        found = []
-        for key, (start, lag) in (await self._queue(broker_id, group_id)).items():
-            if key in ends and key in before and before[key].lag >= 0:
-                self._finished[group_id, key] = ends[key] - before[key].lag
-            is_drained = start >= 0 and lag == 0
-            found.append(NewOffset(*key, ends.get(key, _PENDING) if is_drained else start, -1, ""))
-        return found
-
-    async def _queue(self, broker_id: int, group_id: str) -> dict[SourcePartition, _QueuePosition]:
-        asked = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup(group_id, None)
-        request, found = DescribeShareGroupOffsetsRequest([asked]), {}
-        response = await self._source.call(ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, request, broker_id)
-        for group in response.groups:
-            _check_group(group.error_code, f"the offsets of queue {group_id!r}")
-            for topic in group.topics:
-                for each in topic.partitions if topic.topic_name in self._topics else ():
-                    position = (_PENDING, -1) if each.error_code else (each.start_offset, each.lag)
-                    found[topic.topic_name, each.partition_index] = _QueuePosition(*position)
-        return found
+        group_id, copied = group.group_id, self._copied.get(group.group_id, set())
+        if is_queue(group):  # Kafka shows -1 for a partition whose share coordinator is away
+            topics = {offset.topic for offset in offsets}
+            missing = {key for key in copied if key[0] not in topics}
+        else:
+            missing = copied - {(offset.topic, offset.partition) for offset in offsets if offset.offset != -1}
+        if not missing:
+            return
+        self._missing[group_id] = missing
+        if confirmed := missing.intersection(self._known.missing.get(group_id, ())):
+            with suppress(KafkaError):  # the next round tries again
+                if is_queue(group):
+                    await drop_queue(self._context, group_id, (topic for topic, _ in confirmed))
+                else:
+                    command = DroppedOffsets(group_id, frozenset(confirmed), self._since_ms)
+                    await self._context.groups.submit(group_id, lambda shard, *_: shard.drop_copied(command))
 
     async def _copy(
-        self, group: _Listed, offsets: list[NewOffset], ranges: dict[tuple[str, int], OffsetRange]
+        self, group: ListedGroup, offsets: list[NewOffset], ranges: dict[tuple[str, int], OffsetRange]
     ) -> None:
-        clamped, is_behind = [], False
-        for each in offsets:
-            if each.offset == _PENDING or (known := ranges.get((each.topic, each.partition))) is None:
-                is_behind = True
-            else:
-                is_behind |= each.offset > known[1]
-                clamped.append(each._replace(offset=max(known[0], min(each.offset, known[1]))))
+        group_id, tasks = group.group_id, self._tasks[group.group_id]
+        ready = {
+            key: offset
+            for offset in offsets
+            if (key := (offset.topic, offset.partition)) in ranges and offset.offset != PENDING
+        }
+        reached = {key: tasks[key].finished.end if key in tasks else ready[key].offset for key in ready}
+        is_behind = len(ready) < len(offsets) or any(end > ranges[key][1] for key, end in reached.items())
         try:
-            has_moved = await (self._store_starts if _is_queue(group) else self._commit)(
-                group.group_id, clamped
-            )
+            if is_queue(group):
+                copied = await copy_queue(self._context, group_id, {key: tasks[key] for key in ready}, ranges)
+            else:
+                copied = await self._commit(group_id, ready, ranges)
+            differences = self._stale_positions(group_id, copied)
         except KafkaError as error:
-            has_moved, is_behind = error.code is ErrorCode.NON_EMPTY_GROUP, True
-            if not has_moved and not error.code.retriable:
-                detail = (
-                    f"this cluster refuses the offsets of group {group.group_id[:200]!r}: {error.code.name}"
-                )
+            copied, differences, is_behind = CopiedGroup(has_moved=False, own={}), (), True
+            if error.code is not ErrorCode.NON_EMPTY_GROUP and not error.code.retriable:
+                detail = f"this cluster refuses the offsets of group {group_id[:200]!r}: {error.code.name}"
                 self.problems.append(MirrorProblem(ProblemKind.REFUSED, detail))
-        state = GroupState.MOVED if has_moved else GroupState.BEHIND if is_behind else GroupState.SYNCED
-        topics = tuple(dict.fromkeys(each.topic for each in offsets))
-        is_active = group.group_state.lower() not in ("", "empty", "dead")
-        self.groups.append(GroupProgress(group.group_id, state, topics, _is_queue(group), is_active))
-
-    async def _commit(self, group_id: str, offsets: Sequence[NewOffset]) -> bool:
-        parts = in_chunks(offsets, OFFSETS_PER_DECISION)
-        return any(
-            [await self._submit(MirrorOffsets(group_id, tuple(each), self._since_ms)) for each in parts]
+        if is_behind or differences:
+            state = GroupState.BEHIND
+        else:
+            state = GroupState.MOVED if copied.has_moved else GroupState.SYNCED
+        topics = tuple(dict.fromkeys(offset.topic for offset in offsets))
+        self.groups.append(
+            GroupProgress(
+                group_id, state, topics, is_queue(group), is_active(group), differences, copied.repeated_tasks
+            )
         )
+
+    def _stale_positions(self, group_id: str, copied: CopiedGroup) -> tuple[OffsetDifference, ...]:
+        compared = compare_positions(copied.own, self._known.positions.pop(group_id, {}))
+        if compared:
+            self._known.positions[group_id] = compared
+        stale = [
+            OffsetDifference(*key, positions.here, positions.source)
+            for key, positions in sorted(compared.items())
+            if positions.is_stale
+        ]
+        return tuple(stale[:MAX_DIFFERENCES])
+
+    async def _commit(
+        self,
+        group_id: str,
+        offsets: dict[SourcePartition, NewOffset],
+        ranges: dict[SourcePartition, OffsetRange],
+    ) -> CopiedGroup:
+        clamped = [
+            offset._replace(offset=max(ranges[key][0], min(offset.offset, ranges[key][1])))
+            for key, offset in offsets.items()
+        ]
+        has_moved = False
+        for part in in_chunks(clamped, OFFSETS_PER_DECISION):
+            has_moved |= await self._submit(MirrorOffsets(group_id, tuple(part), self._since_ms))
+        if not has_moved:
+            return CopiedGroup(has_moved, {})
+
+        def read_own(shard: GroupShard, *_: float) -> dict[SourcePartition, Positions]:
+            """The deleted records below the log start make no difference."""
+            stored, own = shard.offsets.by_topic(group_id), {}
+            for key, offset in offsets.items():
+                committed, log_start = stored.get(offset.topic, {}).get(offset.partition), ranges[key][0]
+                if committed is not None:
+                    own[key] = Positions(max(committed.offset, log_start), max(offset.offset, log_start))
+                elif offset.offset > log_start:
+                    own[key] = Positions(-1, offset.offset)
+            return own
+
+        return CopiedGroup(has_moved, await self._context.groups.observe(group_id, read_own))
 
     def _submit(self, command: MirrorOffsets) -> asyncio.Future[bool]:
         return self._context.groups.submit(command.group_id, lambda shard, *now: shard.mirror(command, *now))
-
-    async def _store_starts(self, group_id: str, offsets: Sequence[NewOffset]) -> bool:
-        context = self._context
-        require_share_groups(context.image)
-        await context.internal_topics.ensure(SHARE_GROUP_STATE)
-        keys = [(self._topics[each.topic].topic_id.bytes, each.partition) for each in offsets]
-        due: dict[KnownTopic, dict[int, int]] = {}
-        has_moved = False
-        for each, stored in zip(offsets, await context.share_groups.offsets(group_id, keys), strict=True):
-            if stored.error:
-                raise KafkaError(stored.error)
-            finished = self._finished.get((group_id, (each.topic, each.partition)), 0)
-            has_moved |= stored.start_offset > max(each.offset, finished)
-            if stored.start_offset < each.offset and (topic := context.groups.topics.get(each.topic)):
-                due.setdefault(topic, {})[each.partition] = each.offset
-        if due:
-            await context.share_groups.reset(group_id, due)
-        return has_moved
-
-
-def _check_group(code: int, subject: str) -> None:
-    if code != ErrorCode.GROUP_ID_NOT_FOUND:  # a deleted group has no offsets
-        check(code, subject)
-
-
-def _is_queue(group: _Listed) -> bool:
-    return group.group_type.lower() == "share"

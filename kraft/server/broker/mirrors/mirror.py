@@ -25,9 +25,11 @@ from kafkawire.private.mirrors import (
 from kafkawire.records import BatchHeader
 from kraft.process.events import Events
 from kraft.server.broker.mirrors.access_sync import AccessSync
+from kraft.server.broker.mirrors.blind_spots import find_blind_spots
 from kraft.server.broker.mirrors.context import MirrorContext
 from kraft.server.broker.mirrors.copies import Copies
 from kraft.server.broker.mirrors.group_sync import GroupSurvey, KnownGroups
+from kraft.server.broker.mirrors.late_changes import LateSurvey
 from kraft.server.broker.mirrors.reports import Reports
 from kraft.server.broker.mirrors.schema_source import find_registry_log
 from kraft.server.broker.mirrors.schema_sync import SchemaSync
@@ -52,6 +54,8 @@ from replication.whole_log import source_of
 
 MAX_PROBLEMS: Final = 10_000
 """Problems in one report."""
+PROBE_INTERVAL: Final = 60.0
+"""Seconds between two searches for blind spots. The source logs each denial."""
 
 
 class Mirror:
@@ -65,7 +69,9 @@ class Mirror:
         self._reports = Reports(context, record.name, self._copies)
         self._schemas = SchemaSync(context, self.source, record.name)
         self._groups: Sequence[GroupProgress] = ()
-        self._known_groups: KnownGroups = {}
+        self._known_groups = KnownGroups()
+        self._blind_spots: tuple[str, ...] = ()
+        self._next_probe = 0.0
         self._sync_problems: Sequence[MirrorProblem] = ()
         self._syncing = asyncio.Lock()
         self._sync_due = asyncio.Event()
@@ -78,6 +84,7 @@ class Mirror:
     def metadata_changed(self, record: MirrorRecord) -> None:
         """Follow the published metadata."""
         if (record.settings, record.is_stopped) != (self._record.settings, self._record.is_stopped):
+            self._next_probe = 0.0
             self._sync_due.set()
             self._schemas.wake()
         self._record = record
@@ -110,7 +117,7 @@ class Mirror:
                 TopicSurvey(context, self.source, record),
                 AccessSync(context, self.source, record),
             )
-            groups = GroupSurvey(context, self.source, record, is_final=is_final)
+            groups = GroupSurvey(context, self.source, record, self._known_groups, is_final=is_final)
             first = next(iter(context.image.active_brokers()), None)
             if record.is_running and first is not None and first.broker_id == context.base.identity.node_id:
                 with self._noted_in(topics.problems):
@@ -119,9 +126,16 @@ class Mirror:
                     await access.run()
             if record.is_running:
                 with self._noted_in(groups.problems):
-                    await groups.run(self._known_groups)
-            self._groups = groups.groups
+                    await groups.run()
+                    await self._probe(is_due=is_final)
+            self._groups = groups.with_unanswered(self._groups)
             self._sync_problems = [*topics.problems, *access.problems, *groups.problems]
+
+    async def _probe(self, *, is_due: bool) -> None:
+        now = self._context.base.clock.monotonic()
+        if is_due or now >= self._next_probe:
+            self._blind_spots = await find_blind_spots(self.source, self._record.settings)
+            self._next_probe = now + PROBE_INTERVAL
 
     @contextmanager
     def _noted_in(self, problems: list[MirrorProblem]) -> Iterator[None]:
@@ -155,6 +169,7 @@ class Mirror:
             self._problems(),
             self._copies.copied.total,
             self._schemas.versions,
+            self._blind_spots,
         )
 
     def _partitions(self, ends: Mapping[SourcePartition, int] | None) -> Iterator[PartitionProgress]:
@@ -184,8 +199,12 @@ class Mirror:
             for _ in range(2 if led else 0):  # two brokers, since a deposed leader may name itself
                 await self.source.metadata(dict.fromkeys(name for name, _ in led))
             ends = await self.source.offsets(led, LATEST)
+        late = await LateSurvey(self._context, self.source, self._record).run()
+        if self._record.is_stopped and not late.unknown:
+            with self._noted_in([]):
+                await self._probe(is_due=True)
         versions = await self._schemas.refresh()  # last, so that it covers the records up to `ends`
-        return replace(self.progress(ends), schema_versions=versions)
+        return replace(self.progress(ends), schema_versions=versions, late=late)
 
     async def plan(self) -> MirrorPlan:
         """The topics that the mirror would take."""

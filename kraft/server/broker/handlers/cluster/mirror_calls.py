@@ -17,6 +17,7 @@ from kafkawire.private.call import Nothing
 from kafkawire.private.mirrors import (
     MAX_TOPICS_PER_CALL,
     ComparedRange,
+    GroupProgress,
     ListedMirror,
     ListedTopic,
     MirrorListing,
@@ -160,21 +161,38 @@ class MirrorCalls:
         return MirrorListing(tuple(mirrors), tuple(topics))
 
     async def _describe(self, asked: ProgressQuery) -> MirrorProgress:
-        mirror, rights = self._mirrors.find(asked.name), self._context.rights
+        mirror = self._mirrors.find(asked.name)
         progress = await mirror.refresh() if asked.refreshes else mirror.progress()
         if self._sees_all:
             return progress
+        if (late := progress.late) is not None:
+            late = replace(
+                late,
+                records=tuple(each for each in late.records if self._is_visible(each.topic)),
+                groups=tuple(each for each in self._visible_groups(late.groups) if each.differences),
+                deleted=tuple(filter(self._is_visible, late.deleted)),
+                unknown=("the reason needs ALTER on the cluster",) if late.unknown else (),
+            )
         return replace(
             progress,
             partitions=tuple(each for each in progress.partitions if self._is_visible(each.topic)),
             problems=tuple(
                 each for each in progress.problems if not each.topic or self._is_visible(each.topic)
             ),
-            groups=tuple(
-                replace(each, topics=tuple(filter(self._is_visible, each.topics)))
-                for each in progress.groups
-                if rights.would_allow(self._request, AclOperation.DESCRIBE, ResourceType.GROUP, each.group_id)
-            ),
+            groups=self._visible_groups(progress.groups),
+            late=late,
+        )
+
+    def _visible_groups(self, groups: tuple[GroupProgress, ...]) -> tuple[GroupProgress, ...]:
+        rights = self._context.rights
+        return tuple(
+            replace(
+                group,
+                topics=tuple(filter(self._is_visible, group.topics)),
+                differences=tuple(each for each in group.differences if self._is_visible(each.topic)),
+            )
+            for group in groups
+            if rights.would_allow(self._request, AclOperation.DESCRIBE, ResourceType.GROUP, group.group_id)
         )
 
     async def _compare(self, asked: ComparedRange) -> RangeComparison:

@@ -1,6 +1,6 @@
 """PrivateCall (key 10000): the calls of `kafkawire.private`. Version 0.
 
-The broker answers the calls in `_OWN_CALLS`, MIRROR_CALLS, DESCRIBE_TASKS, ASK_REGISTRY and those of backups.
+The broker answers the calls in `_OWN_CALLS`, MIRROR_CALLS, ASK_REGISTRY, and those of queues and backups.
 It forwards every other call to the active controller.
 """
 
@@ -24,7 +24,7 @@ from kafkawire.private.call import Nothing
 from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS, UnsupportedClient
 from kafkawire.private.disks import DESCRIBE_SPACE, LIST_STRAYS, REMOVE_STRAYS
 from kafkawire.private.mirrors import MIRROR_CALLS
-from kafkawire.private.queues import DESCRIBE_TASKS, GroupTasks
+from kafkawire.private.queues import DESCRIBE_TASKS, FINISHED_TASKS, FinishedTasks, GroupTasks
 from kafkawire.private.registry import ASK_REGISTRY
 from kafkawire.private.restore_points import POINT_CALLS
 from kafkawire.private.table import PRIVATE_CALLS
@@ -76,6 +76,10 @@ class PrivateCallHandler:
         argument = bytes(message.argument)
         if call is DESCRIBE_TASKS:
             return msgspec.json.encode(await self._tasks(request, DESCRIBE_TASKS.decode_argument(argument)))
+        if call is FINISHED_TASKS:
+            return msgspec.json.encode(
+                await self._finished(request, FINISHED_TASKS.decode_argument(argument))
+            )
         if call is ASK_REGISTRY:
             asked = ASK_REGISTRY.decode_argument(argument)
             return msgspec.json.encode(
@@ -107,6 +111,12 @@ class PrivateCallHandler:
         if isinstance(asked, CreateBackup):
             return await bucket.service.backup.create(asked.ticket, is_visible)
         return await bucket.describe(is_visible)
+
+    async def _finished(self, request: Request, group_id: str) -> list[FinishedTasks]:
+        rights = self._context.rights
+        if not rights.allows(request, FINISHED_TASKS.needs, ResourceType.GROUP, group_id):
+            raise KafkaError(ErrorCode.GROUP_AUTHORIZATION_FAILED)
+        return await self._context.shares.groups.states.finished_tasks(group_id, rights.topic_filter(request))
 
     async def _tasks(self, request: Request, group_ids: list[str]) -> list[GroupTasks]:
         if len(group_ids) > MAX_GROUPS:

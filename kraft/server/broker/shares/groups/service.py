@@ -21,16 +21,20 @@ from uuid import UUID
 
 from msgspec.structs import replace
 
+from coordinator.decision import ShardDecision
 from coordinator.group.consumer.members import JOINING
+from coordinator.group.shard import GroupShard
 from coordinator.group.share.commands import ShareHeartbeat, ShareHeartbeatReply, StateChanges
 from coordinator.group.topics import KnownTopic
 from coordinator.share_state.formats import key_of, name_of
+from coordinator.share_state.mirrored import Finished
 from coordinator.share_state.values import UNSET, ShareKey
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.events import Events
 from kraft.server.broker.monitoring.high_watermarks import HighWatermarks, OffsetRange
 from kraft.server.broker.shares.context import ShareContext
+from kraft.server.broker.shares.groups.queue_states import QueueStates
 from kraft.server.broker.shares.state.coordinator import COMMANDS_PER_CALL
 from kraft.server.broker.shares.state.persister import StatePersister
 from kraft.server.stepping.backoff import Backoff
@@ -79,6 +83,7 @@ class ShareGroupService:
         tasks: OwnedTasks,
         on_reset: Callable[[list[bytes]], object],
     ) -> None:
+        self.states = QueueStates(context, persister)
         self._context = context
         self._groups = context.groups
         self._persister = persister
@@ -210,6 +215,49 @@ class ShareGroupService:
             self._lock_users[group_id] -= 1
             if not self._lock_users[group_id]:
                 del self._lock_users[group_id], self._locks[group_id]
+
+    # -- mirrors ----------------------------------------------------------------------------------
+
+    async def store_copy(
+        self,
+        group_id: str,
+        epoch: int | None,
+        tasks: Mapping[KnownTopic, Mapping[int, Finished]],
+        *,
+        is_copy: bool,
+    ) -> None:
+        """Replace the finished tasks of an empty group that is still at `epoch`, or still missing."""
+
+        def begin(shard: GroupShard, *_: float) -> ShardDecision[None]:
+            shard.shares.check_unchanged(group_id, epoch)
+            return shard.shares.begin_reset(group_id, tasks.items(), is_copy=is_copy)
+
+        starts: dict[bytes, dict[int, int]] = {}
+        by_key = {}
+        for topic, partitions in tasks.items():
+            for index, finished in partitions.items():
+                starts.setdefault(topic.topic_id, {})[index] = finished.start
+                by_key[ShareKey(group_id, UUID(bytes=topic.topic_id), index)] = finished
+        async with self._changing(group_id):
+            await self._groups.submit(group_id, begin)
+            await self._change_states(group_id, StateChanges(starts, {}), is_reset=True)
+            await self.states.store_ranges(by_key)
+
+    async def delete_copy(self, group_id: str, epoch: int, topic_ids: Collection[bytes]) -> None:
+        """Delete these topics of an empty group that is still at `epoch`. The group goes with the last."""
+
+        def begin(shard: GroupShard, *_: float) -> ShardDecision[set[bytes]]:
+            shard.shares.check_unchanged(group_id, epoch)
+            return shard.shares.begin_deletion(group_id, topic_ids)
+
+        def finish(shard: GroupShard, *_: float) -> ShardDecision[None]:
+            has_topics = bool(shard.shares.stored(group_id).names())
+            return ShardDecision((), None) if has_topics else shard.shares.delete(group_id)
+
+        async with self._changing(group_id):
+            await self._groups.submit(group_id, begin)
+            await self._try_pending(group_id)
+            await self._groups.submit(group_id, finish)
 
     # -- lost states ------------------------------------------------------------------------------
 

@@ -102,15 +102,7 @@ class StatePersister:
 
     def write(self, change: StateWrite, done: Callable[[Outcome], None]) -> None:
         """Store a change. `done` is called in a later pass: with an error, or with None after the commit."""
-        packed = PackedState(
-            change.state_epoch,
-            change.leader_epoch,
-            change.start_offset,
-            change.delivery_complete_count,
-            pack(change.batches),
-        )
-        command = WriteState(name_of(change.key), packed)
-        self._send(_PendingCommand(command, self._monotonic() + RETRY_TIMEOUT, done))
+        self._send(_PendingCommand(_write_command(change), self._monotonic() + RETRY_TIMEOUT, done))
 
     def _send(self, pending: _PendingCommand) -> None:
         """Give a command to the leader of its shard. `_finish_or_retry` gets the outcome."""
@@ -178,6 +170,22 @@ class StatePersister:
         """The states without their batches."""
         return [_state_of(each) for each in await self._ask_all([ReadSummary(name_of(key)) for key in keys])]
 
+    async def peek(self, keys: Sequence[ShareKey]) -> list[StoredState | ErrorCode]:
+        """The states as `read` gives them. The read names the stored leader epoch, and so fences nobody."""
+        states = await self.summaries(keys)
+        reads = {
+            position: ReadState(name_of(keys[position]), state.leader_epoch)
+            for position, state in enumerate(states)
+            if isinstance(state, StoredState)
+        }
+        for position, outcome in zip(reads, await self._ask_all(list(reads.values())), strict=True):
+            states[position] = _state_of(outcome)
+        return states
+
+    async def write_all(self, changes: Sequence[StateWrite]) -> bool:
+        """Store changes for a mirror. Returns whether all are committed."""
+        return not await self._failed_among({change.key: _write_command(change) for change in changes})
+
     async def find_archiving(self) -> tuple[dict[ShareKey, int], bool]:
         """The oldest offsets that await dead letters, and whether all coordinators have answered."""
         found, is_complete = await self._ask_shards(FindArchiving)
@@ -237,6 +245,17 @@ class StatePersister:
             part = commands[start : start + COMMANDS_PER_CALL]
             outcomes += await asyncio.gather(*(self._ask(each, deadline) for each in part))
         return outcomes
+
+
+def _write_command(change: StateWrite) -> WriteState:
+    packed = PackedState(
+        change.state_epoch,
+        change.leader_epoch,
+        change.start_offset,
+        change.delivery_complete_count,
+        pack(change.batches),
+    )
+    return WriteState(name_of(change.key), packed)
 
 
 def _shard_of(command: StateCommand, shards: int) -> int:
