@@ -89,7 +89,7 @@ def failure_reason(failure: BaseException) -> str:
 def silence(seeds: Sequence[str], reasons: Mapping[str, str]) -> DisconnectedError:
     """The error after all addresses have failed. Each address is named with its own reason, `seeds` first."""
     by_reason: dict[str, list[str]] = {}
-    for address in dict.fromkeys([*seeds, *reasons]):
+    for address in dict.fromkeys([*seeds, *sorted(reasons)]):
         if address in reasons:
             by_reason.setdefault(reasons[address], []).append(address)
     clauses = []
