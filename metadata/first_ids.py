@@ -12,7 +12,7 @@ secret have the same cluster id, and two clusters can be founded in the same mil
 The producer ids of a cluster lie in one of three ranges:
 
 | ids            | cluster                                                    |
-| below 2^32     | has no metadata id, or runs a release that counts from 0   |
+| below 2^32     | gave out its first ids under a release that counts from 0  |
 | 2^32 to 2^50   | was founded empty: this module                             |
 | 2^50 to 2^53   | was restored, and follows the date: `backups/fresh_ids.py` |
 
@@ -37,7 +37,7 @@ _FORGOTTEN_PRODUCER_IDS: Final = 2**32
 
 
 def first_producer_id(metadata_id: UUID) -> int:
-    """The lowest producer id that the controllers of this metadata log allocate."""
+    """The producer id with which the cluster of this metadata log begins."""
     return 0 if metadata_id == NO_METADATA_ID else _choose(_PRODUCER_ID_STARTS, metadata_id)
 
 
@@ -46,13 +46,23 @@ def first_schema_id(metadata_id: UUID) -> int:
     return 1 if metadata_id == NO_METADATA_ID else _choose(_SCHEMA_ID_STARTS, metadata_id)
 
 
+def next_producer_id(image: MetadataImage) -> int:
+    """The lowest producer id that the cluster has not allocated."""
+    return image.next_producer_id or first_producer_id(image.metadata_id)
+
+
+def counts_producers_from_zero(image: MetadataImage) -> bool:
+    """Whether the cluster's producer ids may also be those of Apache Kafka, or of another old cluster."""
+    return next_producer_id(image) < _PRODUCER_ID_STARTS.start
+
+
 def own_producer_ids_end(image: MetadataImage) -> int:
     """A bound above all producer ids that this cluster can have allocated.
 
     A higher id in a log is another cluster's, or was made up by a client. Allocating above such an id would
     lead into the other cluster's range, or exhaust the ids.
     """
-    return max(image.next_producer_id, first_producer_id(image.metadata_id)) + _FORGOTTEN_PRODUCER_IDS
+    return next_producer_id(image) + _FORGOTTEN_PRODUCER_IDS
 
 
 def _choose(starts: range, metadata_id: UUID) -> int:

@@ -99,7 +99,7 @@ from metadata.controller.stalled_brokers import others_can_take_over
 from metadata.controller.steering import decide_autopilot, enabling_records
 from metadata.controller.topics.topics import Topics
 from metadata.disk_use import DiskUse
-from metadata.first_ids import first_producer_id
+from metadata.first_ids import next_producer_id
 from metadata.image import BrokerImage, MetadataImage
 from metadata.records import MetadataIdRecord, MetadataRecord, ProducerIdsRecord
 
@@ -114,7 +114,7 @@ _MAX_ID: Final = 2**63 - 1
 
 def allocate_producer_ids(view: View, command: AllocateProducerIds) -> Decision[AllocateProducerIdsReply]:
     """The next block. Raises KafkaError(UNKNOWN_SERVER_ERROR) when the int64 range is exhausted."""
-    first = max(first_producer_id(view.image.metadata_id), view.image.next_producer_id, command.above + 1)
+    first = max(next_producer_id(view.image), command.above + 1)
     if first > _MAX_ID - BLOCK_LENGTH:
         raise KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, "Exhausted all producer ids.")
     record = ProducerIdsRecord(command.broker_id, command.broker_epoch, first + BLOCK_LENGTH)

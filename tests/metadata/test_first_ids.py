@@ -6,7 +6,13 @@ import random
 from itertools import pairwise
 from uuid import UUID
 
-from metadata.first_ids import first_producer_id, first_schema_id, own_producer_ids_end
+from metadata.first_ids import (
+    counts_producers_from_zero,
+    first_producer_id,
+    first_schema_id,
+    next_producer_id,
+    own_producer_ids_end,
+)
 from metadata.image import NO_METADATA_ID, MetadataImage
 from replication.backups.fresh_ids import MAX_SCHEMA_STEP, PRODUCER_IDS_PER_SECOND, SCHEMA_IDS_SINCE
 
@@ -39,3 +45,12 @@ def test_only_ids_near_the_allocated_ids_count_as_the_clusters_own():
     ours, theirs = sorted(CLUSTERS[:2], key=first_producer_id)
     end = own_producer_ids_end(MetadataImage(metadata_id=ours))
     assert first_producer_id(ours) + 10**9 < end < first_producer_id(theirs)
+
+
+def test_an_upgraded_cluster_keeps_counting_and_knows_that_its_ids_are_common():
+    upgraded, new = (
+        MetadataImage(metadata_id=CLUSTERS[0], next_producer_id=3000),
+        MetadataImage(metadata_id=CLUSTERS[0]),
+    )
+    assert (next_producer_id(upgraded), next_producer_id(new)) == (3000, first_producer_id(CLUSTERS[0]))
+    assert (counts_producers_from_zero(upgraded), counts_producers_from_zero(new)) == (True, False)
