@@ -212,6 +212,7 @@ class LocalReplica:
         """
         self._configured = settings
         self.settings = replace(settings, sync_before_acknowledging=True) if self._is_new_copy else settings
+        self.forget_deleted_transactions()
         self.outbox.awake[self] = None
         self.sync_if_required()
 
@@ -434,6 +435,23 @@ class LocalReplica:
                 leader.appended(first_offset, now)
                 self._advance_high_watermark(leader, now)
                 self.notify_watchers()
+
+    def forget_deleted_transactions(self) -> None:
+        """Close the copied transactions that have no record left.
+
+        No marker may ever end such a transaction. The source may have deleted the marker before it was
+        copied, and a leader that has never had the records cannot abort them at a promotion. The transaction
+        would then hold back `read_committed` for ever. A restart may bring the transaction back from a
+        snapshot, so the rule also holds after the promotion.
+        """
+        settings, end = self.settings, self.log.start_offset
+        if settings.stop_offsets is not None:
+            end = min(end, settings.stop_offsets.get(self.index, 0))
+        elif settings.mirrored is None or takes_markers(settings.mirrored):
+            return
+        producers = self.log.producers
+        if not producers.incomplete and producers.close_transactions_before(end):
+            self.notify_watchers()
 
     def _cut_for_mirror(self, offset: int) -> bool:
         """Truncate between two leader epochs. A log that would be incomplete afterwards is emptied.
@@ -746,6 +764,8 @@ class LocalReplica:
             self._set_high_watermark(committed)
         if leader_start > self.log.start_offset:
             self.log.request_start(min(leader_start, self.high_watermark))
+        if self.settings.mirrored is not None:
+            self.forget_deleted_transactions()
         has_caught_up_once = self.high_watermark >= leader_high_watermark or self.confirmed_start is not None
         if has_caught_up_once:
             self.confirmed_start = leader_start  # lets consumers read here (see `check_readable`)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 import msgspec
 
 from metadata.configs.validation_keys import SchemaRule
@@ -25,6 +27,8 @@ class ReplicationSettings(msgspec.Struct, frozen=True):
     """Followers that do not fetch stay in the ISR at least this long, if they are half of it or more."""
     mirrored: MirroredTopicRecord | None = None
     """The topic's state in its mirror, while the topic is read-only."""
+    stop_offsets: Mapping[int, int] | None = None
+    """The end of the copied records in each partition, if the topic was mirrored and is promoted."""
     schema_rules: tuple[SchemaRule, ...] = ()
     """What the broker validates before it appends a client's batch."""
     has_bucket: bool = False

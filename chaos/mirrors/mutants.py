@@ -17,7 +17,7 @@ from kraft.server.broker.mirrors.context import MirrorContext
 from kraft.server.broker.mirrors.group_sync import GroupSurvey
 from kraft.server.broker.mirrors.source import SourceCluster, SourceError
 from logstore.log import Log
-from logstore.producers import producers
+from metadata import first_ids
 from replication.mirrors.comparison import read_headers
 from replication.mirrors.partition_copy import PartitionCopy
 from replication.mirrors.stopping import append_stop_markers
@@ -76,9 +76,9 @@ def _keep_the_first_offsets(command: Any, stored: Any, *args: Any) -> object:
     return tuple(each for each in due if each.partition not in stored.get(each.topic, ())), has_moved
 
 
-def _stop_without_aborts(replica: LocalReplica, *args: Any) -> object:
+def _stop_without_aborts(replica: LocalReplica, *args: Any, **options: Any) -> object:
     with replaced([(type(replica.log.producers), "__iter__", lambda _: iter(()))]):
-        return append_stop_markers(replica, *args)
+        return append_stop_markers(replica, *args, **options)
 
 
 def _trust_the_source(self: PartitionCopy, _records: memoryview) -> None:
@@ -94,7 +94,7 @@ def _story(name: str, *kinds: str) -> Scenario:
 MUTANTS: Mapping[str, Mutant] = {
     "copied-producers-remembered": Mutant(
         "a new producer with a copied id is taken for a duplicate (Redpanda 31659)",
-        ((producers, "RESET_PRODUCER_ID", -2),),
+        ((first_ids, "first_producer_id", lambda _: 2**40),),
         _story(PLANNED),
     ),
     "start-jumps-at-failover": Mutant(

@@ -154,7 +154,7 @@ class Mender(SideClient):
     def _cuts(self, name: PartitionName) -> Mapping[ProblemKind, int]:
         """The problems that a partition has, each with the offset of its remedy."""
         source, ours = self._source.ledger, self.side.ledger.branches[name][-1]
-        cuts = {ProblemKind.PASSED: 0} if source.starts[name] > ours.end else {}
+        cuts: dict[ProblemKind, int] = {}
         if name in source.unclean:
             theirs = source.branches[name][-1]
             lost = (base for base, each in ours.batches.items() if not theirs.has(*each, compacts=False))

@@ -27,7 +27,7 @@ class MirrorState(Enum):
     """The topic has records of its own, and copies nothing before TRUNCATE_MIRROR_TOPIC."""
     MIRRORING = "mirroring"
     STOPPING = "stopping"
-    """A promotion waits until the leaders have ended the copied transactions and producers."""
+    """A promotion waits until the leaders have ended the copied transactions."""
     STOPPED = "stopped"
 
 
@@ -52,7 +52,7 @@ class ProblemKind(Enum):
     DIVERGED = "diverged"
     """The copy has records that the source has lost or replaced."""
     PASSED = "passed"
-    """The source has deleted records before they were copied."""
+    """The source has deleted records before they were copied. Only earlier releases stop for that."""
     MISSED_TOMBSTONES = "missed-tombstones"
     """The copy stood still for longer than `delete.retention.ms`, and the source has compacted meanwhile."""
     DAMAGED = "damaged"
@@ -176,8 +176,8 @@ class MirrorPlan(msgspec.Struct, frozen=True):
 class ListedTopic(msgspec.Struct, frozen=True):
     """A topic that is or was mirrored. The topic keeps this entry after its mirror is deleted.
 
-    `stop_offsets` has the end of the copied records in each partition, from the promotion on. One or more
-    abort markers follow there. `origins` has the source's cluster id, and then the ids of that cluster's own
+    `stop_offsets` has the end of the copied records in each partition, from the promotion on. Abort markers
+    may follow there. `origins` has the source's cluster id, and then the ids of that cluster's own
     sources. `source_topic_id` is hexadecimal, and all zeros for a source without topic ids.
     """
 
@@ -307,6 +307,8 @@ class MirrorProgress(msgspec.Struct, frozen=True):
     """Clauses on the things that the source may hide from the mirror's login."""
     late: LateChanges | None = None
     """None unless the query `refreshes`. Brokers before 0.10.0 always leave it out."""
+    skipped: dict[str, int] = {}
+    """The offsets of each topic that the source had deleted before this broker could copy them."""
 
 
 class MirrorTopics(msgspec.Struct, frozen=True):

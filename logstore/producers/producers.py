@@ -336,6 +336,10 @@ class ProducerStates:
         if self.gap is None or self.gap.end > first_offset:
             return False
         end, self.gap = self.gap.end, None
+        return self.close_transactions_before(end)
+
+    def close_transactions_before(self, end: int) -> bool:
+        """Close the open transactions that have no batch from `end` on; return whether there were any."""
         ended = [
             start for start, owner in self._open.items() if max(start, self._states[owner].last_offset) < end
         ]

@@ -3,6 +3,8 @@
 1. Before it trusts a leader of the source, the copy fetches its own last batch there, and compares.
 2. Each later fetch names the source's epoch of the last batch, so the source reports a truncation (KIP-595).
 3. Batches keep everything but their leader epoch. Empty batches stand for the offsets that the source lacks.
+4. If the source has deleted records before they were copied, the copy goes on at the source's start. That
+   loses nothing: the copy follows the source's start, and would have deleted those records too.
 
 A problem stops the copy, and changes no record. The copy tries again, unless the problem is LASTING.
 """
@@ -10,7 +12,7 @@ A problem stops the copy, and changes no record. The copy tries again, unless th
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterator
 from itertools import islice
 from math import inf
 from typing import Final, NamedTuple
@@ -34,6 +36,8 @@ LONGEST_PLACEHOLDER: Final = 1 << 30
 LONGEST_GAP: Final = 1 << 44
 SHORTEST_ABSENCE_MS: Final = 600_000
 """A shorter standstill never stops a copy. A tiny `delete.retention.ms` would allow no failover."""
+DELETION_WAIT: Final = 0.05
+"""Seconds between two looks whether the records before a gap are deleted."""
 FAILOVER_TIME: Final = 2.0
 HIGH_WATERMARK_LAG: Final = 5.0
 """Seconds for which a new leader of the source may show an end below the copy's."""
@@ -59,10 +63,19 @@ class SourcePosition(NamedTuple):
 
 
 class PartitionCopy:
-    """The copy at its leader. `now` is monotonic seconds. Methods raise StorageError for a failed disk."""
+    """The copy at its leader. `now` is monotonic seconds. Methods raise StorageError for a failed disk.
 
-    def __init__(self, replica: LocalReplica, mirrored: MirroredTopicRecord) -> None:
+    `on_skipped` gets the offsets that the source has deleted before they were copied.
+    """
+
+    def __init__(
+        self,
+        replica: LocalReplica,
+        mirrored: MirroredTopicRecord,
+        on_skipped: Callable[[LocalReplica, range], None],
+    ) -> None:
         self.replica = replica
+        self._on_skipped = on_skipped
         self.source_topic_id = mirrored.source_topic_id
         self.problem: MirrorProblem | None = None
         self.failure: ProblemKind | None = None
@@ -124,11 +137,17 @@ class PartitionCopy:
             self._advanced_ms = max(self._advanced_ms, last.max_timestamp)
             return SourcePosition(end - 1, -1, 2 * last.size, compares=True)
         self.is_compared = True
-        offset = max(end, self._source_start) if self._is_blank() else end
-        return SourcePosition(offset, self._source_epoch, FETCH_BYTES)
+        if end < self._source_start:
+            self._source_epoch = -1  # that epoch may end in the gap, and the source would report a truncation
+        return SourcePosition(max(end, self._source_start), self._source_epoch, FETCH_BYTES)
+
+    @property
+    def _is_passed(self) -> bool:
+        """Whether the source has deleted all records that the copy has."""
+        return self.replica.log.end_offset <= self._source_start
 
     def _is_blank(self) -> bool:
-        """Whether nothing was copied yet, so that the copy may begin at any start of the source."""
+        """Whether nothing was copied yet."""
         last = self._last
         is_filler = last is not None and not last.record_count and last.max_timestamp < 0
         return not self.replica.log.end_offset or (is_filler and not self.replica.log.start_offset)
@@ -162,10 +181,7 @@ class PartitionCopy:
         """Act on OFFSET_OUT_OF_RANGE, given the source's log start and high watermark."""
         is_news, own_end = start != self._source_start, self.replica.log.end_offset
         self._note_range(start, end, now)
-        if own_end < start and not self._is_blank():
-            detail = f"the source has deleted offsets {own_end} to {start - 1} before they were copied"
-            self.hold(ProblemKind.PASSED, detail, now)
-        elif own_end > end:
+        if own_end > end:
             self._hold_ahead(now)
         else:
             self.doubt()
@@ -243,12 +259,15 @@ class PartitionCopy:
                 yield from self._fill(first.next_offset, now)
             return first.size
         was_away = now_ms - self._advanced_ms > max(log.config.delete_retention_ms, SHORTEST_ABSENCE_MS)
-        if self._is_blank() or not was_away:
+        if self._is_blank() or self._is_passed or not was_away:
             self._advanced_ms = now_ms
         elif log.config.compacts and _is_compacted(run, log.end_offset):
             self.fail(ProblemKind.MISSED_TOMBSTONES)
             return 0
         yield from self._fill(first.base_offset, now)
+        if self._is_passed and not self._end_deleted_transactions():
+            self._retry_at = now + DELETION_WAIT
+            return 0
         batches = bytearray(records[: last_at + last.size])
         for at, header in run:
             stamp(batches, at, header.base_offset, self._role.epoch)
@@ -260,6 +279,20 @@ class PartitionCopy:
         self._position = SourcePosition(log.end_offset, self._source_epoch, FETCH_BYTES)
         return last_at + last.size
 
+    def _end_deleted_transactions(self) -> bool:
+        """Delete the records before a gap, if a transaction is open there. Returns False until that is done.
+
+        The transaction's marker may lie in the gap. The producer's next commit would then pass for that
+        marker, and show records that the source has aborted.
+        """
+        replica = self.replica
+        replica.forget_deleted_transactions()
+        if replica.log.first_undecided() is None:
+            return True
+        replica.log.request_start(replica.high_watermark)
+        replica.notify_watchers()
+        return False
+
     def _fill(self, offset: int, now: float) -> Iterator[None]:
         """Reach `offset` by empty batches, which followers copy like any others."""
         log = self.replica.log
@@ -267,7 +300,11 @@ class PartitionCopy:
             raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the source's offset {offset} is implausible")
         while (missing := offset - log.end_offset) > 0:
             count = min(missing, LONGEST_PLACEHOLDER)
+            skipped = range(log.end_offset, min(log.end_offset + count, self._source_start))
+            is_gap = bool(skipped) and not self._is_blank()
             self._append(bytearray(placeholder_at(log.end_offset, self._role.epoch, count)), now)
+            if is_gap:
+                self._on_skipped(self.replica, skipped)
             # The source's epoch may end within the gap, and the source would report a truncation.
             self._last, self._source_epoch = batch_before(self.replica, log.end_offset), -1
             self._position = SourcePosition(max(offset, self._source_start), self._source_epoch, FETCH_BYTES)
@@ -295,6 +332,7 @@ class PartitionCopy:
             if log.start_offset < self._source_start <= replica.high_watermark:
                 log.request_start(self._source_start)
                 replica.notify_watchers()
+            replica.forget_deleted_transactions()
 
     def progress(self, now_ms: int, fresh_end: int | None = None) -> PartitionProgress:
         """The copy's state. `fresh_end` replaces the source's end of the last fetch."""

@@ -1,7 +1,12 @@
-"""Ends the copied transactions and producers of a partition, for its promotion.
+"""Ends the copied transactions of a partition, for its promotion.
 
-Both clusters count their producer ids from 0. So the last marker resets the log's producers: a batch of this
-cluster would otherwise pass for the retry of a copied batch. Consumers see ordinary abort markers.
+A promotion appends one abort marker for each copied transaction that is still open, and nothing else. A
+marker takes an offset without being a record, and some programs wait for a record at the last offset:
+Debezium does so for its schema history, and Faust for its tables.
+
+There is one exception. A cluster that has given out producer ids under an earlier release counts them from 0,
+as Apache Kafka does. A batch of its own producers could then pass for the retry of a copied batch. Such a
+cluster adds a last marker that makes the log forget all copied producers.
 
 The markers have the promotion's timestamp. By that time a later leader knows them, and adds only the rest.
 """
@@ -17,30 +22,31 @@ from replication.mirrors.comparison import batch_before
 from replication.partition import LocalReplica
 
 
-def append_stop_markers(replica: LocalReplica, stopped_ms: int, now: float) -> int:
+def append_stop_markers(replica: LocalReplica, stopped_ms: int, now: float, *, resets_producers: bool) -> int:
     """Append the missing markers; return the end of the copied records. Raises KafkaError, StorageError."""
     log = replica.log
     if log.producers.incomplete:
         raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "the log is damaged, and may hide a transaction")
-    stop_offset, is_reset = log.end_offset, not log.end_offset
+    replica.forget_deleted_transactions()
+    stop_offset, needs_reset = log.end_offset, resets_producers and log.end_offset > 0
     while _is_stop_marker(last := batch_before(replica, stop_offset), stopped_ms):
         stop_offset = last.base_offset
-        is_reset |= last.producer_id == RESET_PRODUCER_ID
-    if not is_reset:
-        aborted = [
-            (each.producer_id, each.epoch) for each in log.producers if each.transaction_start is not None
-        ]
-        markers = bytearray()
-        for offset, (producer_id, epoch) in enumerate([*aborted, (RESET_PRODUCER_ID, 0)], log.end_offset):
-            position = len(markers)
-            markers += build_control_batch(
-                ControlType.ABORT,
-                timestamp=stopped_ms,
-                producer_id=producer_id,
-                producer_epoch=epoch,
-                coordinator_epoch=0,
-            )
-            stamp(markers, position, offset, replica.leader_epoch)
+        needs_reset &= last.producer_id != RESET_PRODUCER_ID
+    aborted = [(each.producer_id, each.epoch) for each in log.producers if each.transaction_start is not None]
+    if needs_reset:
+        aborted.append((RESET_PRODUCER_ID, 0))
+    markers = bytearray()
+    for offset, (producer_id, epoch) in enumerate(aborted, log.end_offset):
+        position = len(markers)
+        markers += build_control_batch(
+            ControlType.ABORT,
+            timestamp=stopped_ms,
+            producer_id=producer_id,
+            producer_epoch=epoch,
+            coordinator_epoch=0,
+        )
+        stamp(markers, position, offset, replica.leader_epoch)
+    if markers:
         replica.append_mirrored(markers, now, uses_reserve=True)
     return stop_offset
 

@@ -37,11 +37,17 @@ async def make(directory: Path) -> None:
 
 
 async def check(
-    directory: Path, settings: Mapping[str, str], wall_ahead_ms: int, *, has_schemas: bool
+    directory: Path,
+    settings: Mapping[str, str],
+    wall_ahead_ms: int,
+    *,
+    has_schemas: bool,
+    has_reset_marker: bool,
 ) -> None:
     """The mirror goes on from a new address, and still takes the group's offset for its own."""
     logs = (directory / FOLDERS[1]).glob("*/promoted-0/*.log")
-    assert RESET_PRODUCER_ID in {each.producer_id for log in logs for _, each in headers(log.read_bytes())}
+    producer_ids = {each.producer_id for log in logs for _, each in headers(log.read_bytes())}
+    assert (RESET_PRODUCER_ID in producer_ids) == has_reset_marker
     async with AsyncExitStack() as stack:
         sites = Sites(*[await own_site(stack, directory / each, settings, wall_ahead_ms) for each in FOLDERS])
         listing = await visible_mirrors(sites.copy)

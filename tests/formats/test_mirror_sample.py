@@ -19,5 +19,9 @@ async def test_a_mirror_opens_whole(number: int, tmp_path: Path) -> None:
     unpack(number, tmp_path)
     ahead = json.loads((tmp_path / "expected.json").read_text())["mirrored at"] - SystemClock().wall_ms()
     await mirror_sample.check(
-        tmp_path, {"log.message.timestamp.after.max.ms": str(2**63 - 1)}, ahead, has_schemas=number >= 10
+        tmp_path,
+        {"log.message.timestamp.after.max.ms": str(2**63 - 1)},
+        ahead,
+        has_schemas=number >= 10,
+        has_reset_marker=number <= 11,
     )

@@ -19,6 +19,7 @@ from kafkawire.private.mirrors import (
 from kafkawire.protocol.groups.offset_fetch import OffsetFetchRequest
 from kafkawire.protocol.records.offset_for_leader_epoch import OffsetForLeaderEpochRequest
 from kraft.client.admin import Admin
+from kraft.client.producer import IdempotentProducer
 from tests.mirrors.sides import MIRROR, running_side
 from tests.waiting import FAILED_REQUESTS, PATIENCE, until
 
@@ -45,6 +46,11 @@ async def copy(tmp_path):
         yield side
 
 
+async def first_batch_of_a_new_producer(side):
+    async with IdempotentProducer(side.client) as producer:
+        return FIRST_BATCH | {"producer_id": (await producer.identity()).producer_id}
+
+
 async def test_records_keep_their_offsets_through_a_failover_and_a_promotion(source, tmp_path):
     await source.append("orders", b"d", b"e")
     await source.kraft("topics truncate orders --partition 0 --before-offset 4 --execute")
@@ -59,13 +65,12 @@ async def test_records_keep_their_offsets_through_a_failover_and_a_promotion(sou
         assert (await copy.append("orders", b"x")).error_code == ErrorCode.POLICY_VIOLATION
 
         await copy.nodes.processes[(await copy.client.leader("orders", 0)).node_id].kill()
-        colliding = FIRST_BATCH | {"producer_id": 7}
-        await source.append("orders", b"f", **colliding)
+        await source.append("orders", b"f", **await first_batch_of_a_new_producer(source))
         await copy.has("orders", {4: b"e", 5: b"f"})
         assert await copy.promote() == {"orders": {0: 6}}
 
-        await copy.append("orders", b"new", **colliding)
-        await copy.has("orders", {4: b"e", 5: b"f", 7: b"new"})
+        await copy.append("orders", b"new", **await first_batch_of_a_new_producer(copy))
+        await copy.has("orders", {4: b"e", 5: b"f", 6: b"new"})
 
 
 async def test_a_consumer_may_bring_the_sources_epoch_along(source, copy):
@@ -201,19 +206,18 @@ async def test_a_problem_stops_only_its_topic(source, copy):
     await source.kraft("topics truncate passed --partition 0 --before-offset 2 --execute")
     await copy.mirror(source)
 
-    expected = {"deleted": "deleted", "recreated": "recreated", "passed": "passed", "taken": "topic-exists"}
+    expected = {"deleted": "deleted", "recreated": "recreated", "taken": "topic-exists"}
     await until(copy.problems, expected.__eq__)
     await copy.has("orders", {3: b"x", 4: b"y"})
-    assert [await copy.values(name) for name in expected] == [{0: b"first"}] * 3 + [{0: b"own"}]
+    assert [await copy.values(name) for name in expected] == [{0: b"first"}] * 2 + [{0: b"own"}]
+    await copy.has("passed", {2: b"y"})
 
     verified = await copy.kraft(f"mirrors verify {MIRROR} deleted orders", status=1)
     assert "orders 5 0 0" in verified.rows
     assert "the source has deleted them: deleted" in verified.stdout
 
-    await copy.call(TRUNCATE_MIRROR_TOPIC, TopicTruncation(MIRROR, "passed", {0: 0}))
     await copy.kraft("topics delete recreated taken --execute")
     await copy.promote("deleted")
-    await copy.has("passed", {2: b"y"})
     await copy.has("recreated", {0: b"x", 1: b"y"})
     await until(copy.problems, {}.__eq__)
 
@@ -243,7 +247,7 @@ async def test_a_reversal_cuts_the_old_sides_own_records(source, copy):
     await source.call(TRUNCATE_MIRROR_TOPIC, TopicTruncation(MIRROR, "orders"))
     await until(source.problems, {"orders": "diverged"}.__eq__)
     await source.call(TRUNCATE_MIRROR_TOPIC, TopicTruncation(MIRROR, "orders", {0: 3}))
-    await source.has("orders", {2: b"c", 4: b"new"})
+    await source.has("orders", {2: b"c", 3: b"new"})
     (kept,) = source.nodes.plan.directory.rglob("*.cut-stray/*.log")
     assert b"late" in kept.read_bytes()
     assert "records-cut" not in (await source.kraft("doctor -o json", status=None)).stdout

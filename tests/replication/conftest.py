@@ -147,6 +147,7 @@ class Settings:
             follower_throttle=resolved.follower_throttle,
             join_wait=resolved.join_wait,
             mirrored=resolved.mirrored,
+            stop_offsets=resolved.stop_offsets,
         )
 
 

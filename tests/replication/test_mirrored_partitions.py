@@ -41,6 +41,7 @@ def batch(offset, *values, **fields):
 class Mirrored(Bench):
     def __init__(self, **configs):
         super().__init__()
+        self.skipped = []
         self.create((1, 2, 3), min_insync_replicas=2, **configs)
         self.topic_id = self.image.topics.by_name["t"].topic_id
         self.order(
@@ -59,7 +60,13 @@ class Mirrored(Bench):
 
     def lead(self):
         self.replica = self.partition(self.state().leader)
-        self.copy = PartitionCopy(self.replica, self.mirrored)
+        self.copy = PartitionCopy(
+            self.replica, self.mirrored, lambda _, offsets: self.skipped.append(offsets)
+        )
+
+    def stop(self, *, resets_producers=False):
+        stopped_ms = self.mirrored.stopped_ms
+        return append_stop_markers(self.replica, stopped_ms, self.now, resets_producers=resets_producers)
 
     def fail_over(self):
         self.fence(self.state().leader)
@@ -186,7 +193,36 @@ def test_a_copy_waits_for_its_followers_and_for_min_insync_replicas():
     assert bench.answer(batch(2, b"c"), end=3) is ProblemKind.UNWRITABLE
 
 
-def test_a_promotion_ends_transactions_and_producers_once():
+def test_a_promotion_takes_an_offset_only_for_an_open_transaction():
+    bench = Mirrored()
+    bench.answer(batch(0, b"a", **PRODUCER), end=1)
+    bench.order(StopMirrorTopics("old"))
+    assert (bench.stop(), bench.replica.log.end_offset) == (1, 1)
+
+    bench = Mirrored()
+    bench.answer(batch(0, b"open", transactional=True, **PRODUCER), end=1)
+    bench.order(StopMirrorTopics("old"))
+    assert (bench.stop(), bench.stop(), bench.replica.log.end_offset) == (1, 1, 2)
+    assert bench.replica.log.first_undecided() is None
+
+
+@pytest.mark.parametrize("policy", ["delete", "compact,delete"])
+@pytest.mark.parametrize(("first", "skipped"), [(5, range(1, 5)), (4, range(1, 4))], ids=["whole", "inside"])
+def test_a_copy_goes_on_at_the_start_of_a_source_that_has_passed_it(policy, first, skipped):
+    bench, later_ms = Mirrored(cleanup_policy=policy), WALL_MS + 2 * DAY_MS
+    bench.answer(batch(0, b"a"), end=1)
+    bench.copy.out_of_range(5, 7, bench.now)
+    assert bench.copy.position(bench.now)[:2] == (5, -1)
+    assert bench.answer(batch(first, *[b"b"] * (7 - first)), end=7, start=5, now_ms=later_ms) is None
+    bench.replicate()
+    bench.answer(b"", end=7, start=5, now_ms=later_ms)
+    bench.replicate()
+    logs = [bench.partition(each).log for each in (1, 2, 3)]
+    assert [(log.start_offset, log.end_offset) for log in logs] == [(5, 7)] * 3
+    assert bench.skipped == [skipped]
+
+
+def test_a_cluster_that_counts_producers_from_0_ends_transactions_and_producers_once():
     bench = Mirrored()
     bench.answer(
         batch(0, b"a", **PRODUCER) + batch(1, b"open", transactional=True, **PRODUCER | {"producer_id": 1}),
@@ -194,14 +230,14 @@ def test_a_promotion_ends_transactions_and_producers_once():
     )
     bench.replicate()
     bench.order(StopMirrorTopics("old"))
-    assert append_stop_markers(bench.replica, bench.mirrored.stopped_ms, bench.now) == 2
+    assert bench.stop(resets_producers=True) == 2
     with pytest.raises(KafkaError) as refused:
         bench.produce(1)
     assert refused.value.code is ErrorCode.NOT_ENOUGH_REPLICAS
     bench.fetch(2, 1, max_bytes=1)  # only the first marker
     bench.fail_over()
     for _ in range(2):
-        assert append_stop_markers(bench.replica, bench.mirrored.stopped_ms, bench.now) == 2
+        assert bench.stop(resets_producers=True) == 2
     bench.replicate()
     bench.report(stop_offset=2)
     assert bench.mirrored.state is MirrorState.STOPPED

@@ -10,13 +10,12 @@ from kafkawire.records import ControlType, build_control_batch, stamp
 from logstore.producers.producers import RESET_PRODUCER_ID
 from logstore.steps import run
 from metadata.controller.commands.mirror_commands import StopMirrorTopics, TruncateMirrorTopic
-from replication.mirrors.stopping import append_stop_markers
 from tests.replication.conftest import WALL_MS, Bench
 from tests.replication.test_mirrored_partitions import PRODUCER, SOURCE, Mirrored, batch
 from tests.replication.test_missed_purges import cleaning, end
 
 
-def test_a_promotion_ends_a_deleted_transaction_that_only_a_follower_knows():
+def test_a_deleted_transaction_holds_nothing_back_after_a_promotion_by_a_leader_that_never_knew_it():
     bench = Mirrored()
     bench.answer(batch(0, b"open", transactional=True, **PRODUCER) + batch(1, b"a"), end=2)
     bench.replicate()
@@ -24,13 +23,37 @@ def test_a_promotion_ends_a_deleted_transaction_that_only_a_follower_knows():
     bench.partition(2).restart_at(1)  # as a new replica does
     bench.replicate()
     bench.fail_over()
-    assert [bench.partition(each).log.first_undecided() for each in (2, 3)] == [None, 0]
 
     bench.order(StopMirrorTopics("old"))
-    append_stop_markers(bench.replica, bench.mirrored.stopped_ms, bench.now)
+    assert bench.stop() == bench.replica.log.end_offset == 2
     bench.replicate()
-    assert bench.partition(3).log.last_stable_offset(3) == 3
-    assert bench.partition(3).log.producers.get(0) is None
+    bench.report(stop_offset=2)
+    assert bench.partition(3).log.last_stable_offset(2) == 2
+    bench.restart(3)
+    assert bench.partition(3).log.last_stable_offset(2) == 2
+
+
+def test_a_transaction_with_a_record_left_stays_open():
+    bench, second = Mirrored(), PRODUCER | {"base_sequence": 1}
+    first = batch(0, b"deleted", transactional=True, **PRODUCER)
+    bench.answer(first + batch(1, b"kept", transactional=True, **second), end=2)
+    for _ in range(2):
+        bench.replicate()
+        bench.answer(b"", end=2, start=1)
+    assert [bench.partition(each).log.last_stable_offset(2) for each in (1, 2, 3)] == [1] * 3
+
+
+def test_no_later_commit_shows_the_records_of_a_transaction_that_ended_in_a_gap():
+    bench = Mirrored()
+    bench.answer(batch(0, b"aborted at offset 1", transactional=True, **PRODUCER), end=1)
+    bench.copy.out_of_range(2, 3, bench.now)
+    later = batch(2, b"next", transactional=True, **PRODUCER | {"base_sequence": 1})
+    bench.answer(later, end=3, start=2)
+    assert bench.replica.log.end_offset == 2  # until the start has followed
+    for _ in range(2):
+        bench.replicate()
+        bench.answer(later, end=3, start=2)
+    assert (bench.replica.log.start_offset, bench.replica.log.first_undecided()) == (2, 2)
 
 
 def test_only_a_promotion_resets_the_producers():

@@ -311,7 +311,7 @@ async def truncate(
 ) -> None:
     """Cut the partitions that cannot follow the source any more. Shows a preview without --execute.
 
-    Ends the problems diverged, passed and missed-tombstones. The cut records go to TOPIC.set-aside first.
+    Ends the problems diverged and missed-tombstones. The cut records go to TOPIC.set-aside first.
     """
     plan = await plan_cuts(session.target, name, topics)
     names = [each.topic for each in plan.cuts]

@@ -59,6 +59,8 @@ def description(
     own = {"mirror": status.name, "state": status.state, "source": source, "login": login or None}
     copied = {"schema versions": status.schema_versions} if status.settings.schemas else {}
     yield from (Fields({**own, **settings_fields(status.settings), **copied}), "", _topics(status.topics))
+    if skipped := [(each.name, count(each.skipped)) for each in status.topics if each.skipped]:
+        yield from ("", Table(("topic", "offsets deleted at the source before the copy"), skipped))
     if has_partitions:
         yield from _partitions(status.topics)
     if status.groups:

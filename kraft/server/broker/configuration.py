@@ -181,8 +181,12 @@ class BrokerConfiguration:
         """See `replication.replicas.TopicSettings`."""
         resolved = self._resolve(image, topic)
         settings = resolved.replication_with_bucket if image.bucket.url else resolved.replication
-        if image.mirrors and (known := image.topics.get(topic)) is not None and known.is_read_only:
-            settings = replace(settings, mirrored=known.mirrored)
+        known = image.topics.get(topic)
+        if known is not None and known.mirrored is not None:
+            if not known.is_read_only:
+                settings = replace(settings, stop_offsets=known.mirrored.stop_offsets)
+            elif image.mirrors:
+                settings = replace(settings, mirrored=known.mirrored)
         return self._with_moves(settings, image, topic) if image.autopilot.moves else settings
 
     def _with_moves(

@@ -459,6 +459,11 @@ class MirrorMetrics:
         *_PARTITION,
     )
     COPIED = plain("kraft_mirror_copied_bytes_total", "Bytes that this broker has copied.", "mirror")
+    SKIPPED = plain(
+        "kraft_mirror_skipped_offsets_total",
+        "Offsets that the source had deleted before this broker could copy them.",
+        "mirror",
+    )
     PROBLEMS = plain(
         "kraft_mirror_problems",
         "Problems that this broker sees, as in `kraft mirrors describe`.",

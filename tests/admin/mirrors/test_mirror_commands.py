@@ -76,7 +76,7 @@ async def test_a_move_from_the_preview_to_the_deletion(old, new, name):
     assert f"{name} 2 0 0" in (await new("mirrors verify", name)).rows
     assert (await new.json(f"mirrors promote {name} {EXECUTE}"))["topics"] == []
     await new("mirrors delete", name)
-    assert await new.values(name) == FIRST | {3: "c"}
+    assert await new.values(name) == FIRST | {2: "c"}
 
 
 async def test_a_promotion_waits_and_tells_of_late_records(old, new, name, monkeypatch):
@@ -125,7 +125,7 @@ async def test_a_forced_promotion_needs_no_source(new, name, offline_cli, tmp_pa
     output = await new(f"mirrors promote {name} --force --execute")
     assert f"{name}-0 from offset 2 on get aborted" in output.stderr
     await new.write(name, "c")
-    assert await new.values(name) == FIRST | {5: "c"}
+    assert await new.values(name) == FIRST | {4: "c"}
 
 
 async def test_a_reversal_sets_records_aside_and_can_be_reversed(old, new, name):
@@ -142,7 +142,7 @@ async def test_a_reversal_sets_records_aside_and_can_be_reversed(old, new, name)
     assert f"would copy {name}-since in full" in preview.stdout
     await new(f"topics delete {name}-since")
     assert f"Saved 3 records in {name}.set-aside." in (await new(f"{reverse} {EXECUTE}")).rows
-    await old.has(name, FIRST | {3: "new"})
+    await old.has(name, FIRST | {2: "new"})
     assert (await new.json(f"{reverse} {EXECUTE}"))["cuts"] == []
     assert [
         (each.value, *dict(each.headers).values()) for each in await old.records(f"{name}.set-aside")
@@ -156,9 +156,9 @@ async def test_a_reversal_sets_records_aside_and_can_be_reversed(old, new, name)
     assert "No record was cut." in (await old(f"mirrors reverse {name} --to {new.address} {EXECUTE}")).rows
     await new("produce", name, "refused", status=1)
     await old.write(name, "home")
-    await new.has(name, FIRST | {3: "new", 4: "last", 6: "home"})
+    await new.has(name, FIRST | {2: "new", 3: "last", 4: "home"})
     assert (await old.json("mirrors describe", name))["late"]["records"] == []
-    assert [each["equal"] for each in (await new.json("mirrors verify", name))["topics"]] == [7]
+    assert [each["equal"] for each in (await new.json("mirrors verify", name))["topics"]] == [5]
 
 
 async def test_an_unfinished_reversal_can_be_given_up_or_continued(old, new, name):
@@ -180,7 +180,7 @@ async def test_an_unfinished_reversal_can_be_given_up_or_continued(old, new, nam
     assert await new.values(name) == FIRST | {2: "undecided", 3: "c"}
 
 
-async def test_a_cut_ends_a_divergence_and_a_gap(old, new, name):
+async def test_a_cut_ends_a_divergence_and_a_gap_needs_no_cut(old, new, name):
     await mirror(old, new, name)
     await new(f"mirrors promote {name} --force --execute")
     await new.write(name, "own")
@@ -191,7 +191,10 @@ async def test_a_cut_ends_a_divergence_and_a_gap(old, new, name):
     truncate = f"mirrors truncate {name} {name}"
     assert truncate in problem["remedy"]
     assert (await new.json("mirrors verify", name, status=1))["topics"][0]["differences"] == {"0": 2}
-    assert f"{name} 0 2 2" in (await new(truncate, "--execute")).rows
+    await new(f"topics create -p 2 {name}.set-aside --config retention.ms=7d")
+    assert "would not keep" in (await new(truncate, "--execute", status=1)).stderr
+    await new(f"topics alter {name}.set-aside --config retention.ms=-1")
+    assert f"{name} 0 2 1" in (await new(truncate, "--execute")).rows
     await new.has(name, dict(enumerate("abcde")))
     assert (await new(truncate, "--execute")).rows == ["No partition needs a cut."]
 
@@ -200,13 +203,9 @@ async def test_a_cut_ends_a_divergence_and_a_gap(old, new, name):
     await old("topics truncate --execute", name)
     await old.write(name, "g")
     await new("mirrors resume", name)
-    await new.reports(name, "passed")
-    await new(f"topics alter {name}.set-aside --config retention.ms=7d")
-    assert "would not keep" in (await new(truncate, "--execute", status=1)).stderr
-    await new(f"topics alter {name}.set-aside --config retention.ms=-1")
-    await new(truncate, "--execute")
     await new.has(name, {6: "g"})
-    assert list((await new.values(f"{name}.set-aside")).values()) == ["own", *"abcde"]
+    assert f"{name} 1" in (await new("mirrors describe", name)).rows  # the skipped offsets
+    assert list((await new.values(f"{name}.set-aside")).values()) == ["own"]
 
 
 async def test_a_login_comes_from_a_file_and_is_never_shown(secured, new, name, offline_cli, tmp_path):

@@ -8,12 +8,14 @@ from msgspec.structs import replace
 from chaos.bucket.cluster import scripted_cluster
 from chaos.cluster.machines.nodes import Machine
 from chaos.simulation.disk import DiskConditions
+from chaos.simulation.planting import replaced
 from kafkawire.apis import ApiKey
 from kafkawire.private.backups import RESTORE_TOPIC, RestoreTopic
 from kafkawire.private.mirrors import PUT_MIRROR, MirrorSettings, MirrorSource, PutMirror
 from kafkawire.protocol.topics.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from kraft.client.transactions import TransactionalProducer
 from logstore.remote.extents import Extent
+from metadata import first_ids
 from metadata.image import TRANSACTION_STATE
 from replication.backups.catalog import encode_catalog
 from tests.bucket.restore.scripts import (
@@ -180,8 +182,9 @@ def an_own_commit_does_not_decide_a_mirrored_transaction():
     source = origin_with_orders(rounds=0)
     cluster = scripted_cluster(brokers=1, world=source.world)
     create(cluster, "own")
-    aborting = transact(source, "orders", TransactionalProducer.abort)
-    assert transact(cluster, "own", TransactionalProducer.commit) == aborting
+    with replaced([(first_ids, "first_producer_id", lambda _: 0)]):  # as upgraded clusters count
+        aborting = transact(source, "orders", TransactionalProducer.abort)
+        assert transact(cluster, "own", TransactionalProducer.commit) == aborting
     mirror(cluster, source)
     ask(cluster, Side.has, "orders", {0: b"value"})
     back_up(cluster)

@@ -56,8 +56,8 @@ def mirror_story():
     copy.until_uploaded(8)
     copy.replace(11)
     copy.call(mirrors.STOP_MIRROR_TOPICS, MirrorTopics(MIRROR, None))
-    copy.until_all(0, 9, 9)
-    assert copy.produce([0]) == [9]
+    copy.world.until("the topic is not promoted", lambda: copy.replicas[0].settings.mirrored is None)
+    assert copy.produce([8]) == [8]  # the source's producer goes on with its sequence
 
 
 def test_a_tiered_mirror_of_a_tiered_source_loses_its_disk_is_cut_and_promoted():

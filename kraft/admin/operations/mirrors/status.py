@@ -6,6 +6,7 @@ partition that is not promoted. Each function raises OperationError; its kind is
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from typing import Literal
 
@@ -62,6 +63,8 @@ class MirroredTopic(msgspec.Struct, frozen=True):
     unreported: tuple[int, ...]
     stop_offsets: dict[int, int]
     stopped_ms: int | None
+    skipped: int = 0
+    """The offsets that the source had deleted before the copy, as far as running brokers have seen."""
 
 
 class MirrorStatus(msgspec.Struct, frozen=True):
@@ -192,7 +195,8 @@ def merge_progress(
             if each.partition not in known or known[each.partition].end < each.end:
                 known[each.partition] = _partition(broker_id, each)
     own = sorted((each for each in listed if each.mirror == mirror.name), key=lambda each: each.name)
-    topics = tuple(_topic(each, reported.get(each.name, {})) for each in own)
+    skipped = sum((Counter(share.skipped) for share in shares.values()), Counter[str]())
+    topics = tuple(_topic(each, reported.get(each.name, {}), skipped[each.name]) for each in own)
     groups = {each.group_id: each for share in shares.values() for each in share.groups}
     counts = (share.schema_versions for share in shares.values())
     return MirrorStatus(
@@ -261,7 +265,7 @@ def _partition(leader: int, progress: PartitionProgress) -> MirroredPartition:
     )
 
 
-def _topic(listed: ListedTopic, reported: Mapping[int, MirroredPartition]) -> MirroredTopic:
+def _topic(listed: ListedTopic, reported: Mapping[int, MirroredPartition], skipped: int) -> MirroredTopic:
     copied = range(0 if listed.state is MirrorState.STOPPED else listed.partitions)
     return MirroredTopic(
         name=listed.name,
@@ -273,6 +277,7 @@ def _topic(listed: ListedTopic, reported: Mapping[int, MirroredPartition]) -> Mi
         unreported=tuple(index for index in copied if index not in reported),
         stop_offsets=listed.stop_offsets,
         stopped_ms=listed.stopped_ms,
+        skipped=skipped,
     )
 
 

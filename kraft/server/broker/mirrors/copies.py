@@ -6,6 +6,7 @@ After any failure a copy loses its route. Only new metadata of the right cluster
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
@@ -13,6 +14,7 @@ from typing import Final
 from kafkawire.errors import ErrorCode
 from kafkawire.private.mirrors import MirrorProblem, MirrorState, ProblemKind
 from kraft.client.cluster import Leader
+from kraft.process.events import Events
 from kraft.server.broker.mirrors.context import MirrorContext
 from kraft.server.broker.mirrors.source import SourceCluster, SourceError, check
 from kraft.server.broker.mirrors.source_fetcher import CopiedBytes, SourceFetcher
@@ -29,9 +31,12 @@ LONGEST_BACKOFF: Final = 1.0
 class Copies:
     """The copies of one mirror on this broker."""
 
-    def __init__(self, context: MirrorContext, source: SourceCluster) -> None:
+    def __init__(self, context: MirrorContext, source: SourceCluster, events: Events) -> None:
         self.by_replica: dict[LocalReplica, PartitionCopy] = {}
         self.copied = CopiedBytes()
+        self.skipped: Counter[str] = Counter()
+        """The offsets of each topic that the source had deleted before this broker could copy them."""
+        self._events = events
         self._context = context
         self._source = source
         self._is_running = False
@@ -50,9 +55,21 @@ class Copies:
         for topic, state in self._context.image.topics.of_mirror(mirror.name):
             for replica in self._context.led(topic) if state.state is MirrorState.MIRRORING else ():
                 if replica not in self.by_replica and (own := replica.settings.mirrored) is not None:
-                    self.by_replica[replica] = PartitionCopy(replica, own)
+                    self.by_replica[replica] = PartitionCopy(replica, own, self._note_skipped)
+        for name in [name for name in self.skipped if name not in self._context.image.topics]:
+            del self.skipped[name]
         if len(self._routes) < len(self.by_replica):
             self._needs_routes.set()
+
+    def _note_skipped(self, replica: LocalReplica, offsets: range) -> None:
+        self.skipped[replica.topic] += len(offsets)
+        self._events.warning(
+            "mirror.skipped",
+            topic=replica.topic,
+            partition=replica.index,
+            offset=offsets.start,
+            end=offsets.stop,
+        )
 
     def problems(self) -> Iterator[MirrorProblem]:
         """A problem of the whole source stands for the partitions that it stops."""

@@ -65,7 +65,8 @@ class Mirror:
         self.source = SourceCluster(record.name, record.source, record.source_cluster_id, context.dial)
         self._context = context
         self._record = record
-        self._copies = Copies(context, self.source)
+        self._events = Events("broker", mirror=record.name)
+        self._copies = Copies(context, self.source, self._events)
         self._reports = Reports(context, record.name, self._copies)
         self._schemas = SchemaSync(context, self.source, record.name)
         self._groups: Sequence[GroupProgress] = ()
@@ -76,7 +77,6 @@ class Mirror:
         self._syncing = asyncio.Lock()
         self._sync_due = asyncio.Event()
         self._logged: set[tuple[ProblemKind, str | None]] = set()
-        self._events = Events("broker", mirror=record.name)
 
     def has_source_of(self, record: MirrorRecord) -> bool:
         return (record.source, record.source_cluster_id) == (self._record.source, self.source.cluster_id)
@@ -170,6 +170,7 @@ class Mirror:
             self._copies.copied.total,
             self._schemas.versions,
             self._blind_spots,
+            skipped=dict(self._copies.skipped),
         )
 
     def _partitions(self, ends: Mapping[SourcePartition, int] | None) -> Iterator[PartitionProgress]:

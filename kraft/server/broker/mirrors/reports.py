@@ -9,12 +9,14 @@ from uuid import UUID
 
 from kafkawire.errors import KafkaError
 from kafkawire.private.mirrors import MirrorProblem, MirrorState, ProblemKind
+from kraft.server.broker.metadata.barrier import MetadataBarrier
 from kraft.server.broker.mirrors.context import MirrorContext
 from kraft.server.broker.mirrors.copies import Copies
 from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.steps import Steps
 from logstore.disk.storage import StorageError, StorageFullError
 from metadata.controller.commands.mirror_commands import PartitionReport, ReportMirrorPartitions
+from metadata.first_ids import counts_producers_from_zero
 from replication.leader import LeaderRole
 from replication.mirrors.stopping import append_stop_markers
 from replication.partition import LocalReplica
@@ -56,12 +58,25 @@ class Reports:
                     await self._changed.wait()
                     backoff.reset()
             self._changed.clear()
+            if self._stopping and not await self._knows_producer_ids():
+                continue
             reports = [*await self._context.base.turns.finish(self._stop()), *self._failures()]
             if reports:
                 with suppress(KafkaError):  # no controller is active just now
                     await self._context.command(
                         ReportMirrorPartitions(self._mirror, tuple(reports[:REPORTS_PER_COMMAND]))
                     )
+
+    async def _knows_producer_ids(self) -> bool:
+        """Let a cluster that has had no producer allocate its first ids, which decide on the last marker.
+
+        The active controller may be of an earlier release, and count from 0.
+        """
+        base = self._context.base
+        if not self._context.image.next_producer_id:
+            with suppress(KafkaError):  # no controller is active just now
+                await MetadataBarrier(base.identity.node_id, base.metadata, base.controller).catch_up()
+        return bool(self._context.image.next_producer_id)
 
     def _failures(self) -> list[PartitionReport]:
         return [
@@ -74,12 +89,15 @@ class Reports:
     def _stop(self) -> Steps[list[PartitionReport]]:
         """Append the missing markers. Returns a report for each partition whose markers are committed."""
         base, reports, problems = self._context.base, [], []
+        resets_producers = counts_producers_from_zero(self._context.image)
         for replica in self._stopping:
             state = replica.settings.mirrored
             if state is None or state.stopped_ms is None or not isinstance(replica.role, LeaderRole):
                 continue
             try:
-                stop_offset = append_stop_markers(replica, state.stopped_ms, base.clock.monotonic())
+                stop_offset = append_stop_markers(
+                    replica, state.stopped_ms, base.clock.monotonic(), resets_producers=resets_producers
+                )
             except (KafkaError, StorageFullError) as error:
                 detail = f"the promotion cannot write its markers: {error}"
                 problems.append(MirrorProblem(ProblemKind.UNWRITABLE, detail, replica.topic, replica.index))

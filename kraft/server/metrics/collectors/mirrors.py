@@ -18,6 +18,7 @@ async def collect_mirrors(broker: BrokerServer, out: Exposition) -> None:
             continue
         out.add(MirrorMetrics.PAUSED, mirrors[name].settings.is_paused, name)
         out.add(MirrorMetrics.COPIED, progress.copied_bytes, name)
+        out.add(MirrorMetrics.SKIPPED, sum(progress.skipped.values()), name)
         problems = Counter(each.kind for each in progress.problems)
         for kind in ProblemKind:
             out.add(MirrorMetrics.PROBLEMS, problems[kind], name, kind.value)
