@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from contextlib import aclosing
+
 import pytest
 
+from kafkawire.errors import KafkaError
 from kafkawire.private.call import Nothing
 from kafkawire.private.mirrors import (
     LIST_MIRRORS,
@@ -19,12 +22,17 @@ from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.groups.listing import describe_group
 from kraft.admin.operations.groups.offsets import commit_offsets
 from kraft.admin.operations.private_calls import ask_private
+from kraft.admin.operations.records.copying import interrupted
+from kraft.admin.operations.records.copying.interrupted import PartitionTail, stored_part
+from kraft.admin.operations.records.copying.journal import CopyCheckpoint, OffsetRun, copy_id
 from kraft.admin.operations.records.copying.way_back import check_old_topic
+from kraft.admin.operations.records.copying.writer import WayBackWriter
 from kraft.admin.operations.records.producing import produce_records
-from kraft.admin.operations.records.scanning.ranges import TopicRanges
-from kraft.admin.operations.topics.lookup import wait_for_topic
+from kraft.admin.operations.records.query import RecordQuery
+from kraft.admin.operations.records.scanning.ranges import TopicRanges, resolve_ranges
+from kraft.admin.operations.topics.lookup import require_topic, wait_for_topic
 from kraft.client.cluster import CachedTopic
-from tests.admin.records.stored import contents, fill, has_records, numbered, unread_keys
+from tests.admin.records.stored import contents, fill, has_records, numbered, stored, unread_keys
 from tests.admin.support import only_kraft
 from tests.waiting import until
 
@@ -49,6 +57,10 @@ async def promote(cluster) -> None:
     )
 
 
+async def ends(cluster, name) -> dict[int, int]:
+    return (await resolve_ranges(cluster, RecordQuery(name))).ends
+
+
 async def test_only_the_records_after_the_promotion_go_back(new, cli, start, target, name):
     copy = f"copy {name} -b {new.address} --to {target.address}"
     assert "still mirrors" in (await cli.run(f"{copy} --append", status=1)).stderr
@@ -64,9 +76,72 @@ async def test_only_the_records_after_the_promotion_go_back(new, cli, start, tar
     assert "took writes" not in terminal.err.getvalue()
     assert "0 records copied" in (await cli.run(f"{copy} --execute")).stdout
     assert await contents(target, name) == await contents(new, name)
+    assert await stored(target, name) == await stored(new, name)
+    assert await ends(target, name) == await ends(new, name)
     assert [each.committed for each in (await describe_group(target, name)).offsets[:2]] == [1, 2]
     assert await unread_keys(target, name, name) == [b"k2", b"k6", b"k4", b"k8"]
     assert (await cli.run(f"{copy} --translate 0:1")).rows[-1] == "0 1 1"
+
+
+async def test_a_second_run_finds_the_records_of_an_interrupted_run(new, cli, target, name, monkeypatch):
+    monkeypatch.setattr(interrupted, "QUIET_SECONDS", 0)
+    await promote(new)
+    copy = f"copy {name} -b {new.address} --to {target.address} --execute"
+    (planned,) = (await cli.run_json(copy.removesuffix(" --execute")))["topics"]
+    await cli.run(copy)
+    await produce_records(new, name, numbered([4, 5, 6, 7, 8], 2))
+    await commit_offsets(new, name, {(name, 0): 3, (name, 1): 4})
+    promoted = {int(partition): offset for partition, offset in planned["promoted"].items()}
+    topics = await require_topic(new, name), await require_topic(target, name)
+    async with aclosing(WayBackWriter(target, name, copy_id(*topics, RecordQuery(name), promoted))) as first:
+        await first.use_transactions()
+        await first.store(
+            CopyCheckpoint({}, {}, announced={0: [OffsetRun(2, 2, 3)], 1: [OffsetRun(2, 2, 2)]})
+        )
+        await produce_records(target, name, numbered([4, 6], 2))
+        output = await cli.run(f"{copy} --group {name}")
+        await first.send([(0, (await stored(new, name))[0][-1])])
+        with pytest.raises(KafkaError):
+            await first.commit({0: 5})
+    assert "3 records copied exactly once" in output.stdout
+    assert "took writes" not in output.stderr
+    assert await stored(target, name) == await stored(new, name)
+    assert await ends(target, name) == await ends(new, name)
+    assert await unread_keys(target, name, name) == [b"k6", b"k8"]
+
+
+@pytest.mark.parametrize(
+    ("source", "tail", "log_start", "runs", "is_certain"),
+    [
+        ("abc", "", 0, [], True),
+        ("abc", "ab", 0, [(0, 0, 2)], True),
+        ("aaa", "aa", 0, [(0, 0, 2)], True),
+        ("abc", "abcx", 0, [(0, 0, 3)], True),
+        ("abc", "xaxb", 0, [(0, 1, 1), (1, 3, 1)], True),
+        ("abc", "a-", 0, [(0, 0, 1)], True),
+        ("--c", "ab", 0, [(0, 0, 2)], True),
+        ("abc", "-b", 0, [(0, 0, 2)], True),
+        ("abc", "--", 2, [(0, 0, 2)], True),
+        ("a-c", "axb", 0, [(0, 0, 1)], False),
+        ("abc", "-ab", 0, [], False),
+    ],
+)
+def test_announced_records_are_paired_with_stored_records(source, tail, log_start, runs, is_certain):
+    """A letter is a record, and a dash is an offset without a record."""
+
+    def by_offset(letters):
+        return {offset: ord(letter) for offset, letter in enumerate(letters) if letter != "-"}
+
+    found = PartitionTail(range(len(tail)), log_start, by_offset(tail))
+    assert stored_part(range(3), by_offset(source), found) == (runs, is_certain)
+
+
+@only_kraft
+async def test_a_topic_that_is_younger_than_the_promotion_gets_no_marker(new, cli, target, name):
+    await promote(new)
+    await fill(new, f"{name}-2", numbered([0]))
+    await cli.run(f"copy {name}-2 -b {new.address} --to {target.address} --execute")
+    assert await ends(target, f"{name}-2") == {0: 1}
 
 
 @only_kraft

@@ -51,6 +51,8 @@ class CopyCheckpoint(msgspec.Struct, frozen=True, omit_defaults=True):
     runs: dict[int, list[OffsetRun]]
     epochs: dict[int, int] = msgspec.field(default_factory=dict)
     """The source's leader epochs. An epoch that ends before its position reveals a truncated source."""
+    announced: dict[int, list[OffsetRun]] = msgspec.field(default_factory=dict)
+    """Records that the way back is about to write. Such an entry has no positions and no runs."""
 
 
 def copy_id(
@@ -116,6 +118,8 @@ class CopyJournal:
         self.epochs: dict[str, dict[int, int]] = {}
         self.last_runs: dict[str, dict[int, OffsetRun]] = {}
         self.written_at_ms: dict[str, int] = {}
+        self.announcements: dict[str, CopyCheckpoint] = {}
+        """The last entry of each copy that has announced records, and has not stated their offsets."""
         self._target = target
         self._offset = 0
         self._reading = asyncio.Lock()
@@ -165,6 +169,10 @@ class CopyJournal:
                         on_entry(key, entry)
 
     def _add(self, key: str, entry: CopyCheckpoint) -> None:
+        if entry.announced:
+            self.announcements[key] = entry
+            return
+        self.announcements.pop(key, None)
         self.starts.setdefault(key, entry.positions)
         positions, epochs = self.positions.setdefault(key, {}), self.epochs.setdefault(key, {})
         for each, position in entry.positions.items():

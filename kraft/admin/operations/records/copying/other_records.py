@@ -30,9 +30,16 @@ class OtherRecords:
         self._markers: dict[PartitionKey, int] = {}
         """The offsets that the commit of a partition's last run has taken."""
         self._begun: set[str] = set()
+        self._announcing: set[str] = set()
+        """The topics whose last entry is an announcement. The announced records end without a marker."""
 
     def add(self, topic: str, entry: CopyCheckpoint) -> None:
         """Take the next journal entry of the copy to `topic`."""
+        if entry.announced:
+            self._announcing.add(topic)
+            return
+        # A first entry's runs are those of a mirror.
+        has_marker = topic in self._begun and topic not in self._announcing
         for partition, runs in entry.runs.items():
             key = topic, partition
             for index, run in enumerate(runs):
@@ -41,7 +48,8 @@ class OtherRecords:
                 if key not in self._gaps or (self._exactly_once and len(gap) > markers):
                     self._gaps.setdefault(key, []).append(gap)
                 self._ends[key] = run.destination + run.length
-            self._markers[key] = int(topic in self._begun)  # a first entry's runs are those of a mirror
+            self._markers[key] = int(has_marker)
+        self._announcing.discard(topic)
         self._begun.add(topic)
 
     async def require_none(self, key: PartitionKey, skipped: range) -> None:

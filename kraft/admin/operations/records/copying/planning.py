@@ -84,6 +84,8 @@ class TopicCopy(msgspec.Struct, frozen=True):
     """The first offset of this run in each partition, also in partitions with nothing to read."""
     promoted: dict[int, int] = {}
     """On the way back from a mirror, the offsets up to which both topics are equal."""
+    leads_back: bool = False
+    """Whether the receiving cluster is the source of a promoted mirror. The destination gets no markers."""
 
 
 class CopyPlan(msgspec.Struct, frozen=True):
@@ -97,6 +99,7 @@ class CopyPlan(msgspec.Struct, frozen=True):
     compression: str | None = None
     problems: dict[str, str] = {}
     """The reason for each destination that is left out."""
+    append: bool = False
 
     @property
     def warnings(self) -> tuple[str, ...]:
@@ -148,7 +151,14 @@ async def plan_copy(
     codec = None if options.compression is None else options.compression.name.lower()
     problems = {name: str(error) for name, error in failures.items()}
     return CopyPlan(
-        tuple(topics), groups, options.transactions, options.skip_undecodable, notes, codec, problems
+        tuple(topics),
+        groups,
+        options.transactions,
+        options.skip_undecodable,
+        notes,
+        codec,
+        problems,
+        options.append,
     )
 
 
@@ -212,6 +222,7 @@ class CopyPlanner(msgspec.Struct, frozen=True):
             (*unread, *(f"{name}: {note}" for note in notes)),
             {each: min(span.start, ends[each]) for each, span in left.items()},
             back.offsets,
+            self.promotions.leads_back(topic.name, name),
         )
 
     async def _widened(

@@ -21,6 +21,7 @@ from kraft.admin.operations.records.copying.group_offsets import (
     commit_group,
     translate_groups,
 )
+from kraft.admin.operations.records.copying.interrupted import find_stored
 from kraft.admin.operations.records.copying.journal import (
     CopyCheckpoint,
     CopyJournal,
@@ -38,7 +39,7 @@ from kraft.admin.operations.records.copying.planning import (
     require_reachable,
 )
 from kraft.admin.operations.records.copying.topic_configs import refused_keys
-from kraft.admin.operations.records.copying.writer import CopyWriter
+from kraft.admin.operations.records.copying.writer import CopyWriter, WayBackWriter
 from kraft.admin.operations.records.known_topics import known_topic
 from kraft.admin.operations.records.producing import explain_write_failure
 from kraft.admin.operations.records.query import BEGINNING
@@ -145,8 +146,9 @@ class CopyRun:
         key = await self._prepare(copy)
         planned = parse_cursor(copy.query.cursor) if copy.query.cursor else {}
         has_start = copy.query.start.may_move or (copy.query.start == BEGINNING and any(copy.starts.values()))
-        if planned or copy.promoted or (has_start and not copy.resumes):
-            async with aclosing(CopyWriter(self._receiver, name, key)) as writer:
+        if planned or copy.leads_back or (has_start and not copy.resumes):
+            writer_class = WayBackWriter if copy.leads_back else CopyWriter
+            async with aclosing(writer_class(self._receiver, name, key)) as writer:
                 await self._take_over(copy, key, writer)
                 ranges = ranges_after(planned, self.journal.positions.get(key, {}))
                 if any(ranges.values()):
@@ -215,6 +217,9 @@ class CopyRun:
             equal = {each: [OffsetRun(0, 0, offset)] for each, offset in copy.promoted.items() if offset}
             await writer.store(CopyCheckpoint(copy.starts, equal))
             await self.journal.catch_up()
+        if key in self.journal.announcements:
+            await writer.store(await self._interrupted_entry(copy, self.journal.announcements[key]))
+            await self.journal.catch_up()
         if copy.promoted:
             others = OtherRecords(self._receiver, exactly_once=self.report.exactly_once)
             old = await known_topic(self._receiver, copy.destination)
@@ -222,6 +227,24 @@ class CopyRun:
                 self.note(
                     f"{old.name}: the destination took writes after the promotion, which the source lacks"
                 )
+
+    async def _interrupted_entry(self, copy: TopicCopy, announcement: CopyCheckpoint) -> CopyCheckpoint:
+        """The entry for the records that an interrupted run has stored after its announcement."""
+        name = copy.destination
+        parts = await find_stored(self._source, copy.query.topic, self._receiver, name, announcement)
+        for partition, part in parts.items():
+            if not part.is_certain:
+                doubt = (
+                    f"from offset {announcement.announced[partition][0].destination} of the destination "
+                    f"{name}-{partition} on, an interrupted copy's records cannot be told from other records"
+                )
+                if not self._plan.append:
+                    advice = "Pass --append to copy the doubtful records again, perhaps twice."
+                    raise OperationError(FailureKind.CONFLICT, doubt, advice)
+                self.note(f"{doubt}; some records may now be there twice")
+        runs = {partition: part.runs for partition, part in parts.items() if part.runs}
+        positions = {partition: found[-1].source + found[-1].length for partition, found in runs.items()}
+        return CopyCheckpoint(positions, runs, announcement.epochs)
 
     async def _create(self, copy: TopicCopy, new: NewTopicCopy) -> None:
         name = copy.destination

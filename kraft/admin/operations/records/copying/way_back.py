@@ -60,6 +60,17 @@ class Promotions:
             )
         return WayBack(listed.stop_offsets)
 
+    def leads_back(self, topic: str, name: str) -> bool:
+        """Whether a copy belongs to a way back, also of a topic that is younger than the promotion.
+
+        Call `way_back` first.
+        """
+        cluster_id = self._receiver.cluster.cluster_id
+        return name == topic and any(
+            listed.state is MirrorState.STOPPED and cluster_id in listed.origins[:1]
+            for listed in (self._topics or {}).values()
+        )
+
     async def _list(self) -> dict[str, ListedTopic]:
         try:
             listing = await ask_private(self._source, LIST_MIRRORS, Nothing(), subject="mirrors")

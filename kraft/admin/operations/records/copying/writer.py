@@ -2,6 +2,7 @@
 
 In a transaction, records and entry become visible together, so a resumed copy repeats nothing. Without
 transactions, the entry follows its acknowledged records, so a resumed copy loses nothing.
+The way back uses transactions for its entries alone; see `interrupted`.
 """
 
 from __future__ import annotations
@@ -24,10 +25,13 @@ from kraft.admin.operations.records.copying.journal import (
     OffsetRun,
     add_to_runs,
 )
+from kraft.admin.operations.records.known_topics import known_topic
 from kraft.admin.operations.records.producing import close_quietly, writing_options
 from kraft.admin.operations.records.scanning.merge import Match
+from kraft.admin.operations.records.scanning.ranges import offsets_at
 from kraft.admin.operations.records.scanning.scan import payload_size
 from kraft.admin.operations.target import Target
+from kraft.admin.operations.topics.offsets import LATEST
 from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.batches import Delivery
 from kraft.client.transactions import Broken, Open, Ready, TransactionalProducer, TransactionOptions
@@ -50,7 +54,7 @@ class CopyWriter:
             target.cluster, writing_options(target)
         )
         self._pending: list[tuple[int, int, Delivery]] = []
-        self._size = 0
+        self._queued = self._size = 0
         self._now = asyncio.get_running_loop().time
         self._committed_at = self._now()
 
@@ -74,15 +78,27 @@ class CopyWriter:
     @property
     def is_due(self) -> bool:
         """Whether it is time for `commit`."""
-        is_full = len(self._pending) >= CHECKPOINT_RECORDS or self._size >= _CHECKPOINT_BYTES
+        is_full = self._queued >= CHECKPOINT_RECORDS or self._size >= _CHECKPOINT_BYTES
         return is_full or self._now() >= self._committed_at + _CHECKPOINT_SECONDS
 
     async def send(self, matches: list[Match], codecs: Sequence[Compression] = ()) -> None:
         """Queue records with their partitions, timestamps and codecs."""
-        self._begin()
+        self._queued += len(matches)
         self._size += payload_size(matches)
+        await self._accept(matches, codecs)
+
+    async def _accept(self, matches: list[Match], codecs: Sequence[Compression]) -> None:
+        self._begin()
+        await self._produce(self._producer, matches, codecs)
+
+    async def _produce(
+        self,
+        producer: TransactionalProducer | IdempotentProducer,
+        matches: list[Match],
+        codecs: Sequence[Compression],
+    ) -> None:
         for (partition, (offset, timestamp, key, value, headers)), codec in zip_longest(matches, codecs):
-            delivery = await self._producer.send(
+            delivery = await producer.send(
                 self._topic,
                 value,
                 key=key,
@@ -100,7 +116,7 @@ class CopyWriter:
             add_to_runs(runs.setdefault(partition, []), offset, await delivery)
         await self.store(CopyCheckpoint(positions, runs, epochs or {}))
         count = len(self._pending)
-        self._pending, self._size, self._committed_at = [], 0, self._now()
+        self._pending, self._queued, self._size, self._committed_at = [], 0, 0, self._now()
         return count
 
     async def store(self, entry: CopyCheckpoint) -> None:
@@ -126,3 +142,49 @@ class CopyWriter:
     def _begin(self) -> None:
         if isinstance(self._producer, TransactionalProducer) and isinstance(self._producer.state, Ready):
             self._producer.begin()
+
+
+class WayBackWriter(CopyWriter):
+    """Writes records outside the transactions, so that the destination gets no marker.
+
+    The records wait until `commit`, which announces them in the journal first.
+    """
+
+    def __init__(self, target: Target, topic: str, key: str) -> None:
+        super().__init__(target, topic, key)
+        self._record_producer = IdempotentProducer(target.cluster, writing_options(target))
+        self._waiting: list[tuple[list[Match], Sequence[Compression]]] = []
+
+    async def _accept(self, matches: list[Match], codecs: Sequence[Compression]) -> None:
+        if matches:
+            self._waiting.append((matches, codecs))
+
+    async def commit(self, positions: dict[int, int], epochs: dict[int, int] | None = None) -> int:
+        """See `CopyWriter`."""
+        if self._waiting:
+            await self.store(CopyCheckpoint({}, {}, epochs or {}, await self._expected_runs()))
+            for matches, codecs in self._waiting:
+                await self._produce(self._record_producer, matches, codecs)
+            self._waiting = []
+            await self._record_producer.flush()
+        return await super().commit(positions, epochs)
+
+    async def _expected_runs(self) -> dict[int, list[OffsetRun]]:
+        """The offsets that the waiting records get, unless another producer writes meanwhile."""
+        records = [
+            (partition, record.offset) for matches, _ in self._waiting for partition, record in matches
+        ]
+        topic = await known_topic(self._target, self._topic)
+        ends = await offsets_at(self._target, topic, {partition for partition, _ in records}, LATEST)
+        runs: dict[int, list[OffsetRun]] = {}
+        for partition, offset in records:
+            add_to_runs(runs.setdefault(partition, []), offset, ends[partition])
+            ends[partition] += 1
+        return runs
+
+    async def aclose(self) -> None:
+        """See `CopyWriter`."""
+        try:
+            await close_quietly(self._record_producer)
+        finally:
+            await super().aclose()
