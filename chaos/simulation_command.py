@@ -71,7 +71,9 @@ def sim(
             help="Comma-separated parts to omit: faults (pause), one of them (pause#3), clients (writer-1)"
         ),
     ] = "",
-    length: Annotated[float, typer.Option(min=0.1, max=3600, help="Virtual seconds of faults")] = LENGTH,
+    length: Annotated[
+        float, typer.Option(min=0.1, max=86_400, help="Virtual seconds of faults, or of a soak")
+    ] = LENGTH,
     coverage: Annotated[
         bool, typer.Option(help="Count the cluster's faults and checks over all histories")
     ] = False,
@@ -85,14 +87,17 @@ def sim(
     if special and (LAYERS[layer].history_class is None or histories != 1):
         raise typer.BadParameter(
             "--trace, --shrink, --without and --length are for one history "
-            "of the layers bucket, cluster, damage, mirrors and replication"
+            "of the layers bucket, cluster, damage, mirrors, replication and soak"
         )
     if trace:
         raise typer.Exit(_trace(console, layer, plan))
     if shrink_:
         raise typer.Exit(_shrink(console, layer, plan))
     if special:
-        raise typer.Exit(_print_result(console, layer, plan, run_plan_in_worker(plan, layer)))
+        outcome = run_plan_in_worker(plan, layer)
+        if coverage:
+            _print_coverage(console, [_coverage_of(outcome)])
+        raise typer.Exit(_print_result(console, layer, plan, outcome))
     raise typer.Exit(_run_many(console, layer, first, histories, jobs, coverage=coverage))
 
 
@@ -120,14 +125,18 @@ def _run_many(
             failed += 1
             _print_result(console, layer, Plan(outcome.seed), outcome)
         if coverage and isinstance(outcome, ClusterResult):
-            faults = Counter(f"fault {each.partition('#')[0]}" for each in outcome.faults)
-            counts.append(faults + Counter(dict(outcome.exercised)))
+            counts.append(_coverage_of(outcome))
     if counts:
         _print_coverage(console, counts)
     seconds = time.monotonic() - began
     pace = f"{histories / seconds * 60 / jobs:,.0f} a minute for each job"
     console.print(f"{histories} histories, {failed} failed, trace {digest:08x}, {seconds:.1f} s, {pace}")
     return 1 if failed else 0
+
+
+def _coverage_of(outcome: ClusterResult) -> Counter[str]:
+    faults = Counter(f"fault {each.partition('#')[0]}" for each in outcome.faults)
+    return faults + Counter(dict(outcome.exercised))
 
 
 def _print_coverage(console: Console, counts: list[Counter[str]]) -> None:

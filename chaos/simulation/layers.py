@@ -35,6 +35,8 @@ from chaos.replication import history as replication
 from chaos.replication.mutants import MUTANTS as REPLICATION_MUTANTS
 from chaos.simulation.planting import MisfitError, Mutant, fits
 from chaos.simulation.scenario import RANDOM, Scenario
+from chaos.soak.simulated import history as soak
+from chaos.soak.simulated.mutants import MUTANTS as SOAK_MUTANTS
 from kraft.process.huge_pages import move_heap_to_huge_pages
 
 CHUNK = 32
@@ -134,6 +136,12 @@ LAYERS: Mapping[str, Layer] = {
         BUCKET_MUTANTS,
         heavy=True,
         history_class=bucket.BucketHistory,
+    ),
+    "soak": Layer(
+        "a cluster with a churn of short-lived things, in which no node may grow with age",
+        soak.run_history,
+        SOAK_MUTANTS,
+        history_class=soak.SoakHistory,
     ),
 }
 

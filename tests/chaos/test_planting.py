@@ -23,6 +23,7 @@ WITHIN = {
     "registry": 50,
     "replication": 100,
     "quorum": 500,
+    "soak": 1,
 }
 """Histories to search. The search ends at the first failure, so a wide limit is free."""
 FIRST_SEEDS = {

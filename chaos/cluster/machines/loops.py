@@ -238,6 +238,11 @@ class ProcessLoop:
         self.remains = self._tasks
         self.simulator.dead.append(self)
 
+    def pending(self) -> list[object]:
+        """The tasks and timers that have yet to run."""
+        timers = (call for _, _, call in self.simulator._timers if call._loop is self and not call.cancelled_)
+        return [*(task for task in self._tasks if not task.done()), *timers]
+
     def defer(self, call: Call) -> None:
         """Defer a call until the process runs again."""
         if self.life is not Life.DEAD:

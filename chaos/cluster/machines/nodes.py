@@ -23,6 +23,7 @@ from chaos.simulation.batches import BatchOnDisk, stored_batches
 from chaos.simulation.disk import CuttableStorage, DiskConditions, PowerCutError, SimulatedDisk
 from chaos.simulation.virtual_time import SimulatedClock
 from kraft.server.broker.broker import BrokerNetwork, BrokerServer
+from kraft.server.broker.client_service import ClientSecurity
 from kraft.server.broker.cluster.controller_links import Controllers, VoterFile
 from kraft.server.broker.cluster.lifecycle import BrokerSupersededError
 from kraft.server.broker.cluster.registration import BrokerAddresses, BrokerIdentity
@@ -31,6 +32,8 @@ from kraft.server.broker.disks.directory_states import DirectoryStates
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.reserve import AUTOMATIC, RESERVE_KEY, DiskReserve
 from kraft.server.config import Address, NodeConfig
+from kraft.server.config.sasl_model import SCRAM_SHA_256, ListenerSasl, SaslConfig
+from kraft.server.config.values import Secret, SecurityProtocol
 from kraft.server.controller.controller_levels import with_level
 from kraft.server.controller.quorum_entry import EntrySettings
 from kraft.server.controller.quorum_member import QuorumMember, VoterSetup
@@ -39,20 +42,25 @@ from kraft.server.discovery import discover_voters
 from kraft.server.object_store.store import ObjectStore
 from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.storage.disk import DiskJob, DiskWorkDone
+from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.transport.client.client import PeerOptions
 from logstore.checkpoints import META_PROPERTIES, MetaProperties, write_meta_properties
 from logstore.disk.storage import StorageError
 from logstore.remote.extents import BucketError
 from metadata.controller.decision import ControllerConfig
 from metadata.delta import MetadataDelta
+from metadata.image import MetadataImage
 from metadata.levels import Level
 from metadata.records import Endpoint, PeerEndpoint
 
 CLUSTER_ID = "simulated-cluster"
 NODE_PORT = 9093
 KAFKA_PORT = 9092
+LOGIN_PORT = 9094
+"""The port of the SASL listener, on a site that has logins."""
 LOG_DIR = "data"
 LEAVE_TIMEOUT = 3.0
+LOGINS = SaslConfig({"SASL": ListenerSasl({SCRAM_SHA_256: 0})}, token_key=Secret("the key of the tokens"))
 DIALS = (0.05, 1.0)
 """Initial and maximum reconnect backoff in seconds."""
 
@@ -111,6 +119,8 @@ class Site:
     cluster_id: str = CLUSTER_ID
     open_store: Callable[[int, str, Mapping[str, str]], Awaitable[ObjectStore]] = _refuse_store
     """Like `OpenStore`, with the node's id as the first argument."""
+    has_logins: bool = False
+    """Whether the brokers also have a listener for SCRAM, and give delegation tokens."""
 
     @property
     def founders(self) -> dict[int, Address]:
@@ -292,12 +302,16 @@ class NodeProcess:
         if self.broker.metadata.image.brokers[self.node_id].fenced:
             raise ViolationError(f"broker {self.node_id} has started, but hides itself from its clients")
         self.serving = True
-        address = (self.machine.host, KAFKA_PORT)
-        self.machine.site.streams.listen(address, self.loop, self.node_id, self._client)
+        for listener, port in self._client_ports().items():
+            accept = partial(self._client, listener)
+            self.machine.site.streams.listen((self.machine.host, port), self.loop, self.node_id, accept)
 
-    def _client(self, end: StreamEnd, _hello: object) -> None:
+    def _client_ports(self) -> dict[str, int]:
+        return {"PLAINTEXT": KAFKA_PORT} | ({"SASL": LOGIN_PORT} if self.machine.site.has_logins else {})
+
+    def _client(self, listener: str, end: StreamEnd, _hello: object) -> None:
         assert self.broker is not None
-        connection = self.broker.listeners.connection("PLAINTEXT")
+        connection = self.broker.listeners.connection(listener)
         StreamTransport(end, connection, (host(end.other.machine), 40_000))
 
     def catch_up(self) -> None:
@@ -355,7 +369,8 @@ class NodeProcess:
 
     def _addresses(self) -> BrokerAddresses:
         name = self.machine.host
-        return BrokerAddresses((Endpoint("PLAINTEXT", name, KAFKA_PORT),), PeerEndpoint(name, NODE_PORT))
+        endpoints = tuple(Endpoint(listener, name, port) for listener, port in self._client_ports().items())
+        return BrokerAddresses(endpoints, PeerEndpoint(name, NODE_PORT))
 
     def _peer(
         self,
@@ -409,6 +424,16 @@ class NodeProcess:
         )
         return claim_directories(self.machine.storage, cast(NodeConfig, config))
 
+    def _client_security(self) -> ClientSecurity:
+        def image() -> MetadataImage:
+            assert self.broker is not None
+            return self.broker.metadata.image
+
+        if not self.machine.site.has_logins:
+            return ClientSecurity()
+        authenticator = Authenticator(LOGINS, image, self.machine.clock, Secret("the secret of the cluster"))
+        return ClientSecurity({"SASL": SecurityProtocol.SASL_PLAINTEXT}, authenticator)
+
     def _broker(self, ids: DirectoryIds) -> LateBroker:
         site, machine = self.machine.site, self.machine
         log_dirs, node = ids.uuids(machine.log_dirs), site.process_of.get(self.node_id)
@@ -420,7 +445,9 @@ class NodeProcess:
         controllers = Controllers(addresses, file, search) if site.spares else Controllers(addresses)
         return LateBroker(
             identity,
-            BrokerConfiguration(self.node_id, site.settings),
+            BrokerConfiguration(
+                self.node_id, site.settings, None, LOGINS.token_key if site.has_logins else None
+            ),
             LogDirectories(
                 machine.storage, machine.log_dirs, machine.clock, reserve=self.reserve, states=states
             ),
@@ -428,6 +455,7 @@ class NodeProcess:
             BrokerNetwork(
                 self._peer,
                 controllers,
+                self._client_security(),
                 dial=self._dial,
                 run_schema_job=_run_schema_job,
                 open_store=partial(site.open_store, self.node_id),
