@@ -39,18 +39,20 @@ class DroppedOffsets(msgspec.Struct, frozen=True):
 
 
 def copied_offsets(
-    stored: Mapping[str, Mapping[int, CommittedOffset]], since_ms: Mapping[str, int]
+    stored: Mapping[str, Mapping[int, CommittedOffset]], since_ms: Mapping[str, int], last_leave_ms: int
 ) -> set[PartitionName]:
     """The mirrored partitions whose offsets a deletion at the source removes.
 
-    One commit here, in any topic, shows that the group has moved. Such a group needs all its offsets, also
-    those of idle partitions, which it may never commit again. A group that was only prepared here, at offset
-    0 of a topic that was still empty, keeps its offsets too.
+    One member here, or one commit in any topic, shows that the group has moved. Such a group needs all its
+    offsets, also those of idle partitions, which it may never commit again. A group that was only prepared
+    here, at offset 0 of a topic that was still empty, keeps its offsets too.
     """
     mirrored = [committed for topic in stored if topic in since_ms for committed in stored[topic].values()]
     if not any(committed.offset or committed.leader_epoch == MIRRORED for committed in mirrored):
         return set()
-    earliest_ms = min(since_ms.values())
+    earliest_ms = min(since_ms[topic] for topic in stored if topic in since_ms)
+    if last_leave_ms >= earliest_ms:
+        return set()
     for topic, partitions in stored.items():
         for committed in partitions.values():
             is_recent = committed.committed_ms >= since_ms.get(topic, earliest_ms)

@@ -288,7 +288,14 @@ class GroupShard:
             or not self._is_empty(group_id)
         ):
             return set()
-        return copied_offsets(self.offsets.by_topic(group_id), since_ms)
+        return copied_offsets(self.offsets.by_topic(group_id), since_ms, self._last_leave_ms(group_id))
+
+    def _last_leave_ms(self, group_id: str) -> int:
+        """The time at which an empty group lost its last member; -1 if the group never had a member."""
+        if self.consumer.has(group_id):
+            return self.consumer.empty_since_ms(group_id) or -1
+        group = self.classic.groups[group_id]
+        return -1 if group.protocol_type is None else group.since_ms
 
     def drop_copied(self, command: DroppedOffsets) -> ShardDecision[bool]:
         """Follow a deletion at a mirror's source. The reply is False if the offsets need another call.

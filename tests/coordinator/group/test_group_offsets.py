@@ -141,6 +141,16 @@ def test_a_moved_group_keeps_also_the_offsets_of_its_idle_partitions(groups: Any
     assert drop(groups, 0, 1) == [5, 5]
 
 
+def test_a_group_whose_members_have_moved_and_never_committed_keeps_its_offsets(groups: Any) -> None:
+    copy_two_offsets(groups)
+    groups.settle(session_timeout_ms=10_000)
+    assert drop(groups, 0, 1) == [5, 5]
+    groups.pass_time(60)
+    groups.reload()
+    assert groups.describe().state == "Empty"
+    assert drop(groups, 0, 1) == [5, 5]
+
+
 @pytest.mark.parametrize(("offset", "kept"), [(9, -1), (0, 0)])
 def test_a_group_from_before_a_reversal_follows_a_deletion(groups: Any, offset: int, kept: int) -> None:
     groups.commit(offset=offset)
