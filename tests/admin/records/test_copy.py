@@ -13,7 +13,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kafkawire.errors import KafkaError
-from kraft.admin.operations.groups.offsets import commit_offsets
+from kraft.admin.operations.coordinators import Coordinators
+from kraft.admin.operations.groups.offsets import commit_offsets, fetch_offsets
 from kraft.admin.operations.records.copying.journal import (
     add_to_runs,
     copy_id,
@@ -27,6 +28,7 @@ from kraft.admin.operations.records.query import RecordQuery
 from kraft.admin.operations.records.scanning.range_reader import STEP_RECORDS
 from kraft.admin.operations.topics.lookup import fetch_topics, require_topics
 from kraft.client.admin import Admin
+from kraft.client.coordinators import CoordinatorType
 from tests.admin.records.stored import AWKWARD, contents, fill, numbered, stored, unread_keys
 from tests.admin.support import only_apache
 from tests.example_counts import scaled
@@ -104,6 +106,15 @@ async def test_a_group_with_members_fails_the_command_after_the_records_are_copi
         output = await cli.run(f"copy {name} --as {name}-2 --group {name} --execute", status=1)
     assert "Stop the group's consumers" in output.stderr
     assert "2 records copied" in output.stderr
+
+
+@pytest.mark.parametrize("groups", ["--groups", "--group {name}"])
+async def test_a_commit_keeps_its_metadata(cli, target, name, groups):
+    await fill(target, name, numbered(range(2)))
+    await commit_offsets(target, name, {(name, 0): 1}, {(name, 0): "stream time"})
+    await cli.run(f"copy {name} --as {name}-2 {groups.format(name=name)} --execute")
+    stored = await fetch_offsets(Coordinators(target, CoordinatorType.GROUP), {name: "classic"})
+    assert stored.values[name][f"{name}-2", 0].metadata == "stream time"
 
 
 async def test_a_config_that_the_destination_does_not_know_is_left_out(target, name):

@@ -50,6 +50,7 @@ class StoredOffset(NamedTuple):
     lag: int | None = None
     lag_ms: int | None = None
     tasks: TaskCounts | None = None
+    metadata: str = ""
 
 
 StoredOffsets = dict[PartitionKey, StoredOffset]
@@ -75,10 +76,20 @@ async def _fetch_shared(coordinators: Coordinators, ids: list[str]) -> Coordinat
     return CoordinatorResults(own.values | rest.values, failures | rest.failures)
 
 
-async def commit_offsets(target: Target, group_id: str, offsets: Mapping[PartitionKey, int]) -> None:
+async def commit_offsets(
+    target: Target,
+    group_id: str,
+    offsets: Mapping[PartitionKey, int],
+    metadata: Mapping[PartitionKey, str] | None = None,
+) -> None:
     """Commit for a classic or KIP-848 group without members. An unknown group is created."""
+    texts = metadata or {}
     topics = [
-        CommittedTopic(name, None, [CommittedPartition(i, offsets[name, i], -1, "") for i in indexes])
+        CommittedTopic(
+            name,
+            None,
+            [CommittedPartition(i, offsets[name, i], -1, texts.get((name, i), "")) for i in indexes],
+        )
         for name, indexes in _by_topic(offsets).items()
     ]
     response = await Coordinators(target, CoordinatorType.GROUP).ask_one(
@@ -171,7 +182,9 @@ def _check_all(codes: Mapping[str, int]) -> None:
 def _committed(response: OffsetFetchResponse) -> Iterator[tuple[str, int, StoredOffsets]]:
     for group in response.groups:
         offsets = {
-            (topic.name, each.partition_index): StoredOffset(each.committed_offset)
+            (topic.name, each.partition_index): StoredOffset(
+                each.committed_offset, metadata=each.metadata or ""
+            )
             for topic in group.topics
             for each in topic.partitions
             if each.committed_offset >= 0

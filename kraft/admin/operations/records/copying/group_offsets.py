@@ -12,7 +12,7 @@ from kraft.admin.operations.coordinators import Coordinators
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.groups.listing import describe_group, find_group, list_groups, require_inactive
 from kraft.admin.operations.groups.members import SHARE
-from kraft.admin.operations.groups.offsets import commit_offsets, fetch_offsets
+from kraft.admin.operations.groups.offsets import StoredOffsets, commit_offsets, fetch_offsets
 from kraft.admin.operations.groups.progress import GroupDetails, PartitionLag
 from kraft.admin.operations.groups.reruns import reruns_without_state
 from kraft.admin.operations.records.copying.journal import CopyCheckpoint, CopyJournal, translate_offset
@@ -25,11 +25,15 @@ from kraft.client.coordinators import CoordinatorType
 
 
 class GroupCopy(msgspec.Struct, frozen=True):
-    """A group's committed offsets by topic and partition. `problem` is the reason for a failed commit."""
+    """A group's committed offsets by topic and partition. `problem` is the reason for a failed commit.
+
+    `metadata` has the texts of the commits that have one. Kafka Streams keeps its stream time there.
+    """
 
     group_id: str
     offsets: dict[str, dict[int, int]]
     problem: str | None = None
+    metadata: dict[str, dict[int, str]] = {}
 
 
 class TopicPair(NamedTuple):
@@ -44,15 +48,18 @@ async def plan_groups(
 ) -> tuple[tuple[GroupCopy, ...], tuple[str, ...]]:
     """The offsets that the named groups, or all groups, have in the topics; and notes."""
     if ids is None:
-        groups = await _all_groups(source, topics)
+        groups, stored = await _all_groups(source, topics)
     else:
-        groups = [await describe_group(source, each) for each in dict.fromkeys(ids)]
+        groups, stored = await _named_groups(source, ids)
     planned, notes = [], list(await hidden_groups(source) if ids is None else ())
     for group in groups:
         offsets: dict[str, dict[int, int]] = {}
-        for each in group.offsets:
-            if each.topic in topics and each.committed is not None:
-                offsets.setdefault(each.topic, {})[each.partition] = each.committed
+        metadata: dict[str, dict[int, str]] = {}
+        for (topic, partition), commit in sorted(stored.get(group.group_id, {}).items()):
+            if topic in topics and commit.offset is not None:
+                offsets.setdefault(topic, {})[partition] = commit.offset
+                if commit.metadata:
+                    metadata.setdefault(topic, {})[partition] = commit.metadata
         if group.type == SHARE or not offsets:
             cause = "is a share group" if offsets else "has no offsets in these topics"
             notes.append(f"group {group.group_id!r} {cause}, and is left out")
@@ -62,13 +69,27 @@ async def plan_groups(
                     "let the queue run empty, copy, and run `kraft queues create --from end` there"
                 )
             continue
-        planned.append(GroupCopy(group.group_id, offsets))
+        planned.append(GroupCopy(group.group_id, offsets, metadata=metadata))
         if group.is_active and not follow:
             notes.append(f"group {group.group_id!r} has members; copy again after they have stopped")
     return tuple(planned), tuple(notes)
 
 
-async def _all_groups(source: Target, topics: Collection[str]) -> list[GroupDetails]:
+async def _named_groups(
+    source: Target, ids: Sequence[str]
+) -> tuple[list[GroupDetails], Mapping[str, StoredOffsets]]:
+    groups = [await describe_group(source, each) for each in dict.fromkeys(ids)]
+    types = {group.group_id: group.type for group in groups}
+    stored = await fetch_offsets(Coordinators(source, CoordinatorType.GROUP), types)
+    for failure in stored.failures.values():
+        if failure.code is not ErrorCode.GROUP_ID_NOT_FOUND:
+            raise failure
+    return groups, stored.values
+
+
+async def _all_groups(
+    source: Target, topics: Collection[str]
+) -> tuple[list[GroupDetails], Mapping[str, StoredOffsets]]:
     """The groups of the topics. Only missing offsets are an error: a copy needs no members or lags."""
     listed = await list_groups(source, lag=False)
     brokers = {each.group_id: each.coordinator for each in listed.groups}
@@ -85,7 +106,7 @@ async def _all_groups(source: Target, topics: Collection[str]) -> list[GroupDeta
         ):
             queue = await find_group(source, group.group_id) if group.type == SHARE else None
             groups.append(queue or msgspec.structs.replace(group, offsets=offsets))
-    return groups
+    return groups, stored.values
 
 
 async def translate_groups(
@@ -102,6 +123,8 @@ async def translate_groups(
                 result.offsets[destination] = {
                     each: firsts[destination, each] for each in committed if (destination, each) in firsts
                 }
+                if source in group.metadata:
+                    result.metadata[destination] = group.metadata[source]
                 readers.setdefault(key, []).append((committed, result.offsets[destination]))
 
     def advance(key: str, entry: CopyCheckpoint) -> None:
@@ -131,7 +154,8 @@ async def commit_group(receiver: Target, group: GroupCopy, others: OtherRecords)
                 require_inactive(known)
             for key, offset in ahead.items():
                 await others.require_none(key, range(current.get(key) or 0, offset))
-            await commit_offsets(receiver, group.group_id, ahead)
+            metadata = {(topic, each): group.metadata.get(topic, {}).get(each, "") for topic, each in ahead}
+            await commit_offsets(receiver, group.group_id, ahead, metadata)
     except OperationError as error:
         return msgspec.structs.replace(group, problem=str(error))
     return group
