@@ -6,6 +6,7 @@ import pytest
 
 from kafkawire.errors import KafkaError
 from kraft.admin.operations.records.copying.topic_configs import configs_of_copy, refused_keys
+from kraft.admin.operations.topics.mirrored import is_copied_config
 from kraft.server.broker.mirrors.topic_configs import SourceConfig, plan_configs
 from metadata.configs.keys import ConfigLayers
 from metadata.image import MetadataImage
@@ -28,6 +29,22 @@ def test_a_default_of_the_source_never_weakens_durability(name, broker_key, safe
     assert changes(theirs=risky, ours=safe) == {}
     assert changes(theirs=safe, ours=risky) == {name: safe}
     assert changes(theirs=risky, ours=safe, is_own=True) == {name: risky}
+
+
+@pytest.mark.parametrize("name", ["segment.ms", "segment.bytes"])
+@pytest.mark.parametrize("is_own", [False, True])
+@pytest.mark.parametrize("is_tiered", [False, True])
+def test_only_a_tiered_copy_has_segments_of_its_own(name, is_own, is_tiered):
+    layers = ConfigLayers(topic={"remote.storage.enable": str(is_tiered).lower(), name: "3600000"})
+    changes = plan_configs([SourceConfig(name, "7200000", is_own)], layers).changes
+    assert changes == ({} if is_tiered else {name: "7200000"})
+    assert is_copied_config(name, is_tiered=is_tiered) == bool(changes)
+
+
+def test_the_removal_of_a_key_follows_although_the_source_hides_its_default():
+    layers = ConfigLayers(topic={"internal.segment.bytes": "4096"})
+    assert plan_configs([], layers).changes == {"internal.segment.bytes": None}
+    assert plan_configs([SourceConfig("internal.segment.bytes", "4096", is_own=True)], layers).changes == {}
 
 
 VALIDATING = {

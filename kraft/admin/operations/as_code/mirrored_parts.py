@@ -6,9 +6,14 @@ from collections.abc import Iterable, Iterator
 
 from kafkawire.private.mirrors import MirrorListing
 from kraft.admin.operations.as_code.comparison import Action, Step
-from kraft.admin.operations.as_code.resources import REPLICATION_FACTOR, Kind
+from kraft.admin.operations.as_code.resources import REPLICATION_FACTOR, Kind, Resource
 from kraft.admin.operations.errors import FailureKind, OperationError
-from kraft.admin.operations.topics.mirrored import is_copied_config, read_only_topics
+from kraft.admin.operations.topics.mirrored import (
+    TIERING_KEY,
+    is_copied_config,
+    read_only_topics,
+    turns_tiering_on,
+)
 
 
 def without_mirrored(steps: Iterable[Step], listing: MirrorListing) -> tuple[list[Step], list[str]]:
@@ -27,7 +32,7 @@ def without_mirrored(steps: Iterable[Step], listing: MirrorListing) -> tuple[lis
     for step in steps:
         resource = step.resource
         if resource.kind is Kind.TOPIC and resource.name in topics:
-            if local := tuple(each for each in step.values if _is_local(each.key)):
+            if local := tuple(each for each in step.values if _is_local(resource, each.key)):
                 kept.append(step._replace(values=local))
             if copied := [each.key for each in step.values if each not in local]:
                 warnings.append(
@@ -44,8 +49,9 @@ def without_mirrored(steps: Iterable[Step], listing: MirrorListing) -> tuple[lis
     return kept, list(dict.fromkeys(warnings))
 
 
-def _is_local(key: str) -> bool:
-    return key == REPLICATION_FACTOR or not is_copied_config(key)
+def _is_local(topic: Resource, key: str) -> bool:
+    is_tiered = turns_tiering_on(topic.values.get(TIERING_KEY))
+    return key == REPLICATION_FACTOR or not is_copied_config(key, is_tiered=is_tiered)
 
 
 def refused_deletions(deletions: Iterable[Step], listing: MirrorListing) -> Iterator[OperationError]:

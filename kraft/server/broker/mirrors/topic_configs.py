@@ -12,6 +12,8 @@ from metadata.controller.settings.min_isr import MIN_ISR
 
 _OF_THE_SOURCE: Final = ("leader.replication.", "follower.replication.", "remote.", "local.retention.")
 """Keys on the source's brokers and tiered storage."""
+_OF_A_TIERED_COPY: Final = ("segment.ms", "segment.bytes")
+"""Keys that a tiered copy sets itself, since only whole segments leave its disks."""
 _OF_DURABILITY: Final = ("flush.messages", "flush.ms", "unclean.leader.election.enable")
 """Keys whose lower value is safer."""
 _OF_THE_REGISTRY: Final = frozenset(key.name for key in VALIDATION)
@@ -47,6 +49,11 @@ def plan_configs(
                 configs[name] = old._replace(name=name)
     changes: dict[str, str | None] = {}
     left_out, min_isr, defaults = [], 1, layers._replace(topic={})
+    for name in layers.topic.keys() - configs.keys():
+        if name in TOPIC_KEYS and TOPIC_KEYS[name].hides_default:  # the source lists it only while it is set
+            changes[name] = None
+    if value_of(TOPIC_KEYS["remote.storage.enable"], layers):
+        configs = {name: config for name, config in configs.items() if name not in _OF_A_TIERED_COPY}
     for name, text, is_own in configs.values():
         if (value := _accepted(name, text)) is None or (name in _OF_THE_REGISTRY and not has_schemas):
             left_out += [name] if is_own else []
