@@ -495,7 +495,7 @@ class AutopilotRecord(msgspec.Struct, frozen=True):
 class MirrorRecord(msgspec.Struct, frozen=True):
     """A mirror's whole state (KIP-1279). `source` holds secrets.
 
-    `copied_access` has a digest of each ACL and quota that the mirror has created, and may therefore delete.
+    `copied_access` has a digest of each ACL and quota that the mirror has created or adopted, and may delete.
     """
 
     name: str

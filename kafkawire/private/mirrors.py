@@ -366,6 +366,8 @@ ATTACH_MIRROR_TOPICS: Final = PrivateCall("mirrors.attach", MirrorTopics, Nothin
 """Makes writable topics PREPARING, and lets a stopped mirror run again. Open transactions can still end."""
 TRUNCATE_MIRROR_TOPIC: Final = PrivateCall("mirrors.truncate", TopicTruncation, Nothing, _ALTER, changes=True)
 """Lets a PREPARING or MIRRORING topic follow the source. Ends DIVERGED, PASSED and MISSED_TOMBSTONES."""
+ADOPT_MIRROR_ACCESS: Final = PrivateCall("mirrors.adopt_access", str, Nothing, _ALTER, changes=True)
+"""Lets a mirror change and delete the ACLs and quotas that this cluster has now, if it copies their kind."""
 LIST_MIRRORS: Final = PrivateCall("mirrors.list", Nothing, MirrorListing, _DESCRIBE, changes=False)
 DESCRIBE_MIRROR: Final = PrivateCall(
     "mirrors.describe", ProgressQuery, MirrorProgress, _DESCRIBE, changes=False
@@ -382,6 +384,7 @@ MIRROR_CALLS: Final[tuple[PrivateCall[Any, Any], ...]] = (
     STOP_MIRROR_TOPICS,
     ATTACH_MIRROR_TOPICS,
     TRUNCATE_MIRROR_TOPIC,
+    ADOPT_MIRROR_ACCESS,
     LIST_MIRRORS,
     DESCRIBE_MIRROR,
     COMPARE_MIRROR,

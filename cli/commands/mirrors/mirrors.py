@@ -373,6 +373,7 @@ async def reverse(
         session.note("This cluster is promoted. Producers may write here now.")
     with session.progress("reversing", len(names), "topics") as bar:
         plan = replace(plan, cuts=await reversal.follow(bar.update, discards=discard))
+    session.warn(*await reversal.hand_over(plan))
     session.show(plan, lambda: views.reversal(plan, there), names)
 
 

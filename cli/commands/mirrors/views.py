@@ -9,6 +9,7 @@ from cli.terminal.tables import Block, Cell, Fields, Heading, Remark, Styled, Ta
 from kafkawire.private.mirrors import GroupProgress, LateRecords, MirrorSettings, MirrorState
 from kraft.admin.operations.mirrors.comparison import Verification
 from kraft.admin.operations.mirrors.creation import MirrorCreation
+from kraft.admin.operations.mirrors.handover import AccessChanges
 from kraft.admin.operations.mirrors.obstacles import Obstacle, some_of
 from kraft.admin.operations.mirrors.promotion import PromotionReport
 from kraft.admin.operations.mirrors.reversal import ReversalPlan
@@ -214,12 +215,35 @@ def reversal_preview(plan: ReversalPlan, old: str, *, will_save: bool) -> Iterat
     if plan.new_topics:
         yield f"would copy {some_of(plan.new_topics)} in full, as new topics of {old}"
     yield from (f"would let {old} follow this cluster", "")
+    if plan.access.count:
+        yield f"would give {old} the ACLs and quotas of this cluster:"
+        yield from (*_access_changes(plan.access), "")
     yield from cuts(
         plan.cuts, will_save=will_save, empty=f"By its offsets, {old} has no records to set aside."
     )
 
 
+def _access_changes(changes: AccessChanges) -> Iterator[str]:
+    for verb, acls in (("delete", changes.deleted_acls), ("create", changes.created_acls)):
+        for acl in acls:
+            name = acl.resource_name + ("*" if acl.pattern == "prefixed" else "")
+            host = "" if acl.host == "*" else f" from {acl.host}"
+            right = f"{acl.permission} {acl.operation} on {acl.resource_type} {name}{host}"
+            yield f"  {verb} ACL {acl.principal} {right}"
+    for quota in changes.quotas:
+        subject = f"quota {quota.entity} {quota.key}"
+        if quota.after is None:
+            yield f"  delete {subject}"
+        elif quota.before is None:
+            yield f"  create {subject}={quota.after:.15g}"
+        else:
+            yield f"  change {subject} from {quota.before:.15g} to {quota.after:.15g}"
+
+
 def reversal(plan: ReversalPlan, old: str) -> Iterator[Block]:
     """The outcome of a reversal."""
     yield from cuts(plan.cuts, will_save=False, empty="No record was cut.")
+    if plan.access.count:
+        yield f"The mirror's changes to the ACLs and quotas of {old}:"
+        yield from _access_changes(plan.access)
     yield f"{old} now follows this cluster, as mirror {plan.name}."

@@ -3,6 +3,8 @@
 1. `attach` gives the old source a mirror of the same name, and closes its topics to producers.
 2. The caller promotes the copy, unless the copy is promoted.
 3. `follow` cuts each topic of the old source where the two sides part, and sets the cut records aside.
+4. `hand_over` lets the ACLs and quotas of the old source follow. It comes last, since it may revoke the
+   caller's own rights there.
 
 The metadata of both clusters hold all progress, so a new `Reversal` continues an interrupted reversal.
 """
@@ -10,12 +12,14 @@ The metadata of both clusters hold all progress, so a new `Reversal` continues a
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from typing import NamedTuple
+from contextlib import suppress
+from typing import Final, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
 
 from kafkawire.private.mirrors import (
+    ADOPT_MIRROR_ACCESS,
     ATTACH_MIRROR_TOPICS,
     ListedTopic,
     MirrorListing,
@@ -28,14 +32,25 @@ from kraft.admin.operations.errors import FailureKind, OperationError, invalid
 from kraft.admin.operations.mirrors.calls import ask, change_topics, wait_until_listed
 from kraft.admin.operations.mirrors.changes import put_mirror
 from kraft.admin.operations.mirrors.comparison import find_common_end, offset_ranges, probe_of
+from kraft.admin.operations.mirrors.handover import (
+    AccessChanges,
+    compare_access,
+    leftover_warnings,
+    lockout_warnings,
+)
 from kraft.admin.operations.mirrors.obstacles import find_obstacles, some_of
 from kraft.admin.operations.mirrors.set_aside import SUFFIX
 from kraft.admin.operations.mirrors.source import mirror_source, source_warnings
 from kraft.admin.operations.mirrors.status import describe_mirror, find_mirror, read_listing
 from kraft.admin.operations.mirrors.truncation import PartitionCut, TopicCut, apply_cut
+from kraft.admin.operations.requests import repeat_until
+from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import fetch_topics
 from kraft.client.cluster import CachedTopic
+
+HANDOVER_WAIT: Final = 15.0
+"""Seconds to wait until the old source has the ACLs and quotas of the copy."""
 
 
 class ReversalPlan(msgspec.Struct, frozen=True):
@@ -50,6 +65,7 @@ class ReversalPlan(msgspec.Struct, frozen=True):
     new_topics: tuple[str, ...]
     cuts: tuple[TopicCut, ...]
     warnings: tuple[str, ...]
+    access: AccessChanges = AccessChanges()
 
 
 class _Pair(NamedTuple):
@@ -104,7 +120,15 @@ class Reversal:
         promotes = status.state != "stopped" or bool(states - {MirrorState.STOPPED})
         planned = {each.name for each in seen.topics}
         lacking = tuple(sorted(planned - {each.name for each in await fetch_topics(self._old, planned)}))
-        return ReversalPlan(self._name, settings, promotes, lacking, await self._cuts(pairs), tuple(warnings))
+        access = await compare_access(self._new, self._old, settings)
+        mirror_user = find_mirror(await read_listing(self._new), self._name).source.username
+        warnings += access.gaps
+        warnings += await lockout_warnings(
+            self._old, access, mirror_user, [each.name for each in status.topics]
+        )
+        warnings += await leftover_warnings(self._new, self._old, settings)
+        cuts = await self._cuts(pairs)
+        return ReversalPlan(self._name, settings, promotes, lacking, cuts, tuple(warnings), access)
 
     async def _settings(self) -> MirrorSettings:
         """Choose the settings and the login. A mirror that already runs at the old source keeps both."""
@@ -190,6 +214,34 @@ class Reversal:
             on_progress(len(done))
         await self._wait_for(pairs, MirrorState.MIRRORING)
         return tuple(done)
+
+    async def hand_over(self, plan: ReversalPlan) -> tuple[str, ...]:
+        """Take step 4. Returns warnings, unless both sides are seen to have the same ACLs and quotas."""
+        if not plan.settings.acls and not plan.settings.quotas:
+            return ()
+        try:
+            await ask(self._old, ADOPT_MIRROR_ACCESS, self._name)
+        except OperationError as error:
+            if error.kind is not FailureKind.UNSUPPORTED:
+                raise
+            return (
+                f"{self._old.address} is older than kraft-node 0.10.0, and keeps its own ACLs and quotas. "
+                "A switch back would copy them here. Upgrade it, and run this command again.",
+            )
+
+        async def look() -> AccessChanges:
+            with suppress(OperationError):  # the comparison reports a lost right
+                await describe_mirror(self._old, self._name, refreshes=True)
+            return await compare_access(self._new, self._old, plan.settings)
+
+        left = await repeat_until(look, lambda changes: not changes.count, HANDOVER_WAIT)
+        if not left.count:
+            return left.gaps
+        return (
+            f"the ACLs and quotas of {self._old.address} still have {counted(left.count, 'difference')}. "
+            f"Run `kraft mirrors describe {self._name}` there.",
+            *left.gaps,
+        )
 
     async def _compared(self, topic: str, cut: PartitionCut) -> PartitionCut:
         """Cut earlier if the old source has lost records after they were copied."""

@@ -1,5 +1,6 @@
-"""Copies the source's ACLs and quotas. A mirror changes and deletes only the entries that it has created.
+"""Copies the source's ACLs and quotas. A mirror changes and deletes only its own entries.
 
+An entry is the mirror's own if the mirror has created it, or has adopted it at the end of a reversal.
 The metadata get an entry's digest before its creation, and lose the digest after its deletion.
 """
 
@@ -14,7 +15,7 @@ import msgspec
 from kafkawire.access.acls import AclFilter
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
-from kafkawire.private.mirrors import MirrorProblem, ProblemKind
+from kafkawire.private.mirrors import MirrorProblem, MirrorState, ProblemKind
 from kafkawire.protocol.configs.describe_client_quotas import DescribeClientQuotasRequest
 from kafkawire.protocol.security.describe_acls import DescribeAclsRequest
 from kraft.server.broker.mirrors.context import COMMAND_TIMEOUT, MirrorContext
@@ -57,11 +58,37 @@ class AccessSync:
         self._copied = frozenset(mirror.copied_access)
 
     async def run(self) -> None:
-        """Copy whatever the mirror's settings ask for."""
+        """Copy whatever the mirror's settings ask for.
+
+        Nothing is copied during a reversal. The source may then still follow this cluster, and would hand
+        back an ACL that was just revoked here.
+        """
+        topics = self._context.image.topics.of_mirror(self._mirror.name)
+        if any(state.state is MirrorState.PREPARING for _, state in topics):
+            return
         if self._mirror.settings.acls:
             await self._copy_acls()
         if self._mirror.settings.quotas:
             await self._copy_quotas()
+
+    async def adopt(self) -> None:
+        """Make this cluster's present entries the mirror's own. The next round treats them as copies."""
+        entries: list[_Entry] = []
+        if self._mirror.settings.acls:
+            entries += self._local_acls()
+        if self._mirror.settings.quotas:
+            entries += self._local_quotas()
+        for chunk in in_chunks(entries, ENTRIES_PER_COMMAND):
+            await self._note(added=chunk)
+
+    def _local_acls(self) -> dict[AclCreation, None]:
+        return dict.fromkeys(AclCreation(*each) for each in self._context.image.acls)
+
+    def _local_quotas(self) -> dict[_Quota, float]:
+        stored = self._context.image.client_quotas
+        return {
+            _Quota(entity, key): value for entity, values in stored.items() for key, value in values.items()
+        }
 
     async def _copy_acls(self) -> None:
         response = await self._source.call(ApiKey.DESCRIBE_ACLS, DescribeAclsRequest(*AclFilter()))
@@ -81,7 +108,7 @@ class AccessSync:
             for each in response.resources
             for acl in each.acls
         )
-        ours = dict.fromkeys(AclCreation(*each) for each in self._context.image.acls)
+        ours = self._local_acls()
         for new in in_chunks([each for each in theirs if each not in ours], ENTRIES_PER_COMMAND):
             await self._note(added=new)
             await self._send(CreateAcls(tuple(new)))
@@ -101,10 +128,7 @@ class AccessSync:
             for entry in response.entries or ()
             for value in entry.values
         }
-        stored = self._context.image.client_quotas
-        ours = {
-            _Quota(entity, key): value for entity, values in stored.items() for key, value in values.items()
-        }
+        ours = self._local_quotas()
         differing = (each for each in theirs | ours if theirs.get(each) != ours.get(each))
         due = [each for each in differing if each not in ours or _digest(each) in self._copied]
         for quotas in in_chunks(due, ENTRIES_PER_COMMAND):

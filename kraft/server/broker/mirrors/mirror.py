@@ -207,6 +207,11 @@ class Mirror:
         versions = await self._schemas.refresh()  # last, so that it covers the records up to `ends`
         return replace(self.progress(ends), schema_versions=versions, late=late)
 
+    async def adopt_access(self) -> None:
+        """See ADOPT_MIRROR_ACCESS."""
+        async with self._syncing:
+            await AccessSync(self._context, self.source, self._record).adopt()
+
     async def plan(self) -> MirrorPlan:
         """The topics that the mirror would take."""
         survey = TopicSurvey(self._context, self.source, self._record)

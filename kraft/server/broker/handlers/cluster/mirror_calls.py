@@ -73,6 +73,7 @@ class MirrorCalls:
             calls.STOP_MIRROR_TOPICS.name: self._stop,
             calls.ATTACH_MIRROR_TOPICS.name: self._attach,
             calls.TRUNCATE_MIRROR_TOPIC.name: self._truncate,
+            calls.ADOPT_MIRROR_ACCESS.name: self._adopt_access,
             calls.LIST_MIRRORS.name: self._list,
             calls.DESCRIBE_MIRROR.name: self._describe,
             calls.COMPARE_MIRROR.name: self._compare,
@@ -131,6 +132,10 @@ class MirrorCalls:
         if self._context.cluster_id in topic.origins:
             raise refusal(f"The source's topic {topic.name!r} is a mirror of this cluster. Promote it first.")
         await self._command(TruncateMirrorTopic(asked.name, topic, asked.offsets))
+        return Nothing()
+
+    async def _adopt_access(self, name: str) -> Nothing:
+        await self._mirrors.find(name).adopt_access()
         return Nothing()
 
     async def _list(self, _: Nothing) -> MirrorListing:
