@@ -63,6 +63,7 @@ async def test_a_revoked_right_does_not_return_with_a_switch(tmp_path):
 
         await a.kraft(f"{reverse} {b.bootstrap} --execute")
         assert await access_of(a) == await access_of(b) == wanted
+        assert "retired" in (await b.kraft("topics list")).stdout
 
 
 def on_cluster(principal, permission="allow"):

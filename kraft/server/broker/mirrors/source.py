@@ -14,7 +14,14 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
 from kafkawire.frequent.fetch_client import FetchResponse, Received
 from kafkawire.frequent.metadata_client import MetadataRequest, MetadataResponse
-from kafkawire.private.mirrors import LIST_MIRRORS, MirrorProblem, MirrorSource, MirrorState, ProblemKind
+from kafkawire.private.mirrors import (
+    LIST_MIRRORS,
+    ListedTopic,
+    MirrorProblem,
+    MirrorSource,
+    MirrorState,
+    ProblemKind,
+)
 from kafkawire.private.registry import ASK_REGISTRY, RegistryRequest
 from kafkawire.protocol.cluster.private_call import PrivateCallRequest
 from kafkawire.protocol.groups.find_coordinator import FindCoordinatorRequest
@@ -241,15 +248,22 @@ class SourceCluster:
 
     async def origins(self) -> dict[str, tuple[str, ...]]:
         """The clusters behind each topic that the source mirrors itself, if the source tells."""
+        copying = MirrorState.MIRRORING, MirrorState.STOPPING
+        return {each.name: each.origins for each in await self._listed_topics() if each.state in copying}
+
+    async def is_reversing(self, mirror: str) -> bool:
+        """Whether the source has begun a reversal of the mirror, and has not ended that reversal yet."""
+        topics = await self._listed_topics()
+        return any(each.mirror == mirror and each.state is MirrorState.PREPARING for each in topics)
+
+    async def _listed_topics(self) -> Sequence[ListedTopic]:
         with source_errors():
             try:
                 request = PrivateCallRequest(LIST_MIRRORS.name, b"{}", 0)
                 response = await self.client.call_any(ApiKey.PRIVATE_CALL, request, REQUEST_TIMEOUT)
             except KafkaError:  # Apache Kafka
-                return {}
-            topics = () if response.error_code else LIST_MIRRORS.decode_reply(bytes(response.reply)).topics
-        copying = MirrorState.MIRRORING, MirrorState.STOPPING
-        return {each.name: each.origins for each in topics if each.state in copying}
+                return ()
+            return () if response.error_code else LIST_MIRRORS.decode_reply(bytes(response.reply)).topics
 
     async def has_registry(self) -> bool:
         """Whether the source is a kraft-node with a schema registry of its own. Needs no right."""

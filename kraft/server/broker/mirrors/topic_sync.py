@@ -96,9 +96,15 @@ class TopicSurvey:
         """The topics that may join the mirror."""
         known, admitted = self._context.image.topics, []
         ranges = await self._context.ranges(known.by_name[each.name] for each in topics if each.name in known)
+        own_id = self._context.base.identity.cluster_id
+        if any(own_id in each.origins for each in topics) and await self._source.is_reversing(
+            self._mirror.name
+        ):
+            # The source already copies the topics that only this cluster had. A reversal intends that.
+            topics = [each for each in topics if own_id not in each.origins]
         for topic in topics:
             local = known.get(topic.name)
-            if self._context.base.identity.cluster_id in topic.origins:
+            if own_id in topic.origins:
                 detail = "the source's topic is a mirror of this cluster"
                 self.problems.append(MirrorProblem(ProblemKind.CIRCLE, detail, topic.name))
             elif local is not None and (obstacle := _obstacle(local, topic, ranges)):
