@@ -15,6 +15,7 @@ from kraft.admin.operations.errors import OperationError, invalid
 from kraft.admin.operations.mirrors.changes import delete_mirror, put_mirror, set_paused
 from kraft.admin.operations.mirrors.comparison import verify_mirror
 from kraft.admin.operations.mirrors.creation import plan_mirror, wait_for_topics
+from kraft.admin.operations.mirrors.handover import AccessChanges
 from kraft.admin.operations.mirrors.obstacles import find_caveats, find_obstacles, some_of
 from kraft.admin.operations.mirrors.promotion import Promotion, PromotionReport
 from kraft.admin.operations.mirrors.reversal import Reversal
@@ -373,7 +374,9 @@ async def reverse(
         session.note("This cluster is promoted. Producers may write here now.")
     with session.progress("reversing", len(names), "topics") as bar:
         plan = replace(plan, cuts=await reversal.follow(bar.update, discards=discard))
-    session.warn(*await reversal.hand_over(plan))
+    if warnings := await reversal.hand_over(plan):
+        session.warn(*warnings)
+        plan = replace(plan, access=AccessChanges())  # the outcome lists only changes that were seen
     session.show(plan, lambda: views.reversal(plan, there), names)
 
 
