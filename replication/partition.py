@@ -764,7 +764,7 @@ class LocalReplica:
             self._set_high_watermark(committed)
         if leader_start > self.log.start_offset:
             self.log.request_start(min(leader_start, self.high_watermark))
-        if self.settings.mirrored is not None:
+        if self.settings.mirrored is not None or self.settings.stop_offsets is not None:
             self.forget_deleted_transactions()
         has_caught_up_once = self.high_watermark >= leader_high_watermark or self.confirmed_start is not None
         if has_caught_up_once:

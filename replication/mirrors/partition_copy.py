@@ -264,10 +264,13 @@ class PartitionCopy:
         elif log.config.compacts and _is_compacted(run, log.end_offset):
             self.fail(ProblemKind.MISSED_TOMBSTONES)
             return 0
+        if self._is_passed and log.first_undecided() is not None:
+            # In a compacted source, the first batch may lie beyond the start.
+            yield from self._fill(min(first.base_offset, self._source_start), now)
+            if not self._end_deleted_transactions():
+                self._retry_at = now + DELETION_WAIT
+                return 0
         yield from self._fill(first.base_offset, now)
-        if self._is_passed and not self._end_deleted_transactions():
-            self._retry_at = now + DELETION_WAIT
-            return 0
         batches = bytearray(records[: last_at + last.size])
         for at, header in run:
             stamp(batches, at, header.base_offset, self._role.epoch)

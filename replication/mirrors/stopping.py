@@ -51,5 +51,17 @@ def append_stop_markers(replica: LocalReplica, stopped_ms: int, now: float, *, r
     return stop_offset
 
 
+def is_stop_replicated(replica: LocalReplica) -> bool:
+    """Whether each successor of this leader has all records and markers, and the leader's log start.
+
+    A transaction whose records the leader has deleted gets no marker. A successor that still had those
+    records would keep the transaction open, and hold back `read_committed`.
+    """
+    leader, log = replica.leads(), replica.log
+    starts = (follower.log_start for broker, follower in leader.followers.items() if broker in leader.maximal)
+    has_start = not log.start_offset or all(start >= log.start_offset for start in starts)
+    return has_start and replica.high_watermark == log.end_offset
+
+
 def _is_stop_marker(header: BatchHeader | None, stopped_ms: int) -> TypeGuard[BatchHeader]:
     return header is not None and header.is_control and header.max_timestamp == stopped_ms

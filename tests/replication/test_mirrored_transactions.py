@@ -10,6 +10,7 @@ from kafkawire.records import ControlType, build_control_batch, stamp
 from logstore.producers.producers import RESET_PRODUCER_ID
 from logstore.steps import run
 from metadata.controller.commands.mirror_commands import StopMirrorTopics, TruncateMirrorTopic
+from replication.mirrors.stopping import is_stop_replicated
 from tests.replication.conftest import WALL_MS, Bench
 from tests.replication.test_mirrored_partitions import PRODUCER, SOURCE, Mirrored, batch
 from tests.replication.test_missed_purges import cleaning, end
@@ -33,6 +34,39 @@ def test_a_deleted_transaction_holds_nothing_back_after_a_promotion_by_a_leader_
     assert bench.partition(3).log.last_stable_offset(2) == 2
 
 
+def with_a_transaction_that_only_the_leader_has_deleted():
+    bench = Mirrored()
+    bench.answer(batch(0, b"open", transactional=True, **PRODUCER) + batch(1, b"a"), end=2)
+    bench.replicate()
+    bench.answer(b"", end=2, start=1)
+    bench.order(StopMirrorTopics("old"))
+    assert bench.stop() == bench.replica.log.end_offset == 2
+    return bench
+
+
+def test_a_promotion_waits_until_no_successor_has_a_transaction_that_got_no_marker():
+    bench = with_a_transaction_that_only_the_leader_has_deleted()
+    assert not is_stop_replicated(bench.replica)
+    bench.replicate()
+    assert is_stop_replicated(bench.replica)
+    bench.report(stop_offset=2)
+    bench.fail_over()
+    assert bench.replica.log.last_stable_offset(2) == 2
+
+
+def test_a_follower_that_has_missed_the_promotion_closes_the_deleted_transaction():
+    bench = with_a_transaction_that_only_the_leader_has_deleted()
+    bench.fence(3)
+    bench.hear()
+    bench.replicate()
+    bench.report(stop_offset=2)
+    bench.unfence(3)
+    bench.hear()
+    bench.fetch(3, 1, 3)
+    log = bench.partition(3).log
+    assert (log.start_offset, log.last_stable_offset(2)) == (1, 2)
+
+
 def test_a_transaction_with_a_record_left_stays_open():
     bench, second = Mirrored(), PRODUCER | {"base_sequence": 1}
     first = batch(0, b"deleted", transactional=True, **PRODUCER)
@@ -43,17 +77,18 @@ def test_a_transaction_with_a_record_left_stays_open():
     assert [bench.partition(each).log.last_stable_offset(2) for each in (1, 2, 3)] == [1] * 3
 
 
-def test_no_later_commit_shows_the_records_of_a_transaction_that_ended_in_a_gap():
-    bench = Mirrored()
+@pytest.mark.parametrize("first", [2, 4], ids=["at the start", "after compacted offsets"])
+def test_no_later_commit_shows_the_records_of_a_transaction_that_ended_in_a_gap(first):
+    bench = Mirrored(cleanup_policy="compact,delete")
     bench.answer(batch(0, b"aborted at offset 1", transactional=True, **PRODUCER), end=1)
-    bench.copy.out_of_range(2, 3, bench.now)
-    later = batch(2, b"next", transactional=True, **PRODUCER | {"base_sequence": 1})
-    bench.answer(later, end=3, start=2)
+    bench.copy.out_of_range(2, first + 1, bench.now)
+    later = batch(first, b"next", transactional=True, **PRODUCER | {"base_sequence": 1})
+    bench.answer(later, end=first + 1, start=2)
     assert bench.replica.log.end_offset == 2  # until the start has followed
     for _ in range(2):
         bench.replicate()
-        bench.answer(later, end=3, start=2)
-    assert (bench.replica.log.start_offset, bench.replica.log.first_undecided()) == (2, 2)
+        bench.answer(later, end=first + 1, start=2)
+    assert (bench.replica.log.start_offset, bench.replica.log.first_undecided()) == (2, first)
 
 
 def test_only_a_promotion_resets_the_producers():

@@ -18,7 +18,7 @@ from logstore.disk.storage import StorageError, StorageFullError
 from metadata.controller.commands.mirror_commands import PartitionReport, ReportMirrorPartitions
 from metadata.first_ids import counts_producers_from_zero
 from replication.leader import LeaderRole
-from replication.mirrors.stopping import append_stop_markers
+from replication.mirrors.stopping import append_stop_markers, is_stop_replicated
 from replication.partition import LocalReplica
 
 REPORTS_PER_COMMAND: Final = 1000
@@ -104,7 +104,7 @@ class Reports:
             except StorageError as error:
                 base.on_failure(error)
             else:
-                if replica.high_watermark == replica.log.end_offset:
+                if is_stop_replicated(replica):
                     reports.append(_report(replica, stop_offset))
             yield
         self.problems = problems
