@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
+import signal
+import sys
 from contextlib import aclosing
+from pathlib import Path
 
 import pytest
 
@@ -110,6 +114,24 @@ async def test_a_second_run_finds_the_records_of_an_interrupted_run(new, cli, ta
     assert await unread_keys(target, name, name) == [b"k6", b"k8"]
 
 
+@pytest.mark.long
+@pytest.mark.cluster
+async def test_the_way_back_is_exactly_once_across_a_kill(new, cli, target, name, monkeypatch):
+    monkeypatch.setattr(interrupted, "QUIET_SECONDS", 0)
+    await promote(new)
+    await produce_records(new, name, numbered([4]))
+    copy = f"copy {name} -b {new.address} --to {target.address} --execute"
+    # The second call of `add_to_runs` follows the record's acknowledgement, and precedes its journal entry.
+    program = [sys.executable, "-m", "tests.admin.records.killed_copy", "2", "add_to_runs", *copy.split()]
+    process = await asyncio.create_subprocess_exec(*program, cwd=Path(__file__).parents[3])
+    assert await process.wait() == -signal.SIGKILL
+    assert await has_records(target, name, 5)
+    await produce_records(new, name, numbered([5]))
+    assert "1 record copied exactly once" in (await cli.run(copy)).stdout
+    assert await stored(target, name) == await stored(new, name)
+    assert await ends(target, name) == await ends(new, name)
+
+
 @pytest.mark.parametrize(
     ("source", "tail", "log_start", "runs", "is_certain"),
     [
@@ -157,6 +179,38 @@ async def test_writes_to_the_old_topic_are_named_and_no_group_skips_them(new, cl
     assert "would skip offset 2" in output.stderr
     await produce_records(target, name, numbered([10]))
     assert "took writes after the promotion" in (await cli.run(copy)).stderr
+
+
+@only_kraft
+async def test_groups_read_carried_records_once_after_the_advised_reset(new, cli, target, name):
+    await promote(new)
+    await commit_offsets(target, name, {(name, 0): 2})
+    await produce_records(target, name, numbered([9]))
+    await produce_records(new, name, numbered([4, 9]))
+    await commit_offsets(new, name, {(name, 0): 3})
+    copy = f"copy {name} --groups -b {new.address} --to {target.address} --execute"
+    for line in (copy, f"{copy} --append"):
+        said = " ".join((await cli.run(line, status=1)).stderr.split())
+        assert "carried over are then there twice, so move the groups from offset 2 to 3" in said
+    await cli.run(f"groups reset {name} --topic {name}:0 --to 3 --execute --yes")
+    await cli.run(copy)
+    assert await unread_keys(target, name, name) == [b"k9"]
+
+
+@only_kraft
+async def test_deleted_records_give_one_warning_unless_all_groups_have_passed_them(new, cli, target, name):
+    await promote(new)
+    await produce_records(new, name, numbered(range(4, 8), 2))
+    await cli.run(f"topics truncate {name} -b {new.address} --execute --yes")
+    copy = f"copy {name} -b {new.address} --to {target.address}"
+    assert (await cli.run(copy)).stderr.count("deleted") == 1
+    await commit_offsets(new, name, {(name, 0): 4, (name, 1): 3})
+    assert (await cli.run(f"{copy} --execute")).stderr.count("deleted") == 1
+    await commit_offsets(new, name, {(name, 1): 4})
+    await produce_records(new, name, numbered([8]))
+    await commit_offsets(new, name, {(name, 0): 5})
+    await cli.run(f"topics truncate {name} -b {new.address} --execute --yes")
+    assert "deleted" not in (await cli.run(f"{copy} --execute")).stderr
 
 
 @only_kraft

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from kafkawire.compression import Compression
 from kraft.admin.operations.cluster.machines import most_replicas
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid, translated
+from kraft.admin.operations.records.copying.deleted_records import notes_on_deleted
 from kraft.admin.operations.records.copying.group_offsets import GroupCopy, plan_groups
 from kraft.admin.operations.records.copying.journal import JOURNAL_TOPIC, CopyJournal, copy_id
 from kraft.admin.operations.records.copying.topic_configs import (
@@ -20,7 +21,7 @@ from kraft.admin.operations.records.copying.topic_configs import (
     notes_on_existing,
 )
 from kraft.admin.operations.records.copying.way_back import Promotions, WayBack, check_old_topic
-from kraft.admin.operations.records.query import RecordQuery
+from kraft.admin.operations.records.query import BEGINNING, RecordQuery
 from kraft.admin.operations.records.scanning.ranges import (
     TopicRanges,
     format_cursor,
@@ -192,6 +193,7 @@ class CopyPlanner(msgspec.Struct, frozen=True):
         if checked_name(name) in _RESERVED_NAMES or (existing is not None and existing.internal):
             raise invalid(f"{name} is an internal topic", "Copy to another topic.")
         back = await self.promotions.way_back(topic.name, name, existing)
+        leads_back = self.promotions.leads_back(topic.name, name)
         if existing is None:
             create, notes = await self._new_topic(topic)
         else:
@@ -204,7 +206,10 @@ class CopyPlanner(msgspec.Struct, frozen=True):
             held = await resolve_ranges(self.receiver, RecordQuery(name, uncommitted=True))
             notes = await self._check_existing(topic, held, back, resumes=positions is not None)
             notes += self._check_copied(key, ranges, held)
-            notes += self._gaps(key, ranges, back.offsets)
+            gaps = list(self._gaps(key, ranges, back.offsets))
+            if gaps and leads_back and query.start == BEGINNING and not self._began_late(key, ranges):
+                gaps = await notes_on_deleted(self.source, topic.name)
+            notes += gaps
             await self._require_untruncated(key, topic.name, name)
         if back.doubt and positions is None:
             notes.append(f"all records are copied: {back.doubt}")
@@ -222,7 +227,7 @@ class CopyPlanner(msgspec.Struct, frozen=True):
             (*unread, *(f"{name}: {note}" for note in notes)),
             {each: min(span.start, ends[each]) for each, span in left.items()},
             back.offsets,
-            self.promotions.leads_back(topic.name, name),
+            leads_back,
         )
 
     async def _widened(
@@ -272,6 +277,11 @@ class CopyPlanner(msgspec.Struct, frozen=True):
                 advice = f"Copy to a new topic with --as; only {destination} still has those records."
                 raise OperationError(FailureKind.CONFLICT, f"{reason}, as after an unclean election", advice)
 
+    def _began_late(self, key: str, ranges: Mapping[int, range]) -> bool:
+        """Whether the first run left out records that this run's ranges include."""
+        starts = self.journal.starts.get(key, {})
+        return any(span.start < starts.get(partition, 0) for partition, span in ranges.items())
+
     def _gaps(self, key: str, ranges: Mapping[int, range], promoted: Mapping[int, int]) -> Iterator[str]:
         """Name the offsets that neither the earlier runs nor this run copy."""
         starts, positions = self.journal.starts.get(key, {}), self.journal.positions.get(key, promoted)
@@ -316,13 +326,13 @@ class CopyPlanner(msgspec.Struct, frozen=True):
             )
             raise OperationError(FailureKind.CONFLICT, reason, advice)
         require_online(name, held.offline)
+        notes = []
         if back.offsets and not resumes:
-            check_old_topic(held, back.offsets, append=self.options.append)
+            notes += check_old_topic(held, back.offsets, append=self.options.append)
         elif any(held.ranges.values()) and not resumes and not self.options.append:
             reason = f"the destination {name} has records that a copy of this topic and filter did not write"
             reason += f"; {back.doubt}" if back.doubt else ""
             raise OperationError(FailureKind.CONFLICT, reason, "Pass --append to add to them.")
-        notes = []
         if len(existing.partitions) < partitions:
             notes.append(f"the destination grows to the source's {partitions} partitions")
         if len(existing.partitions) > partitions:

@@ -15,6 +15,7 @@ from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode
 from kraft.admin.operations.errors import FAILURES, FailureKind, OperationError, translated
 from kraft.admin.operations.records.copying.codecs import CodecTrail
+from kraft.admin.operations.records.copying.deleted_records import notes_on_deleted
 from kraft.admin.operations.records.copying.group_offsets import (
     GroupCopy,
     TopicPair,
@@ -225,7 +226,8 @@ class CopyRun:
             old = await known_topic(self._receiver, copy.destination)
             if await others.are_behind(old, self.journal.last_runs.get(key, {})):
                 self.note(
-                    f"{old.name}: the destination took writes after the promotion, which the source lacks"
+                    f"{old.name}: the destination took writes after the promotion, which the source lacks; "
+                    "if you carry them over, the way back stores them in the destination a second time"
                 )
 
     async def _interrupted_entry(self, copy: TopicCopy, announcement: CopyCheckpoint) -> CopyCheckpoint:
@@ -273,9 +275,10 @@ class CopyRun:
         scan.trail = trail = CodecTrail()
         require_online(copy.query.topic, scan.resolved.offline)
         name, uncounted, left_out = copy.destination, copy.offsets, 0
-        if lost := sum(map(len, ranges.values())) - scan.total:
+        lost = sum(map(len, ranges.values())) - scan.total
+        if lost and not copy.leads_back:
             self.note(f"{name}: {lost:,} offsets were deleted at the source after the preview")
-        now = asyncio.get_running_loop().time
+        now, is_complete = asyncio.get_running_loop().time, True
         deadline, older = now() + seconds, OlderRecords(self._receiver, name, self.note)
         await older.load(self._source, copy.query.topic)
         async with aclosing(older), aclosing(scan.matches()) as steps:
@@ -283,7 +286,8 @@ class CopyRun:
                 if scan.decoder.warnings and not self._plan.skip_undecodable:
                     advice = "Supply the schema, or pass --skip-undecodable."
                     raise OperationError(FailureKind.REFUSED, f"{name}: {scan.decoder.warnings[0]}", advice)
-                self.note(*(f"{name}: {warning}" for warning in scan.warnings))
+                summed_up = trail.losses if copy.leads_back else ()
+                self.note(*(f"{name}: {warning}" for warning in scan.warnings if warning not in summed_up))
                 left_out += await self._send(matches, trail, older, writer)
                 left = scan.total - scan.done
                 if writer.is_due or not left:
@@ -294,8 +298,11 @@ class CopyRun:
                     for partition, position in scan.positions.items():  # a filter may match nothing for long
                         trail.advance(partition, position)
                     if left and scan.done and now() >= deadline:
-                        return False
-        return True
+                        is_complete = False
+                        break
+        if copy.leads_back and (lost or trail.losses):
+            self.note(*(f"{name}: {note}" for note in await notes_on_deleted(self._source, copy.query.topic)))
+        return is_complete
 
     async def _send(
         self, matches: list[Match], trail: CodecTrail, older: OlderRecords, writer: CopyWriter

@@ -82,14 +82,25 @@ class Promotions:
         return {each.name: each for each in listing.topics}
 
 
-def check_old_topic(held: TopicRanges, promoted: Mapping[int, int], *, append: bool) -> None:
-    """Raise OperationError unless the old topic ends at the promotion or, with `append`, behind it."""
+def check_old_topic(held: TopicRanges, promoted: Mapping[int, int], *, append: bool) -> list[str]:
+    """Raise OperationError unless the old topic ends at the promotion or, with `append`, behind it.
+
+    Returns a note for each partition with late records.
+    """
+    notes = []
     for each, kept in held.ranges.items():
         name, offset = f"the destination {held.topic.name}-{each}", promoted.get(each, 0)
         if kept.stop < offset:
             reason = f"{name} ends at offset {kept.stop}, before the promotion's offset {offset}"
             raise OperationError(FailureKind.CONFLICT, reason, "Copy to a new topic with --as.")
-        if kept.stop > offset and not append:
-            reason = f"{name} took writes after the promotion, at offsets {offset} to {kept.stop - 1}"
-            advice = "Stop its producers, and pass --append to copy behind those records."
-            raise OperationError(FailureKind.CONFLICT, reason, advice)
+        if kept.stop > offset:
+            late = f"{name} took writes after the promotion, at offsets {offset} to {kept.stop - 1}"
+            if_carried = (
+                "records that you have carried over are then there twice, so move the groups from offset "
+                f"{offset} to {kept.stop} with `kraft groups reset`, and copy again"
+            )
+            if not append:
+                advice = f"Stop its producers, and pass --append to copy behind those records; {if_carried}."
+                raise OperationError(FailureKind.CONFLICT, late, advice)
+            notes.append(f"{late}, and the copy goes behind them; {if_carried}")
+    return notes
