@@ -71,15 +71,16 @@ def broker_routes() -> dict[str, list[str]]:
 
 def _described(document: Schema) -> dict[str, list[str]]:
     definitions = document["components"]["schemas"] | {"Int64": {"type": "integer"}}
-    routes = {}
+    routes, failures = {}, []
     for path, methods in document["paths"].items():
         for method, route in methods.items():
             parts = {f"{each['in']}.{each['name']}": each for each in route["parameters"]}
             for kind, body in route.get("requestBody", {}).get("content", {}).items():
                 parts["body" if kind == "application/json" else f"body as {kind}"] = body
             routes[f"{method.upper()} {path}"] = parts | route["responses"]["200"]["content"]
-            routes["failures"] = route["responses"]["default"]["content"]
-    return {name: _part_fields(parts, definitions) for name, parts in routes.items()}
+            failures += _part_fields(route["responses"]["default"]["content"], definitions)
+    fields = {name: _part_fields(parts, definitions) for name, parts in routes.items()}
+    return fields | {"failures": sorted(set(failures))}
 
 
 def _part_fields(parts: dict[str, Schema], definitions: dict[str, Schema]) -> list[str]:
