@@ -24,6 +24,12 @@ RECORD_OVERHEAD: Final = 32
 FOREVER: Final = float("inf")
 """The `next_deadline` of a shard without timers."""
 
+FIRST_EXPIRY_CHECK = 30.0
+"""Seconds from the loading of a shard to its first check for expired entries, at most.
+
+With a whole interval instead, a coordinator that moves more often than that would never expire anything.
+"""
+
 
 class LogRecord(msgspec.Struct, frozen=True):
     """One record of the coordinator's partition, as written by a core or as replayed.

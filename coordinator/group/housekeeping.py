@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
-from coordinator.decision import ShardDecision
+from coordinator.decision import FIRST_EXPIRY_CHECK, ShardDecision
 from coordinator.group.classic.group import ClassicGroup, Empty, Stable
 from coordinator.group.classic.groups import ClassicGroups
 from coordinator.group.config import GroupConfig
@@ -50,7 +50,7 @@ class Housekeeping:
     def loaded(self, now: float) -> None:
         """Schedule a check of all offsets: topics may have been deleted before this shard was loaded."""
         self._searching = list(self._offsets.groups())
-        self._expires_at = now + self._config.retention_check_interval_ms / 1000
+        self._expires_at = now + min(self._config.retention_check_interval_ms / 1000, FIRST_EXPIRY_CHECK)
 
     def topics_deleted(self, topics: Iterable[str]) -> None:
         """Schedule the removal of these topics' offsets. Offsets of recreated topics stay."""

@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from coordinator.decision import (
+    FIRST_EXPIRY_CHECK,
     FOREVER,
     NO_PRODUCER_ID,
     LogRecord,
@@ -130,7 +131,7 @@ class TransactionShard:
                 if self._is_restored(transaction.producer):
                     left = 0.0  # nobody can end the transaction
                 self._timeouts.set(transaction.transactional_id, now + left)
-        self._expires_at = now + self._settings.expiration_interval
+        self._expires_at = now + min(self._settings.expiration_interval, FIRST_EXPIRY_CHECK)
         self._inherited = self.undelivered()
 
     def _is_restored(self, producer: TransactionOwner) -> bool:

@@ -37,6 +37,7 @@ from replication.fetches.fetcher import ReplicaFetcher
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
+from tests.waiting import until
 
 ROOT = "data"
 CONFIG = LogConfig(segment_bytes=220, retention_ms=0, file_delete_delay_ms=0)
@@ -435,3 +436,11 @@ async def test_a_sync_that_awaits_a_slow_write_back_does_not_count_as_hanging() 
     finally:
         goes_on.set()
         await both
+
+
+async def test_a_restarted_broker_does_not_wait_a_whole_interval_for_retention(monkeypatch) -> None:
+    monkeypatch.setattr("kraft.server.broker.disks.durability.FIRST_EXPIRY_CHECK", 0.0)
+    broker = Broker(retention=NEVER)
+    here = broker.host("here", 1)
+    async with running(broker):
+        await until(lambda: here.log.start_offset, lambda start: start == 9)

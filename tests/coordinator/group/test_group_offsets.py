@@ -195,6 +195,14 @@ def test_offsets_of_consumers_without_a_group_expire_after_the_commit(groups: An
     assert groups.shard.classic.groups == {}
 
 
+def test_a_coordinator_that_keeps_moving_still_expires_offsets(groups: Any) -> None:
+    groups.commit()
+    groups.clock.advance(RETENTION)
+    groups.reload()
+    groups.pass_time(60, step=10)
+    assert groups.committed() == -1
+
+
 def test_offsets_of_a_group_expire_after_its_last_member_left(groups: Any) -> None:
     member_id, generation = groups.settle()
     groups.commit(member_id=member_id, generation=generation)

@@ -41,6 +41,9 @@ FREEING_SHARE = 0.05
 """The share of time that those rounds may take."""
 SEGMENTS_AT_ONCE = 8
 """Segments that retention deletes in one step. Each takes 0.6 ms, or more on a busy disk."""
+FIRST_EXPIRY_CHECK = 30.0
+"""Seconds from a restart to the first checks for expiry, as Kafka's `log.initial.task.delay.ms`."""
+
 OWED_BEFORE_REMOVAL = 3
 """The changes for which a removal may have to wait: an earlier change, a roll, and the removal's record."""
 
@@ -122,9 +125,9 @@ class Durability(Part):
                 group.create_task(self._sync_on_demand(awaited=False))
                 group.create_task(self._often(self._settings.high_watermarks, self._checkpoint_watermarks))
                 group.create_task(self._every(self._settings.recovery_points, self._flush_closed_segments))
-                group.create_task(self._every(self._settings.retention, self._retain))
+                group.create_task(self._expiring(self._settings.retention, self._retain))
                 group.create_task(self._often(self._settings.removal, self._remove_expired_files))
-                group.create_task(self._every(self._settings.producers, self._expire_producers))
+                group.create_task(self._expiring(self._settings.producers, self._expire_producers))
                 group.create_task(self._free_space())
         except* StorageError as failures:
             self._on_failure(failures.exceptions[0])
@@ -159,6 +162,17 @@ class Durability(Part):
             await asyncio.sleep(interval)
             with self._directories.states.tolerating():
                 await work()
+
+    async def _expiring(self, interval: float, work: Callable[[], Awaitable[None]]) -> None:
+        """Like `_every`, for an expiry. A broker that starts with logs also checks soon after its start.
+
+        Otherwise a broker that restarts more often than `interval` would never expire anything.
+        """
+        if self._directories.log_count and interval > FIRST_EXPIRY_CHECK:
+            await asyncio.sleep(FIRST_EXPIRY_CHECK)
+            with self._directories.states.tolerating():
+                await work()
+        await self._every(interval, work)
 
     async def _often(self, interval: float, work: Callable[[], Awaitable[None]]) -> None:
         """Like `_every`, for a round over all logs whose cost must not grow with their number."""
