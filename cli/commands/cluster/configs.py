@@ -244,7 +244,8 @@ async def _change(session: Invocation, plan: ConfigPlan) -> None:
     resources = ", ".join(dict.fromkeys(plan.scope.label(each.name) for each in plan.changes))
     session.warn(*plan.warnings)
     if plan.scope is ConfigScope.TOPIC:
-        session.warn(*await undone_configs(session.target, plan.changes))
+        changes = [(each.name, each.key, each.after) for each in plan.changes]
+        session.warn(*await undone_configs(session.target, changes))
     impact = Impact.DESTROYS if plan.warnings else Impact.ALTERS
     if session.proceeds(f"change the configs of {resources}", impact):
         await apply_config_change(session.target, plan)

@@ -145,7 +145,7 @@ async def plan_topic_change(
         )
     planned = await _plan_configs(target, name, configs or {}, set(unset))
     warnings = list(planned.warnings)
-    warnings += await undone_configs(target, planned.changes)
+    warnings += await undone_configs(target, [(name, each.key, each.after) for each in planned.changes])
     if after > before:
         refuse_internal(topic)
         await _add_partitions(target, name, after, validate_only=True)

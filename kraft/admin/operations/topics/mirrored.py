@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from kafkawire.private.call import Nothing
 from kafkawire.private.mirrors import LIST_MIRRORS, ListedTopic, MirrorListing, MirrorState
@@ -11,9 +11,6 @@ from kraft.admin.operations.configs.reading import topic_values
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.private_calls import ask_private
 from kraft.admin.operations.target import Target
-
-if TYPE_CHECKING:
-    from kraft.admin.operations.configs.changes import ConfigChange
 
 TIERING_KEY: Final = "remote.storage.enable"
 
@@ -47,20 +44,18 @@ def is_copied_config(key: str, *, is_tiered: bool = False) -> bool:
     return key != "min.insync.replicas" and not key.endswith(".throttled.replicas")
 
 
-async def undone_configs(target: Target, changes: Sequence[ConfigChange]) -> list[str]:
-    """A warning for each topic whose mirror will undo a change."""
-    copied = [change for change in changes if is_copied_config(change.key)]
+async def undone_configs(target: Target, changes: Sequence[tuple[str, str, str | None]]) -> list[str]:
+    """A warning for each topic whose mirror will undo a change. `changes` are topics, keys and new values."""
+    copied = [(name, key) for name, key, _ in changes if is_copied_config(key)]
     mirrored = read_only_topics(await visible_mirrors(target)) if copied else {}
-    copied = [change for change in copied if change.name in mirrored]
+    copied = [(name, key) for name, key in copied if name in mirrored]
     if not copied:
         return []
-    present = await topic_values(target, sorted({change.name for change in copied}), [TIERING_KEY])
+    present = await topic_values(target, sorted({name for name, _ in copied}), [TIERING_KEY])
     tiering = {topic.name: topic.values().get(TIERING_KEY) for topic in present.resources}
-    tiering |= {change.name: change.after for change in changes if change.key == TIERING_KEY}
+    tiering |= {name: value for name, key, value in changes if key == TIERING_KEY}
     names = dict.fromkeys(
-        change.name
-        for change in copied
-        if is_copied_config(change.key, is_tiered=turns_tiering_on(tiering.get(change.name)))
+        name for name, key in copied if is_copied_config(key, is_tiered=turns_tiering_on(tiering.get(name)))
     )
     return [
         f"mirror {mirrored[name].mirror} restores the source's configs of {name}: change them at the source"
