@@ -66,8 +66,8 @@ class ClientRuntime:
         self.cluster.on_replaced.append(self._enter_new_cluster)
         self.cluster_generation = 0
         """Rises when another cluster replaces the client's cluster. Schema ids hold for one generation."""
-        self.has_schema_ids = False
-        """Whether a serializer has got a schema id in this generation."""
+        self.topics_with_schema_ids: set[str] = set()
+        """The topics whose serializers have got a schema id in this generation."""
         self.lookup = TopicLookup(
             self.cluster,
             settings.get("max_block_ms", 60_000) / 1000,
@@ -104,7 +104,8 @@ class ClientRuntime:
     def _succeed(self, former: ClientRuntime) -> None:
         """The topics of a lazy client keep their schema ids, so this runtime must know their cluster."""
         self.cluster.succeed(former.cluster)
-        self.cluster_generation, self.has_schema_ids = former.cluster_generation, former.has_schema_ids
+        self.cluster_generation = former.cluster_generation
+        self.topics_with_schema_ids = set(former.topics_with_schema_ids)
 
     @property
     def _is_spent(self) -> bool:
@@ -124,9 +125,9 @@ class ClientRuntime:
 
     def _enter_new_cluster(self) -> None:
         self.cluster_generation = next(_GENERATIONS)
-        had_schema_ids, self.has_schema_ids = self.has_schema_ids, False
+        outdated_topics, self.topics_with_schema_ids = self.topics_with_schema_ids, set()
         if "sender" in vars(self):
-            self.sender.enter_new_cluster(had_schema_ids=had_schema_ids)
+            self.sender.enter_new_cluster(outdated_topics)
 
     @property
     def admin(self) -> Admin:

@@ -6,7 +6,7 @@ record that nobody awaits goes to its `on_failure`, or else is raised by its top
 
 When another cluster replaces the client's cluster, the buffered records go to the new cluster, as if they
 were sent anew. Records that do not fit there fail with INCONSISTENT_CLUSTER_ID: those for a partition that
-the new topic lacks, and all records if any may carry a schema id of the former cluster.
+the new topic lacks, and those of a topic whose serializers have written a schema id of the former cluster.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections import defaultdict, deque
-from collections.abc import Iterator, Sequence
+from collections import Counter, defaultdict, deque
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from itertools import repeat
@@ -23,8 +23,10 @@ from itertools import repeat
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.priorities import split_priority
 from kafkawire.records import NewRecord
 from kraft.client.cluster import ClusterClient
+from kraft.client.consuming.watched_topics import DELAY_PREFIX
 from kraft.client.errors import OutcomeUnknownError, replaced
 from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.batches import RECORD_OVERHEAD, Delivery, PendingBatch, headers_size, record_size
@@ -67,6 +69,11 @@ async def _drop_settled(pending: Pending) -> None:
         pending.rotate(-1)
 
 
+def _addressed_topic(topic: str) -> str:
+    """The topic that the application has named, also for a record in a delay topic or a priority topic."""
+    return split_priority(topic.removeprefix(DELAY_PREFIX))[0]
+
+
 class RecordSender:
     """The producer of one client, which independent tasks share."""
 
@@ -87,16 +94,17 @@ class RecordSender:
         self._turn_ends_ms = 0
         self._closed = False
         self._moving: asyncio.Task[None] | None = None
-        self._outdated_encodings = 0
-        """How often the records that were encoded so far have become invalid."""
+        self._outdated_encodings: Counter[str] = Counter()
+        """For each addressed topic, how often the records that were encoded so far have become invalid."""
 
-    def enter_new_cluster(self, *, had_schema_ids: bool) -> None:
+    def enter_new_cluster(self, topics_with_schema_ids: Collection[str]) -> None:
         """Fail the buffered records that the cluster which has replaced the former cluster cannot take."""
-        if had_schema_ids:
-            self._outdated_encodings += 1
-            for topic, partition in self._outbox.waiting_partitions():
+        outdated = {_addressed_topic(topic) for topic in topics_with_schema_ids}
+        self._outdated_encodings.update(outdated)
+        for topic, partition in self._outbox.waiting_partitions():
+            if _addressed_topic(topic) in outdated:
                 self._outbox.fail(topic, partition, replaced(f"{topic}-{partition}"))
-        elif self._moving is None or self._moving.done():
+        if self._moving is None or self._moving.done():
             self._moving = asyncio.create_task(self._find_waiting_partitions())
 
     async def _find_waiting_partitions(self) -> None:
@@ -173,7 +181,8 @@ class RecordSender:
                 f"A record of {size} bytes for topic {topic!r} exceeds the client's limit of "
                 f"{self._max_size}. Send a smaller record, or raise max_request_size and buffer_memory."
             )
-        outdated_encodings = self._outdated_encodings
+        addressed = _addressed_topic(topic)
+        outdated_encodings = self._outdated_encodings[addressed]
         count = await self._lookup.partition_count(topic, partition, create=True)
         while self._outbox.is_full:
             try:
@@ -187,7 +196,7 @@ class RecordSender:
             count = await self._lookup.partition_count(topic, partition, create=True)
         if self._closed:
             raise ClientClosedError(CLOSED)
-        if self._outdated_encodings != outdated_encodings:
+        if self._outdated_encodings[addressed] != outdated_encodings:
             raise explain(replaced(topic))
         if topic not in self._outbox.rotation:  # short-lived clients must not all start at partition 0
             self._outbox.rotation[topic] = wall_clock_ms() % count

@@ -105,7 +105,8 @@ class TypedTopic(Generic[K, V]):
             await self.key_serializer.prepare_encoding()
             await self.value_serializer.prepare_encoding()
             self._prepared_in = generation
-            self.runtime.has_schema_ids |= self._writes_schema_ids
+            if self._writes_schema_ids:
+                self.runtime.topics_with_schema_ids.add(self.name)
             self.runtime.check()
 
     def _enter_generation(self) -> int:

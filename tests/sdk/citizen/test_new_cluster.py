@@ -138,12 +138,18 @@ async def test_no_record_is_stored_with_a_schema_id_of_the_former_cluster(addres
             await orders.send(Order("milk"))
             assert await new.topic("orders", value=registry.avro(Order)).values() == [Order("milk")]
 
+        notes = old.topic("notes", value=str)
+        await notes.send("before")
+        await orders.send(Order("before"), priority=1)
         await address.wipe()
         await until(old.runtime.cluster.open_connections, lambda count: count == 0)
         await orders.send_soon(Order("buffered"))
+        await orders.send_soon(Order("urgent"), priority=1)
+        await notes.send_soon("has no schema id")
         await address.start()
-        with pytest.raises(kraft.KafkaError, match=r"1 of the earlier records .* a new cluster has replaced"):
+        with pytest.raises(kraft.KafkaError, match=r"2 of the earlier records .* a new cluster has replaced"):
             await old.flush()
+        assert await notes.values() == ["has no schema id"]
         await orders.send_soon(Order("sugar"))
         await old.flush()
     async with kraft.connect(address.bootstrap) as new:
