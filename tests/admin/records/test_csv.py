@@ -164,6 +164,7 @@ async def test_only_a_schema_converts_cells_and_never_guesses(tmp_path, file):
         "tags": [1],
     }
     assert stored("7;0;;no;[]").get("price") is None
+    assert [stored(f"7;0;1;{cell};[]")["paid"] for cell in "tf"] == [True, False]
     for row, message in {
         "a;007;1;true;[]": "column 'count' has '007', and a number would lose the zeros",
         "a;1.5;1;true;[]": "needs a whole number",

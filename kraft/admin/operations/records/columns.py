@@ -39,7 +39,11 @@ ABSENT: Final = object()
 
 _INTEGER: Final = re.compile(r"-?(0|[1-9][0-9]*)")
 _NUMBER: Final = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")
-_BOOLEANS: Final = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
+_BOOLEANS: Final = {
+    **dict.fromkeys(("true", "t", "yes", "1"), True),
+    **dict.fromkeys(("false", "f", "no", "0"), False),
+}
+"""PostgreSQL's exports have `t` and `f`."""
 _EXPECTED: Final = {
     CellType.INTEGER: "a whole number like 1234",
     CellType.NUMBER: "a number like 1234.5",
