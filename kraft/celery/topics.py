@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import secrets
 from collections.abc import Mapping
+from functools import partial
 
 from kafkawire.errors import KafkaError
 from kraft.celery.options import TransportOptions
@@ -46,6 +47,7 @@ class Topics:
         return topic in cluster.topics
 
     async def _ensure(self, topic: str, config: Mapping[str, str | int]) -> str:
+        self._runtime.lookup.creators[topic] = partial(self._ensure, topic, config)
         if not await self.exists(topic):
             new = Client(self._runtime).topic(topic)
             await new.create(partitions=1, replicas=self._options.replicas, config=config, exist_ok=True)
@@ -54,7 +56,9 @@ class Topics:
     async def of_queue(self, queue: str) -> str:
         """Create a shared queue's topic if it is missing, and return its name."""
         options = self._options
-        if not await self.exists(topic := options.queue_topic(queue)):
+        topic = options.queue_topic(queue)
+        self._runtime.lookup.creators[topic] = partial(self.of_queue, queue)
+        if not await self.exists(topic):
             limit = {"max.message.bytes": self.sizes.of_tasks} if self.sizes.of_tasks else {}
             await create_task_topic(
                 self._runtime,

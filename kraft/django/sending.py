@@ -7,6 +7,7 @@ import math
 import uuid
 from collections.abc import Sequence
 from datetime import datetime, timedelta
+from functools import partial
 
 import msgspec
 from django.utils import timezone
@@ -56,6 +57,7 @@ async def ensure_topic(runtime: ClientRuntime, options: BackendOptions, queue: s
     """Create the topic for a queue and one of Django's priorities, and return its name."""
     runtime.check()
     topic, cluster = options.topic(queue), runtime.cluster
+    runtime.lookup.creators[topic] = partial(ensure_topic, runtime, options, queue)
     if topic not in cluster.topics:
         with explained():
             await cluster.refresh([topic])

@@ -111,7 +111,7 @@ class RecordSender:
         """Look up or create the topics of the buffered records, as their first record would."""
         for topic, partition in self._outbox.waiting_partitions():
             try:
-                count = await self._lookup.partition_count(topic, create=True)
+                count = await self._lookup.restore(topic)
             except KafkaError:
                 continue  # the records wait for their topic, up to the delivery timeout
             if partition >= count:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter
+from collections.abc import Awaitable, Callable
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
@@ -35,6 +36,17 @@ class TopicLookup:
         self._lookups: dict[tuple[str, bool], tuple[asyncio.Task[int], asyncio.Event]] = {}
         self._callers: Counter[str] = Counter()
         self._closed = False
+        self.creators: dict[str, Callable[[], Awaitable[object]]] = {}
+        """The functions that create missing topics, for the topics that need settings of their own."""
+
+    async def restore(self, topic: str) -> int:
+        """Create a missing topic as its first record would, and count its partitions.
+
+        The topic's creator comes first, because the cluster would give the topic only the default settings.
+        """
+        if (create := self.creators.get(topic)) is not None:
+            await create()
+        return await self.partition_count(topic, create=True)
 
     async def partition_count(self, topic: str, partition: int | None = None, *, create: bool = False) -> int:
         """Count a topic's partitions; raises UnknownTopicError if the topic or its `partition` is missing.

@@ -71,7 +71,7 @@ class SideTopics:
 
         An existing topic gets room for a record of `size` bytes, as in `fit`.
         """
-        self._creators[name] = partial(_create, self._runtime, name, served, config, extra_bytes)
+        self._remember(name, served, config, extra_bytes)
         self._served[name] = served, extra_bytes
         was_missing = await self._creators[name]()
         await self.fit(name, served, size, extra_bytes=extra_bytes)
@@ -79,10 +79,19 @@ class SideTopics:
 
     async def ensure_twin(self, name: str, served: str, *, size: int = 0) -> bool:
         """Like `ensure`, for a topic that has the partitions and the configuration of the `served` topic."""
-        self._creators[name] = partial(_create, self._runtime, name, served, None, 0)
+        self._remember(name, served, None, 0)
         was_missing = await self._creators[name]()
         await self.fit(name, served, size)
         return was_missing
+
+    def _remember(self, name: str, served: str, config: Mapping[str, str] | None, extra_bytes: int) -> None:
+        """Keep the topic's settings, for a deletion of the topic and for a new cluster."""
+        self._creators[name] = partial(_create, self._runtime, name, served, config, extra_bytes)
+        self._runtime.lookup.creators[name] = partial(self._create_in_new_cluster, name, served)
+
+    async def _create_in_new_cluster(self, name: str, served: str) -> None:
+        await self._runtime.lookup.restore(served)
+        await self._creators[name]()
 
     async def fit(self, name: str, served: str, size: int, *, extra_bytes: int = 0) -> None:
         """Raise the topic's limit to that of `served` plus `extra_bytes`, if a record of `size` may not fit.

@@ -113,6 +113,20 @@ async def test_the_sdk_says_so_and_sends_its_buffered_records_to_the_new_cluster
     assert said.levelno == logging.WARNING
 
 
+async def test_the_delay_topic_of_a_buffered_record_has_its_settings_in_the_new_cluster(address):
+    async with kraft.connect(address.bootstrap) as k:
+        orders = k.topic("orders", value=str)
+        await orders.send("before", after=3600)
+        settings = await k.runtime.admin.topic_configs("kraft-delayed.orders")
+        await address.wipe()
+        await until(k.runtime.cluster.open_connections, lambda count: count == 0)
+        await orders.send_soon("buffered", after=3600)
+        await address.start()
+        await k.flush()
+        assert settings["cleanup.policy"] == "compact"
+        assert await k.runtime.admin.topic_configs("kraft-delayed.orders") == settings
+
+
 async def test_a_restart_with_the_same_data_is_no_new_cluster(address):
     async with kraft.connect(address.bootstrap) as k:
         orders = k.topic("orders", value=str)
