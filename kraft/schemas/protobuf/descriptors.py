@@ -11,6 +11,8 @@ from google.protobuf.descriptor_pb2 import (
     FileDescriptorProto,
 )
 
+from kafkawire.codec.varints import read_varint
+
 
 def scope_of(file: FileDescriptorProto) -> str:
     """The start of a file's qualified names: `.shop`, or nothing without a package."""
@@ -50,6 +52,18 @@ def message_indexes(
             counts[outer] = counts.get(outer, 0) + 1
             indexes[name[1:]] = (*indexes.get(outer, ()), counts[outer] - 1)
     return indexes
+
+
+def split_indexes(body: bytes) -> tuple[list[int], bytes]:
+    """The indexes of a message's type, and the encoded message. An empty list means the first type."""
+    count, position = read_varint(body, 0)
+    if not 0 <= count <= len(body):
+        raise ValueError("Expected the indexes of a Protobuf message after the schema id")
+    indexes = []
+    for _ in range(count):
+        index, position = read_varint(body, position)
+        indexes.append(index)
+    return indexes or [0], body[position:]
 
 
 def type_of(field: FieldDescriptorProto) -> str:

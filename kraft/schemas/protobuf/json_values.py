@@ -23,13 +23,13 @@ def write_message(pool: DescriptorPool, name: str, document: bytes) -> bytes:
         raise ValueError(" ".join(str(error).split()).rstrip(".")) from None
 
 
-def read_message(pool: DescriptorPool, name: str, body: bytes) -> str:
-    """Translate a bare message to JSON."""
+def read_message(pool: DescriptorPool, name: str, body: bytes, *, uses_json_names: bool = False) -> str:
+    """Translate a bare message to JSON. A field's JSON name is by default in camel case."""
     try:
         document = json_format.MessageToDict(
             GetMessageClass(pool.FindMessageTypeByName(name)).FromString(body),
             always_print_fields_with_no_presence=True,
-            preserving_proto_field_name=True,
+            preserving_proto_field_name=not uses_json_names,
             descriptor_pool=pool,
         )
     except (DecodeError, json_format.Error) as error:

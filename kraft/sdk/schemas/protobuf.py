@@ -9,9 +9,9 @@ from typing import Any, TypeVar, cast
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from google.protobuf.message import Message
 
-from kafkawire.codec.varints import read_varint, zigzag
+from kafkawire.codec.varints import zigzag
 from kraft.schemas.prefix import SchemaKey, prefix_length, schema_key_of
-from kraft.schemas.protobuf.descriptors import message_indexes
+from kraft.schemas.protobuf.descriptors import message_indexes, split_indexes
 from kraft.schemas.protobuf.proto_text import proto_text
 from kraft.schemas.schema import InvalidSchemaError
 from kraft.sdk.errors import UsageError
@@ -93,18 +93,6 @@ def message_names(text: str) -> dict[tuple[int, ...], str]:
         elif token[0] == "}" and len(scopes) > 1:
             scopes.pop()
     return names
-
-
-def split_indexes(body: bytes) -> tuple[list[int], bytes]:
-    """The indexes of a message's type, and the encoded message. An empty list means the first type."""
-    count, position = read_varint(body, 0)
-    if not 0 <= count <= len(body):
-        raise ValueError("Expected the indexes of a Protobuf message after the schema id")
-    indexes = []
-    for _ in range(count):
-        index, position = read_varint(body, position)
-        indexes.append(index)
-    return indexes or [0], body[position:]
 
 
 def _indexes(descriptor: Any) -> list[int]:

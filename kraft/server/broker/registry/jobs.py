@@ -14,6 +14,7 @@ from coordinator.schemas.values import Forms, Source
 from kraft.schemas.avro.schema import AvroSchema
 from kraft.schemas.limits import checked_size
 from kraft.schemas.parsing import parse
+from kraft.schemas.reading import ValueReader, value_reader
 from kraft.schemas.schema import (
     Direction,
     Finding,
@@ -27,6 +28,7 @@ from kraft.schemas.writing import MISFITS, ValueWriter, value_writer
 
 MAX_FINDINGS: Final = 50
 MAX_MESSAGE_LENGTH: Final = 1000
+MAX_DOCUMENT_BYTES: Final = 32 * 1024 * 1024
 NO_PARSER: Final = 0
 """The result of a job whose format needs an extra that is not installed."""
 
@@ -69,7 +71,22 @@ class WrittenValues(Struct, frozen=True):
     misfit: str = ""
 
 
-Job = Parse | Check | Serialize | Write
+class Read(Struct, frozen=True, tag=True):
+    """Gives the `ReadValues` of encoded values. The last document may pass `max_bytes`."""
+
+    source: Source
+    values: list[bytes]
+    max_bytes: int
+
+
+class ReadValues(Struct, frozen=True):
+    """The JSON of the first values. If the next value does not fit the schema, `misfit` is the reason."""
+
+    documents: list[bytes]
+    misfit: str = ""
+
+
+Job = Parse | Check | Serialize | Write | Read
 
 
 class Findings(Struct, frozen=True):
@@ -97,7 +114,9 @@ def perform(job: bytes) -> bytes:
     return msgspec.msgpack.encode((None, reason))
 
 
-def _result(job: Job) -> Parsed | Findings | WrittenValues | str:
+def _result(job: Job) -> Parsed | Findings | WrittenValues | ReadValues | str:
+    if isinstance(job, Read):
+        return _read(job)
     if isinstance(job, Write):
         return _written(job)
     schema, flaw = _parsed(job.source)
@@ -142,6 +161,25 @@ def _written(job: Write) -> WrittenValues:
             return WrittenValues(values, f"the encoded data pass {job.max_bytes:,} bytes")
         values.append(value)
     return WrittenValues(values)
+
+
+def _read(job: Read) -> ReadValues:
+    read, documents, size = _reader(job.source), list[bytes](), 0
+    for value in job.values:
+        try:
+            documents.append(read(value))
+        except MISFITS as error:
+            return ReadValues(documents, str(error)[:MAX_MESSAGE_LENGTH] or type(error).__name__)
+        if len(documents[-1]) > MAX_DOCUMENT_BYTES:
+            return ReadValues(documents[:-1], f"the JSON has more than {MAX_DOCUMENT_BYTES:,} bytes")
+        if (size := size + len(documents[-1])) >= job.max_bytes:
+            break
+    return ReadValues(documents)
+
+
+@lru_cache(64)
+def _reader(source: Source) -> ValueReader:
+    return value_reader(SchemaType(source.schema_type), source.text, dict(source.referenced))
 
 
 @lru_cache(64)

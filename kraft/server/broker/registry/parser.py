@@ -23,6 +23,8 @@ from kraft.server.broker.registry.jobs import (
     Findings,
     Job,
     Parse,
+    Read,
+    ReadValues,
     Serialize,
     Write,
     WrittenValues,
@@ -69,6 +71,10 @@ class Parser:
     async def write(self, source: Source, documents: list[bytes | None], max_bytes: int) -> WrittenValues:
         """Encode JSON documents with a schema."""
         return await self._run(Write(source, documents, max_bytes), WrittenValues)
+
+    async def read(self, source: Source, values: list[bytes], max_bytes: int) -> ReadValues:
+        """Decode values to JSON with a schema."""
+        return await self._run(Read(source, values, max_bytes), ReadValues)
 
     async def check(self, shard: RegistryShard, plan: Plan, versions: Iterable[Version]) -> Findings:
         """Check the plan's schema against each version, up to the first version that refuses it."""

@@ -11,10 +11,10 @@ from kafkawire.errors import KafkaError
 from kraft.admin.operations.records.columns import ColumnTypes, protobuf_columns
 from kraft.admin.operations.records.decoding.proto_files import compile_file
 from kraft.schemas.protobuf.compiling import Compiled, compile_registered, load_descriptor_set
-from kraft.schemas.protobuf.descriptors import message_indexes
+from kraft.schemas.protobuf.descriptors import message_indexes, split_indexes
 from kraft.schemas.protobuf.json_values import read_message, write_message
 from kraft.sdk.schemas.framing import SchemaText
-from kraft.sdk.schemas.protobuf import schema_of_file, split_indexes
+from kraft.sdk.schemas.protobuf import schema_of_file
 
 
 class ProtobufMessages:
