@@ -246,6 +246,34 @@ HTTP_API: Final = (
         "Ours. Limit of a request's body in the HTTP API, and of one record in a stream.",
         _POSITIVE,
     ),
+    broker_setting(
+        "consumer.instances.max",
+        _INT,
+        256,
+        "Ours. Limit of the HTTP API's consumer instances on one broker. One principal gets half.",
+        Between(2, LONG_MAX),
+    ),
+    broker_setting(
+        "consumer.instance.timeout.ms",
+        _INT,
+        300_000,
+        "Ours, as in Confluent's REST Proxy. Time without a request after which a consumer instance ends.",
+        _POSITIVE,
+    ),
+    broker_setting(
+        "consumer.request.timeout.ms",
+        _INT,
+        1000,
+        "Ours, as in Confluent's REST Proxy. Default for the longest time of a consumer instance's read.",
+        _NATURAL,
+    ),
+    broker_setting(
+        "consumer.request.max.bytes",
+        _INT,
+        4 * 1024 * 1024,
+        "Ours. Limit of the keys and values in a consumer instance's read. Confluent's default is 64 MiB.",
+        _POSITIVE,
+    ),
 )
 
 FAILURE_DETECTION: Final = (

@@ -47,18 +47,24 @@ class Caller:
     def as_user(self, user: str, password: str) -> Caller:
         return replace(self, headers={"Authorization": basic(user, password)})
 
-    async def lines(self, path: str, body: Any = None, headers: Json | None = None) -> tuple[int, list[Json]]:
-        """GET, or POST with a body. Returns the status, and the documents of the response."""
-        method, data = "GET" if body is None else "POST", json.dumps(body) if isinstance(body, dict) else body
+    async def lines(
+        self, path: str, body: Any = None, headers: Json | None = None, method: str = ""
+    ) -> tuple[int, list[Json]]:
+        """By default GET, or POST with a body. Returns the status, and the documents of the response."""
+        method = method or ("GET" if body is None else "POST")
+        data = json.dumps(body) if isinstance(body, dict) else body
         async with self.http.request(
             method, self.url + path, data=data, headers=self.headers | (headers or {}), ssl=self.tls
         ) as response:
             documents = [json.loads(each) for each in (await response.read()).split(b"\r\n") if each]
         with suppress(RestError):
             operation = description()["paths"][find_route(method, path.partition("?")[0])[0].path]
-            content = operation[method.lower()]["responses"]["200" if response.ok else "default"]["content"]
-            schema = content[response.content_type]["schema"] | {"components": description()["components"]}
+            described = operation[method.lower()]["responses"][
+                str(response.status) if response.ok else "default"
+            ]
             for each in documents[:20]:
+                schema = described["content"][response.content_type]["schema"]
+                schema = schema | {"components": description()["components"]}
                 jsonschema.Draft202012Validator(schema).validate(each)
         return response.status, documents
 

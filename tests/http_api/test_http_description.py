@@ -19,13 +19,14 @@ async def test_each_described_route_is_served_and_on_the_page(start: Start) -> N
     assert sorted(described) == sorted((each.method, each.path) for each in ROUTES)
     for method, path in described:
         assert f"<b>{method}</b> {path}<" in page
-        assert await api.code(re.sub(r"\{\w+\}", "1", path), None if method == "GET" else {}) == 403
+        async with api.http.request(method, api.url + re.sub(r"\{\w+\}", "1", path)) as response:
+            assert (response.status, (await response.json())["error_code"]) == (403, 403)
     schemas = document["components"]["schemas"]
     assert set(re.findall(r"#/components/schemas/(\w+)", str(document))) == set(schemas)
     assert [
         name for each in schemas.values() for name in each["properties"] if f"{name}</code>" not in page
     ] == []
-    assert "Consumer instances are left out, because" in page
+    assert "A consumer instance lives on the broker that created it" in page
 
 
 def test_the_manual_has_each_error_code() -> None:

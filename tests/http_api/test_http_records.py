@@ -73,7 +73,7 @@ async def test_a_bad_request_stores_nothing(start: Start, monkeypatch: pytest.Mo
         ("/topics/%ff%0a", good, v2("json"), 400),
         ("/topics", good, {}, 405),
         ("/topics/t/other", None, {}, 404),
-        ("/consumers/g", good, {}, 501),
+        ("/consumers/g/instances/none/offsets", {}, {}, 40403),
         ("/v3/clusters/other/topics/t/records", ONE, {}, 404),
         ("/topics/none/partitions/0/records?offset=0", None, {}, 40401),
         (f"{READ}offset=2", None, {}, 41601),

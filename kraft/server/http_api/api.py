@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import Final
 
 import msgspec
@@ -15,6 +15,7 @@ from kraft.server.broker.broker import BrokerServer
 from kraft.server.http_api.budget import RequestBudget
 from kraft.server.http_api.call import HEADERS, JSON, RestCall
 from kraft.server.http_api.clients import CallerClients
+from kraft.server.http_api.consumers.service import HttpConsumers
 from kraft.server.http_api.errors import FAILURES, RestError, failure_of, status_of
 from kraft.server.http_api.page import DOCUMENTS
 from kraft.server.http_api.producing.schemas import SchemaWriters
@@ -38,8 +39,10 @@ class HttpApi:
         self._broker = broker
         self._callers = callers
         self._budget = RequestBudget()
-        self._clients = CallerClients(broker.context, Relay(broker, callers))
-        self.services = RestServices(SchemaWriters(), HttpQueues(broker, self._clients), asyncio.Event())
+        relay, writers = Relay(broker, callers), SchemaWriters()
+        self._clients = CallerClients(broker.context, relay)
+        consumers = HttpConsumers(broker.context, relay, writers.parser)
+        self.services = RestServices(writers, HttpQueues(broker, self._clients), consumers, asyncio.Event())
         self._awaited: set[asyncio.Future[None]] = set()
         """The ends of the open requests that do not poll."""
         self._upkeep = OwnedTasks()
@@ -114,13 +117,17 @@ class HttpApi:
     async def drain(self) -> None:
         """Refuse new requests, and give open requests DRAIN_SECONDS, so that no outcome stays unknown."""
         self.services.stopping.set()
-        if self._awaited:
-            await asyncio.wait(self._awaited, timeout=DRAIN_SECONDS)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(DRAIN_SECONDS):
+                await self.services.consumers.drain()
+                if self._awaited:
+                    await asyncio.wait(self._awaited)
 
     async def close(self) -> None:
         """End all clients. Other brokers can still finish the tasks that callers have taken here."""
         self.services.stopping.set()
         await self._upkeep.close()
+        await self.services.consumers.close()
         await self._clients.close()
         await self.services.queues.close()
         await self.services.writers.close()

@@ -84,6 +84,12 @@ class RestCall(msgspec.Struct, frozen=True):
         await self.write(response, data, is_whole=True)
         return response
 
+    async def reply_empty(self) -> web.StreamResponse:
+        """Send the status 204."""
+        response = web.Response(status=204, headers=HEADERS)
+        await self.write(response, b"", is_whole=True)
+        return response
+
     async def write(self, response: web.StreamResponse, data: bytes, *, is_whole: bool = False) -> None:
         """Send bytes, which count until the caller has read them. Raises OSError."""
         if not response.prepared:

@@ -10,7 +10,7 @@ import msgspec
 
 from kraft.server.http_api.call import JSON
 from kraft.server.http_api.errors import RestFailure
-from kraft.server.http_api.table import NO_CONSUMERS, NUMBERS_IN_PATHS, ROUTES, RestRoute
+from kraft.server.http_api.table import NUMBERS_IN_PATHS, ROUTES, RestRoute
 from kraft.version import __version__
 
 _Schema = dict[str, Any]
@@ -23,7 +23,7 @@ _ABOUT: Final = (
     "Produce, read and work on queues without a Kafka client. Each broker answers for all partitions.",
     "Log in with a password (Basic), a token (Bearer) or a client certificate. The ACLs and quotas of the "
     "Kafka port apply. A cluster without logins needs http.api.enable=true.",
-    NO_CONSUMERS,
+    "A consumer instance lives on the broker that created it. Send its requests to its base_uri.",
 )
 _REFERENCE: Final = "#/components/schemas/{name}"
 
@@ -61,25 +61,27 @@ def _operation(route: RestRoute, components: dict[str, _Schema]) -> _Schema:
         for name in re.findall(r"\{(\w+)\}", route.path)
     ]
     failures = {JSON: _one_of(RestFailure)}
-    if route.method == "POST" and not route.polls:  # the result of one item can set the status
-        failures[route.response_type] = _one_of(RestFailure, *route.gives)
+    results: _Schema = {"204": {"description": "Done."}}
+    if route.gives:
+        content = dict.fromkeys(route.response_types, _one_of(*route.gives))
+        results = {"200": {"description": "The results.", "content": content}}
+    if route.method == "POST" and not route.polls and not route.path.startswith("/consumers"):
+        # the result of one item can set the status
+        failures[route.response_types[0]] = _one_of(RestFailure, *route.gives)
     operation: _Schema = {
         "operationId": route.name,
         "summary": route.summary,
         "description": route.description,
         "parameters": parameters,
-        "responses": {
-            "200": {"description": "The results.", "content": {route.response_type: _one_of(*route.gives)}},
-            "default": {"description": "A failure.", "content": failures},
-        },
+        "responses": results | {"default": {"description": "A failure.", "content": failures}},
     }
-    if route.takes is not None and route.method == "POST":
+    if route.takes is not None and route.body_types:
         content = dict.fromkeys(route.body_types, _one_of(route.takes))
         operation["requestBody"] = {"required": not route.polls, "content": content}
     elif route.takes is not None:
         query = components.pop(route.takes.__name__)
         parameters += [
-            {"name": name, "in": "query", "required": name in query["required"], "schema": schema}
+            {"name": name, "in": "query", "required": name in query.get("required", ()), "schema": schema}
             for name, schema in query["properties"].items()
         ]
     return operation

@@ -65,7 +65,10 @@ def _section(line: str, operation: _Schema) -> Iterator[str]:
         yield "<h3>Query</h3><table>"
         yield from _rows({each["name"]: each["schema"] for each in query}, required, "")
         yield "</table>"
-    for title, body in (("Body", operation.get("requestBody")), ("Response", operation["responses"]["200"])):
+    for title, body in (
+        ("Body", operation.get("requestBody")),
+        ("Response", operation["responses"].get("200")),
+    ):
         if body is not None:
             yield f"<h3>{title}</h3><p><code>{'<br>'.join(body['content'])}</code></p>"
             yield from _object(next(iter(body["content"].values()))["schema"])

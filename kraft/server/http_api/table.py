@@ -11,6 +11,8 @@ from urllib.parse import unquote
 from aiohttp import web
 
 from kraft.server.http_api.call import JSON, RestCall
+from kraft.server.http_api.consumers import bodies
+from kraft.server.http_api.consumers.service import HttpConsumers
 from kraft.server.http_api.describing import v2, v3
 from kraft.server.http_api.errors import RestError, RestFailure
 from kraft.server.http_api.producing.schemas import SchemaWriters
@@ -20,10 +22,6 @@ from kraft.server.http_api.queues.receipts import TaskVerb
 from kraft.server.http_api.queues.service import FinishedTasks, FinishTasks, HttpQueues, TakenTasks, TakeTasks
 from kraft.server.http_api.reading import ReadQuery, ReadRecords, read
 
-NO_CONSUMERS: Final = (
-    "Consumer instances are left out, because an instance lives in one process and is lost behind a load "
-    "balancer. Read /topics/TOPIC/partitions/N/records, or take tasks from /queues/QUEUE/take."
-)
 NUMBERS_IN_PATHS: Final = ("partition", "broker")
 _LONGEST_NAME: Final = 249
 
@@ -33,11 +31,15 @@ class RestServices(NamedTuple):
 
     writers: SchemaWriters
     queues: HttpQueues
+    consumers: HttpConsumers
     stopping: asyncio.Event
 
 
 class RestRoute(NamedTuple):
-    """`takes` is the query of a GET, or the body of a POST. A route that `polls` ends with its caller."""
+    """`takes` is the body if the route has `body_types`, and else the query.
+
+    A route that `gives` nothing has the status 204. A route that `polls` ends with its caller.
+    """
 
     name: str
     method: str
@@ -48,7 +50,7 @@ class RestRoute(NamedTuple):
     takes: type | None
     gives: tuple[Any, ...]
     body_types: tuple[str, ...] = (JSON,)
-    response_type: str = JSON
+    response_types: tuple[str, ...] = (JSON,)
     polls: bool = False
 
 
@@ -77,7 +79,7 @@ _PRODUCE: Final = RestRoute(
     ProduceV2,
     (ProducedV2,),
     tuple(KINDS),
-    RESPONSE_TYPE,
+    (RESPONSE_TYPE,),
 )
 _V3: Final = "/v3/clusters/{cluster_id}"
 _V2_PARTITION: Final = "/topics/{topic}/partitions/{partition}"
@@ -99,7 +101,7 @@ def _describing(
     is_v3 = path.startswith("/v3/")
     summary = f"{name.replace('_', ' ').capitalize().removesuffix(' v2')}, version {3 if is_v3 else 2}"
     route = RestRoute(name, "GET", path, summary, needs, lambda _, call: serve(call), None, (gives,))
-    return route if is_v3 else route._replace(response_type=RESPONSE_TYPE)
+    return route if is_v3 else route._replace(response_types=(RESPONSE_TYPE,))
 
 
 _DESCRIBING: Final = (
@@ -133,6 +135,114 @@ _DESCRIBING: Final = (
         "get_replica", f"{_V3_PARTITION}/replicas/{{broker}}", _DESCRIBE, v3.describe_replicas, v3.ReplicaV3
     ),
 )
+
+
+def _consuming(
+    line: str,
+    serve: Callable[[HttpConsumers, RestCall], Awaitable[web.StreamResponse]],
+    summary: str,
+    description: str,
+    takes: type | None = None,
+    gives: object = None,
+) -> RestRoute:
+    """`line` has the method, and the path below an instance."""
+    method, _, below = line.partition(" ")
+    return RestRoute(
+        f"consumer_{serve.__name__}",
+        method,
+        f"/consumers/{{group}}/instances/{{instance}}{below}",
+        summary,
+        description,
+        lambda services, call: serve(services.consumers, call),
+        takes,
+        () if gives is None else (gives,),
+        (RESPONSE_TYPE,),
+        (RESPONSE_TYPE,),
+    )
+
+
+_ASSIGNED: Final = "The partitions must be assigned to the instance."
+_CONSUMING: Final = (
+    _consuming(
+        "POST",
+        HttpConsumers.create,
+        "Create a consumer instance",
+        "The instance lives on this broker, and only its creator can use it. All its routes need READ on "
+        "the group.",
+        bodies.NewInstance,
+        bodies.CreatedInstance,
+    )._replace(path="/consumers/{group}"),
+    _consuming(
+        "DELETE",
+        HttpConsumers.delete,
+        "Delete a consumer instance",
+        "The instance leaves its group. With auto commit, it first tries to commit the delivered records.",
+    ),
+    _consuming(
+        "POST /subscription",
+        HttpConsumers.subscribe,
+        "Subscribe",
+        "The instance joins its group at the next read.",
+        bodies.NewSubscription,
+    ),
+    _consuming(
+        "GET /subscription",
+        HttpConsumers.get_subscription,
+        "Get the subscription",
+        "A pattern is matched again during reads.",
+        gives=bodies.SubscribedTopics,
+    ),
+    _consuming("DELETE /subscription", HttpConsumers.unsubscribe, "Unsubscribe", "Also ends an assignment."),
+    _consuming(
+        "POST /assignments",
+        HttpConsumers.assign,
+        "Assign partitions",
+        "The instance reads these partitions without joining its group.",
+        bodies.NamedPartitions,
+    ),
+    _consuming(
+        "GET /assignments",
+        HttpConsumers.get_assignment,
+        "Get the assignment",
+        "A subscription gets its partitions during reads.",
+        gives=bodies.NamedPartitions,
+    ),
+    _consuming(
+        "GET /records",
+        HttpConsumers.read,
+        "Read as a consumer instance",
+        "Needs READ on the topics. Accept must not name only other formats than the instance's.",
+        bodies.RecordsQuery,
+        list[bodies.ConsumedRecord],
+    )._replace(body_types=(), response_types=tuple(KINDS), polls=True),
+    _consuming(
+        "POST /offsets",
+        HttpConsumers.commit,
+        "Commit offsets",
+        "The group goes on after each given offset. The response is an empty list.",
+        bodies.OffsetsToCommit,
+        list[bodies.PartitionOffset],
+    ),
+    _consuming(
+        "GET /offsets",
+        HttpConsumers.get_offsets,
+        "Get committed offsets",
+        "This GET has a body.",
+        bodies.NamedPartitions,
+        bodies.CommittedOffsets,
+    ),
+    _consuming("POST /positions", HttpConsumers.seek, "Seek", _ASSIGNED, bodies.NewPositions),
+    _consuming(
+        "POST /positions/beginning",
+        HttpConsumers.seek_to_beginning,
+        "Seek to the beginning",
+        _ASSIGNED,
+        bodies.NamedPartitions,
+    ),
+    _consuming(
+        "POST /positions/end", HttpConsumers.seek_to_end, "Seek to the end", _ASSIGNED, bodies.NamedPartitions
+    ),
+)
 ROUTES: Final = (
     _PRODUCE,
     _PRODUCE._replace(
@@ -160,6 +270,7 @@ ROUTES: Final = (
         lambda _, call: read(call),
         ReadQuery,
         (ReadRecords,),
+        body_types=(),
         polls=True,
     ),
     RestRoute(
@@ -179,6 +290,7 @@ ROUTES: Final = (
         TaskVerb.REJECT, "The tasks are finished, after their dead letters if the group has a topic for them."
     ),
     _finishing(TaskVerb.RENEW, "The lock time of the tasks starts again."),
+    *_CONSUMING,
     *_DESCRIBING,
 )
 
@@ -206,6 +318,4 @@ def find_route(method: str, raw_path: str) -> tuple[RestRoute, dict[str, str]]:
         return route, names
     if matches:
         raise RestError(405, f"This route takes {' or '.join(matches)}.", {"Allow": ", ".join(matches)})
-    if raw_path.startswith("/consumers"):
-        raise RestError(501, NO_CONSUMERS)
     raise RestError(404, "No such route. /http lists the routes.")

@@ -121,6 +121,14 @@ async def fetch_offsets(
     coordinator: Coordinator, options: SessionOptions, partitions: Iterable[TopicPartition]
 ) -> dict[TopicPartition, Found]:
     """The group's stable committed offsets. Partitions without an offset are omitted."""
+    commits = await fetch_commits(coordinator, options, partitions)
+    return {partition: Found(commit.offset, commit.leader_epoch) for partition, commit in commits.items()}
+
+
+async def fetch_commits(
+    coordinator: Coordinator, options: SessionOptions, partitions: Iterable[TopicPartition]
+) -> dict[TopicPartition, CommittedPartition]:
+    """Like `fetch_offsets`, with the metadata of each commit."""
     group_class = OffsetFetchRequest.OffsetFetchRequestGroup
     topics = [
         group_class.OffsetFetchRequestTopics(name=name, partition_indexes=list(indexes))
@@ -134,8 +142,8 @@ async def fetch_offsets(
         ApiKey.OFFSET_FETCH, request, _offset_fetch_error, options.commit_timeout
     )
     return {
-        TopicPartition(topic.name, each.partition_index): Found(
-            each.committed_offset, each.committed_leader_epoch
+        TopicPartition(topic.name, each.partition_index): CommittedPartition(
+            each.partition_index, each.committed_offset, each.committed_leader_epoch, each.metadata
         )
         for topic in response.groups[0].topics
         for each in topic.partitions

@@ -60,7 +60,7 @@ class SchemaWriters:
 
     def __init__(self) -> None:
         self._workers = Workers()
-        self._parser = Parser(self._workers.run)
+        self.parser = Parser(self._workers.run)
 
     async def find(self, call: RestCall, side: str, choice: SchemaChoice) -> ChosenSchema:
         """Register or look up the schema."""
@@ -73,7 +73,7 @@ class SchemaWriters:
             described = await _ask(call, side, _request(subject, choice))
             found = await call.context.registry.service.find(described.id, described.subject)
         except RegistryError as error:
-            raise _refusal(side, error.code, error.message) from None
+            raise registry_refusal(side, error.code, error.message) from None
         if found is None:
             raise RestError(RestCode.BAD_SCHEMA, f"The {side}'s schema has been deleted.")
         if choice.type not in (None, kind := _KINDS[found.source.schema_type]):
@@ -87,7 +87,7 @@ class SchemaWriters:
         names: Sequence[str] = ()
         if choice.schema is not None and choice.type is not None:
             names = (
-                await self._parser.parse(Source(SCHEMA_TYPES[choice.type], choice.schema, ()))
+                await self.parser.parse(Source(SCHEMA_TYPES[choice.type], choice.schema, ()))
             ).forms.record_names
         if not names:
             raise RestError(422, f"{choice.strategy} needs the text or id of a schema that has a name.")
@@ -99,9 +99,9 @@ class SchemaWriters:
         """Encode each document behind the schema's id. JSON's null stays a null key or value."""
         documents = [None if each == NULL else bytes(each) for each in data]
         try:
-            written = await self._parser.write(schema.source, documents, call.max_bytes)
+            written = await self.parser.write(schema.source, documents, call.max_bytes)
         except RegistryError as error:
-            raise _refusal(side, error.code, error.message) from None
+            raise registry_refusal(side, error.code, error.message) from None
         if written.misfit:
             which = f"{side} of record {len(written.values)}" if len(data) > 1 else side
             raise RestError(
@@ -131,11 +131,11 @@ async def _ask(call: RestCall, side: str, request: RegistryRequest) -> _Describe
     response = await call.context.registry.service.request(call.caller.audited, request)
     if response.status != 200:
         failure = msgspec.json.decode(response.body, type=RestFailure)
-        raise _refusal(side, failure.error_code, failure.message)
+        raise registry_refusal(side, failure.error_code, failure.message)
     return msgspec.json.decode(response.body, type=_Described)
 
 
-def _refusal(side: str, code: int, message: str) -> RestError:
+def registry_refusal(side: str, code: int, message: str) -> RestError:
     """The registry's codes mean other things in the proxy's API."""
     own = RestCode.RETRIABLE if f"{code:d}".startswith(("5", "429")) else RestCode.BAD_SCHEMA
     return RestError(RestCode.DENIED if code == Code.DENIED else own, f"The {side}'s schema: {message}")
