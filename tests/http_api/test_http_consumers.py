@@ -172,7 +172,7 @@ async def test_wrong_requests_get_confluents_codes(start: Start) -> None:
     assert await reader.code("/subscription", {"topics": ["t"]}) == 40903
     assert await reader.code("/records", None, {"Accept": v2("avro")["Content-Type"]}) == 40601
     assert await reader.values(1) == [1]
-    assert "offset 1 of t-0" in (await api.ask(f"{reader.path}/records", status=500))["message"]
+    assert "offset 1 of t-0" in (await api.ask(f"{reader.path}/records", status=408))["message"]
     await reader.delete()
     reader = await create(api, {"name": "n", "format": "binary"}, assigned="t")
     assert await reader.values(2) == ["ew==", "Mw=="]

@@ -76,7 +76,7 @@ class RecordFormat:
             if not column.documents:
                 place = f"offset {records[0].offset} of {partition.topic}-{partition.partition}"
                 reason = f"The {side} at {place} is not {self._kind.lower()}: {column.misfit}."
-                raise RestError(RestCode.KAFKA_ERROR, f"{reason} To skip the record, set the position.")
+                raise RestError(RestCode.UNDECODABLE, f"{reason} To skip the record, set the position.")
             records = records[: len(column.documents)]
             columns.append(map(msgspec.Raw, column.documents))
         return [
