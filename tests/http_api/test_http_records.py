@@ -61,6 +61,8 @@ async def test_a_bad_request_stores_nothing(start: Start, monkeypatch: pytest.Mo
         ("/topics/t", b'{"records": [{"value": ' + b"[" * 200_000, v2("json"), 400),
         ("/topics/t", b"{" * (call.MAX_OBJECTS + 1), v2("json"), 413),
         ("/topics/t", b" " * 300_001, v2("json"), 413),
+        ("/topics/t", {"records": "no list"}, v2("json"), 400),
+        ("/topics/t", {"records": ["no object"]}, v2("json"), 400),
         ("/topics/t", {"records": []}, v2("json"), 422),
         ("/topics/t", {"records": [{}] * 10_001}, v2("json"), 422),
         ("/topics/t", {"records": [{"valeu": 1}]}, v2("json"), 422),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Annotated, Final
 
 import msgspec
@@ -22,6 +23,7 @@ KINDS: Final = {
     f"application/vnd.kafka.{each.lower()}.v2+json": each for each in ("JSON", "BINARY", *SCHEMA_TYPES)
 }
 MAX_RECORDS: Final = 10_000
+_WRONG_TYPE: Final = re.compile(r"Expected `[^`]+`, got `(?!null)")
 
 
 class RecordV2(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -63,7 +65,7 @@ async def produce_v2(writers: SchemaWriters, call: RestCall) -> web.StreamRespon
     """Serve a request, with or without a partition in its path."""
     if (kind := KINDS.get(call.request.content_type)) is None:
         raise RestError(415, f"Set Content-Type to one of {', '.join(KINDS)}.")
-    body, clock = await call.body(ProduceV2, takes_quoted_numbers=True), call.context.clock
+    body, clock = await _body(call), call.context.clock
     topic = await call.client.topic(call.path["topic"], may_create=True)
     usual = int(call.path["partition"]) if "partition" in call.path else None
     partitions = [usual if each.partition is None else each.partition for each in body.records]
@@ -83,6 +85,16 @@ async def produce_v2(writers: SchemaWriters, call: RestCall) -> web.StreamRespon
     offsets = [await _result(*each) async for each in in_turns(sent, clock)]
     status = 403 if any(each.error_code == RestCode.DENIED for each in offsets) else 200
     return await call.reply(ProducedV2(offsets, key_id, value_id), status, RESPONSE_TYPE)
+
+
+async def _body(call: RestCall) -> ProduceV2:
+    """As in Confluent's proxy, a value of the wrong JSON type is malformed, and a broken limit is invalid."""
+    try:
+        return await call.body(ProduceV2, takes_quoted_numbers=True)
+    except RestError as error:
+        if _WRONG_TYPE.search(str(error)):
+            raise RestError(400, str(error)) from None
+        raise
 
 
 async def _column(
