@@ -25,7 +25,7 @@ META_OPTION: Final = r"confluent\.(?:file|message|field|enum|enum_value)_meta"
 _TAG: Final = r'"[^"\\\n]*+"'
 _TOKEN: Final = re.compile(
     rf"""//.*|/\*[\s\S]*?(?:\*/|\Z)|"(?:\\.|[^"\\\n])*+"?|'(?:\\.|[^'\\\n])*+'?
-    |(?P<imported>\bimport\s*+(?:public\s*+)?["'](?:[\w./-]*/)?meta\.proto["'])
+    |(?P<imported>\bimport\s*+(?:(?:public|option)\s*+)?["'](?:[\w./-]*/)?meta\.proto["'])
     |(?P<entry>\boption\s++map_entry\s*+=\s*+true\s*+;)
     |(?P<statement>\boption\s*+)?\(\.?(?P<tagged>{META_OPTION})\)\.tags\s*+=\s*+
         \[(?P<tags>\s*+{_TAG}(?:\s*+,\s*+{_TAG}){{0,99}}+)\s*+\]

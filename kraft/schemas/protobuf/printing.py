@@ -12,6 +12,7 @@ from typing import Any, Final, TypeVar
 
 from google.protobuf.descriptor_pb2 import (
     EDITION_2023,
+    EDITION_2024,
     DescriptorProto,
     EnumDescriptorProto,
     FieldDescriptorProto,
@@ -39,6 +40,9 @@ T = TypeVar("T")
 
 _MAX_FIELD_NUMBER: Final = 2**29 - 1
 _MAX_ENUM_NUMBER: Final = 2**31 - 1
+_EDITIONS: Final = {EDITION_2023: "2023", EDITION_2024: "2024"}
+_VISIBILITIES: Final = {0: "", 1: "local ", 2: "export "}
+"""The keywords of edition 2024 before a message or an enum, by their `SymbolVisibility`."""
 
 
 def file_text(compiled: Compiled, *, normalize: bool) -> str:
@@ -67,21 +71,25 @@ class _Printer:
 
     def file(self) -> str:
         file = self._file
-        if file.syntax == "editions" and file.edition != EDITION_2023:
-            raise InvalidSchemaError("expected proto2, proto3 or edition 2023")
+        if file.syntax == "editions" and file.edition not in _EDITIONS:
+            raise InvalidSchemaError("expected proto2, proto3, edition 2023 or edition 2024")
         syntax = (
-            'edition = "2023";' if file.syntax == "editions" else f'syntax = "{file.syntax or "proto2"}";'
+            f'edition = "{_EDITIONS[file.edition]}";'
+            if file.syntax == "editions"
+            else f'syntax = "{file.syntax or "proto2"}";'
         )
         public = set(file.public_dependency)
+        option_imports: Iterable[str] = getattr(file, "option_dependency", ())  # from protobuf 6.31 on
         imports = self._sorted(enumerate(self._imports), lambda each: quoted(each[1]))
         messages = [
-            _block(f"message {each.name}", self._message(each, at, scope_of(file)))
+            _block(_head("message", each), self._message(each, at, scope_of(file)))
             for at, each in _parts(file, (), "message_type")
         ]
         sections = _sections(
             [syntax, f"package {file.package};"] if file.package else [syntax],
             [f"import {quoted(name)};" for index, name in imports if index not in public]
-            + [f"import public {quoted(name)};" for index, name in imports if index in public],
+            + [f"import public {quoted(name)};" for index, name in imports if index in public]
+            + [f"import option {quoted(name)};" for name in self._sorted(option_imports, quoted)],
             self._option_lines(file, ()),
             [*messages, *self._enums(file, ())],
             self._extends(file, ()),
@@ -108,7 +116,7 @@ class _Printer:
                 fields.append(self._field(field, at))
         oneofs = _parts(message, place, "oneof_decl")
         nested = [
-            _block(groups.get(f"{name}.{each.name}", f"message {each.name}"), self._message(each, at, name))
+            _block(groups.get(f"{name}.{each.name}", _head("message", each)), self._message(each, at, name))
             for at, each in _parts(message, place, "nested_type")
             if f"{name}.{each.name}" not in self._maps
         ]
@@ -150,7 +158,7 @@ class _Printer:
                 for value_at, value in (default, *self._sorted(others, lambda each: each[1].number))
             ]
             body = _sections(self._reserved(enum, _MAX_ENUM_NUMBER) + self._option_lines(enum, at) + values)
-            yield _block(f"enum {enum.name}", body)
+            yield _block(_head("enum", enum), body)
 
     def _extends(self, owner: FileDescriptorProto | DescriptorProto, place: Place) -> Iterator[str]:
         def extendee(part: tuple[Place, FieldDescriptorProto]) -> str:
@@ -226,6 +234,11 @@ def _parts(owner: Any, place: Place, attribute: str) -> list[tuple[Place, Any]]:
 
 def _sections(*sections: Iterable[str]) -> str:
     return "\n\n".join(filter(None, map("\n".join, sections)))
+
+
+def _head(keyword: str, declared: DescriptorProto | EnumDescriptorProto) -> str:
+    visibility = getattr(declared, "visibility", 0)  # from protobuf 6.31 on
+    return f"{_VISIBILITIES[visibility]}{keyword} {declared.name}"
 
 
 def _block(head: str, body: str) -> str:

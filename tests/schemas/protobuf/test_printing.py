@@ -128,6 +128,25 @@ message New {
   }];
 }
 """
+EDITION_2024 = """\
+edition = "2024";
+
+import option "confluent/meta.proto";
+
+export message New {
+  int32 id = 1 [(confluent.field_meta) = {
+    doc: "the key"
+  }];
+
+  export message Inner {}
+  local enum Kind {
+    KIND_UNKNOWN = 0;
+  }
+}
+"""
+NEEDS_2024 = pytest.mark.skipif(
+    "option_dependency" not in FileDescriptorProto.DESCRIPTOR.fields_by_name, reason="protobuf is too old"
+)
 BASKET = PROTO_FILES["shop/basket.proto"]
 MONEY = {"shop/money.proto": PROTO_FILES["shop/money.proto"]}
 
@@ -144,7 +163,11 @@ def served(schema: ProtobufSchema) -> FileDescriptorProto:
     return FileDescriptorProto.FromString(base64.b64decode(schema.serialized()))
 
 
-@pytest.mark.parametrize("text", [PROTO3, PROTO2, EDITION], ids=["proto3", "proto2", "edition"])
+@pytest.mark.parametrize(
+    "text",
+    [PROTO3, PROTO2, EDITION, pytest.param(EDITION_2024, marks=NEEDS_2024)],
+    ids=["proto3", "proto2", "edition", "edition 2024"],
+)
 def test_every_form_of_a_file_is_the_same_schema(text):
     schema = ProtobufSchema("\ufeff" + text.replace("\n", " // {\r\n").replace("  ", "\t/* é */"), {})
     assert schema.printed() == text
