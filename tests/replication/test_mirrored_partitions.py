@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.mirrors import MirrorSettings, MirrorSource, MirrorState, ProblemKind
 from kafkawire.records import build_batch
+from kraft.server.broker.cluster.registration import highest_producer_id
 from logstore.compaction.last_batches import LastBatches
 from metadata.controller.commands.mirror_commands import (
     PartitionReport,
@@ -191,6 +192,17 @@ def test_a_copy_waits_for_its_followers_and_for_min_insync_replicas():
     bench.fence(2, 3)
     bench.hear()
     assert bench.answer(batch(2, b"c"), end=3) is ProblemKind.UNWRITABLE
+
+
+def test_a_restart_never_allocates_above_a_copied_producer():
+    bench = Mirrored()
+    bench.answer(batch(0, b"a", **PRODUCER | {"producer_id": 900}), end=1)
+    bench.replicate()
+    assert highest_producer_id([bench.replica], bench.image) == -1
+    bench.order(StopMirrorTopics("old"))
+    bench.report(stop_offset=bench.stop())
+    bench.produce(1, b"own", **PRODUCER | {"producer_id": 5})
+    assert highest_producer_id([bench.replica], bench.image) == 5
 
 
 def test_a_promotion_takes_an_offset_only_for_an_open_transaction():

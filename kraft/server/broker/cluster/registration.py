@@ -89,5 +89,14 @@ def unknown_leader_epoch(replicas: Iterable[LocalReplica], image: MetadataImage)
 def highest_producer_id(partitions: Iterable[LocalReplica], image: MetadataImage) -> int:
     """The highest of this cluster's own producer ids that any of these logs knows, -1 without one."""
     end = own_producer_ids_end(image)
-    known = (state.producer_id for each in partitions for state in each.log.producers)
+    known = (producer_id for replica in partitions for producer_id in _producers_since_copy(replica))
     return max((each for each in known if each < end), default=-1)
+
+
+def _producers_since_copy(replica: LocalReplica) -> Iterable[int]:
+    """The producers of a log, without those that a mirror has copied from another cluster."""
+    settings = replica.settings
+    if settings.mirrored is not None:
+        return ()
+    copied_end = (settings.stop_offsets or {}).get(replica.index, -1)
+    return (state.producer_id for state in replica.log.producers if state.last_offset >= copied_end)
