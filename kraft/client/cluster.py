@@ -7,9 +7,9 @@ which cluster it belongs to. If that is another cluster:
 - At a bootstrap address, the cluster was replaced. The client drops its metadata and connections, counts the
   replacement in `replacements`, and calls `on_replaced`. Producers, consumers and caches drop their state
   then.
-- At any other address, the broker counts as unreachable: the address may have been recycled while the
-  client's own cluster lives on. If that cluster is gone, the client comes to the bootstrap addresses by
-  itself.
+- At any other address, or while the known cluster still answers, the broker counts as unreachable: its
+  address may have been recycled. If the known cluster is gone, the client comes to the bootstrap addresses
+  by itself.
 """
 
 from __future__ import annotations
@@ -59,6 +59,11 @@ _LOOKUPS = frozenset({ApiKey.METADATA, ApiKey.FIND_COORDINATOR, ApiKey.INIT_PROD
 """Requests of `call_any` that share the producers' connections. Admin requests may block for seconds."""
 _BESIDE_THROTTLED = "beside-throttled"
 """The purpose of the connections for short requests, while the usual connection waits for its quota."""
+_SIGN_OF_LIFE = 10.0
+"""Seconds for which a response on an open connection shows that the known cluster lives.
+
+An open connection alone shows nothing, since a machine that loses its power closes no connection.
+"""
 
 
 class Broker(NamedTuple):
@@ -370,7 +375,10 @@ class ClusterClient:
         except BaseException:
             connection.close()
             raise
-        if is_other and address not in self._seeds:
+        is_known_cluster_alive = self._pool.has_answered_since(
+            asyncio.get_running_loop().time() - _SIGN_OF_LIFE
+        )
+        if is_other and (address not in self._seeds or is_known_cluster_alive):
             connection.close()
             raise DisconnectedError("the broker belongs to another cluster")
         if is_other:

@@ -54,6 +54,10 @@ class ConnectionPool:
         """The file descriptors of the open connections."""
         return [each.descriptor for each in self._connections.values() if each.descriptor >= 0]
 
+    def has_answered_since(self, since: float) -> bool:
+        """Whether an open connection has had a response since that time of the event loop."""
+        return any(each.is_open and each.answered_at > since for each in self._connections.values())
+
     def reusable(self, key: _PoolKey, max_idle: float) -> Connection | None:
         """The open connection, or None. A connection that was idle beyond a positive `max_idle` is closed."""
         connection = self._connections.get(key)

@@ -16,6 +16,8 @@ from confluent_kafka import Producer
 
 import kraft
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.client.cluster import Broker, ClusterClient, parse_bootstrap
+from kraft.client.connections import DisconnectedError
 from kraft.client.transactions import TransactionalProducer
 from kraft.launch.local_cluster import plan_cluster
 from tests.forked_nodes import forked_cluster
@@ -218,3 +220,20 @@ async def test_the_new_cluster_refuses_a_transaction_of_the_former_cluster(addre
             await producer.commit()
         await producer.close()
     assert raised.value.code is ErrorCode.INVALID_PRODUCER_ID_MAPPING
+
+
+async def test_a_recycled_bootstrap_address_does_not_take_a_client_from_its_living_cluster(
+    address, tmp_path, monkeypatch
+):
+    other = Address(tmp_path / "other")
+    try:
+        await other.start()
+        async with ClusterClient(f"{address.bootstrap},{other.bootstrap}") as cluster:
+            await cluster.refresh()
+            monkeypatch.setattr("kraft.client.cluster._SIGN_OF_LIFE", PATIENCE)  # for a slow machine
+            cluster.brokers[2] = Broker(2, *parse_bootstrap(other.bootstrap)[0])
+            with pytest.raises(DisconnectedError, match="belongs to another cluster"):
+                await cluster.connection(2)
+            assert cluster.replacements == 0
+    finally:
+        await other.kill()
