@@ -3,7 +3,8 @@
 Every client runs the same steps; see interop/README.md. The exit status is 1 if:
 - an outcome differs from Apache Kafka's and interop/known_differences.toml gives no reason,
 - a client of the schema registry fails a step,
-- Connect, Streams or MirrorMaker loses or repeats a record, or
+- Connect, Streams or MirrorMaker loses or repeats a record,
+- the move from Apache Kafka and back loses or repeats a record, or a step of the move fails, or
 - no client could be run, or a named client could not be run.
 """
 
@@ -24,6 +25,7 @@ from interop import apache_kafka, page
 from interop.clients import CACHE, Client, InstallError, every_client, prepare
 from interop.execution import Report, run
 from interop.judgement import Difference, differences, known_differences
+from interop.move import run as move
 from interop.recording import KAFKA, OURS, Recording
 from interop.registry import run as registry
 from interop.stack import programs
@@ -34,12 +36,13 @@ from kraft.admin.operations.errors import OperationError
 from kraft.launch.children import StartError
 
 _CONSOLE = Console(highlight=False, soft_wrap=True)
+_TRIALS = (*PROGRAMS, move.NAME)
 
 
 def arguments() -> argparse.Namespace:
     """The command line."""
     only_ours = [registry.ALL, *registry.registry_clients()]
-    clients = [*every_client(), *only_ours, *PROGRAMS]
+    clients = [*every_client(), *only_ours, *_TRIALS]
     parser = argparse.ArgumentParser(prog="python -m interop", description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("clients", nargs="*", metavar="CLIENT", help=", ".join(clients))
     parser.add_argument(
@@ -62,8 +65,8 @@ def arguments() -> argparse.Namespace:
         parser.error("--against is ours, kafka, or HOST:PORT,…")
     if chosen.against != "ours" and chosen.compare:
         parser.error("--compare and --against cannot be combined")
-    if chosen.against != "ours" and PROGRAMS.keys() & chosen.clients:
-        parser.error(f"{', '.join(PROGRAMS)} kill a broker, and run only against ours")
+    if chosen.against != "ours" and set(_TRIALS) & set(chosen.clients):
+        parser.error(f"{', '.join(_TRIALS)} start their own brokers, and run only against ours")
     if chosen.against != "ours" and set(only_ours) & set(chosen.clients):
         parser.error("the registry's clients run only against ours")
     return chosen
@@ -147,17 +150,17 @@ def show(title: str, reports: Sequence[Report], bad: Sequence[Difference]) -> No
 def main() -> int:
     """Returns the exit status."""
     chosen = arguments()
-    named = [each for each in chosen.clients if each in PROGRAMS]
+    named = [each for each in chosen.clients if each in _TRIALS]
     names = set(chosen.clients)
     runs_all = not names and chosen.against == "ours"
-    stack = list(PROGRAMS) if runs_all else named
+    stack = list(_TRIALS) if runs_all else named
     chosen.clients = [each for each in chosen.clients if each in every_client()]
     status = _run_clients(chosen) if chosen.clients or not names else 0
     if selected := [each for each in registry.registry_clients() if runs_all or names & {each, registry.ALL}]:
         status |= _run_registry(chosen, selected, may_skip=runs_all)
     for name in () if chosen.list else stack:
         try:
-            status |= _run_program(name)
+            status |= move.run_move() if name == move.NAME else _run_program(name)
         except Unavailable as reason:
             _CONSOLE.print(f"left out: {name}: {reason}", markup=False)
             status |= bool(named)

@@ -25,6 +25,8 @@ public class Counting {
             .toStream()
             .mapValues((digit, count) -> Long.toString(10 * (count - 1) + digit))
             .to(arguments[2], Produced.with(Serdes.Long(), Serdes.String()));
-        new KafkaStreams(builder.build(), settings).start();
+        var streams = new KafkaStreams(builder.build(), settings);
+        Runtime.getRuntime().addShutdownHook(new Thread(streams::close));
+        streams.start();
     }
 }

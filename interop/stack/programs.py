@@ -65,11 +65,16 @@ def mirror_maker(
 
 @contextlib.asynccontextmanager
 async def connect_worker(
-    jars: Path, directory: Path, cluster: Target, connectors: Mapping[str, Mapping[str, str]]
+    jars: Path,
+    directory: Path,
+    cluster: Target,
+    connectors: Mapping[str, Mapping[str, str]],
+    settings: Mapping[str, str] | None = None,
+    options: Sequence[str] = _OPTIONS,
 ) -> AsyncIterator[None]:
     """Run a distributed worker with exactly-once sources. `connectors` are configs by name."""
     address = f"http://127.0.0.1:{reserve_port()}"
-    settings = {
+    own = {
         "bootstrap.servers": cluster.bootstrap,
         "group.id": "connect",
         "listeners": address,
@@ -81,8 +86,8 @@ async def connect_worker(
         **{f"{each}.topic": f"connect.{each}" for each in _STORES},
         **_WORKER,
     }
-    file = write_properties(directory, settings)
-    command = java(jars, "org.apache.kafka.connect.cli.ConnectDistributed", str(file), options=_OPTIONS)
+    file = write_properties(directory, {**own, **(settings or {})})
+    command = java(jars, "org.apache.kafka.connect.cli.ConnectDistributed", str(file), options=options)
     async with serving(command, directory / "connect.log", b"Kafka Connect started"):
         for name, config in connectors.items():
             async with aiohttp.request("PUT", f"{address}/connectors/{name}/config", json=config) as response:
@@ -92,10 +97,16 @@ async def connect_worker(
 
 
 def counting_streams(
-    jars: Path, directory: Path, cluster: Target, source: str, destination: str
+    jars: Path,
+    directory: Path,
+    cluster: Target,
+    source: str,
+    destination: str,
+    settings: Mapping[str, str] | None = None,
+    options: Sequence[str] = _OPTIONS,
 ) -> contextlib.AbstractAsyncContextManager[int]:
     """Run the Streams application of Counting.java between two topics, exactly once."""
-    settings = {
+    own = {
         "bootstrap.servers": cluster.bootstrap,
         "application.id": "counting",
         "processing.guarantee": "exactly_once_v2",
@@ -103,6 +114,6 @@ def counting_streams(
         "state.dir": str(directory / "state"),
         "statestore.cache.max.bytes": "0",  # each count is sent
     }
-    file = write_properties(directory, settings)
-    command = java(jars, str(_HERE / "Counting.java"), str(file), source, destination, options=_OPTIONS)
+    file = write_properties(directory, {**own, **(settings or {})})
+    command = java(jars, str(_HERE / "Counting.java"), str(file), source, destination, options=options)
     return serving(command, directory / "streams.log", b"REBALANCING to RUNNING")
