@@ -748,9 +748,10 @@ class LocalReplica:
         """
         if isinstance(self.role, LeaderRole):
             violated("a leader never copies records", replica=self)
+        is_mirrored = self.settings.mirrored is not None
         if len(records):
             # Committed batches may be of any age, and so may all batches of a mirror.
-            new_from = leader_high_watermark if self.settings.mirrored is None else _NO_OFFSET_IS_NEW
+            new_from = _NO_OFFSET_IS_NEW if is_mirrored else leader_high_watermark
             self.log.append_as_follower(
                 records,
                 newest_epoch=self.role.epoch,
@@ -764,7 +765,7 @@ class LocalReplica:
             self._set_high_watermark(committed)
         if leader_start > self.log.start_offset:
             self.log.request_start(min(leader_start, self.high_watermark))
-        if self.settings.mirrored is not None or self.settings.stop_offsets is not None:
+        if is_mirrored or self.settings.stop_offsets is not None:
             self.forget_deleted_transactions()
         has_caught_up_once = self.high_watermark >= leader_high_watermark or self.confirmed_start is not None
         if has_caught_up_once:
