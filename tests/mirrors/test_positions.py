@@ -71,6 +71,23 @@ async def test_finished_tasks_stay_finished_and_follow_the_active_site(tmp_path)
         assert await drain(a) == ["new"]
 
 
+async def test_a_moved_queue_without_new_tasks_outlives_its_deletion_at_the_source(tmp_path):
+    async with running_side(tmp_path / "a") as a, running_side(tmp_path / "b") as b:
+        await a.kraft("topics create jobs -p 1")
+        await a.append("jobs", b"old")
+        assert await drain(a) == ["old"]
+        await b.mirror(a)
+        await has_finished(b, 1)
+        assert await drain(b) == []
+        await b.refresh()
+        await a.kraft("groups delete mail --execute")
+        await a.append("jobs", b"new")
+        await b.has("jobs", {0: b"old", 1: b"new"})
+        for _ in range(2):  # a deletion follows in the second round
+            await b.refresh()
+        assert await drain(b) == ["new"]
+
+
 async def test_a_login_that_cannot_see_everything_is_a_named_blind_spot(tmp_path):
     settings = {
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",

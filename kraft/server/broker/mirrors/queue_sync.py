@@ -30,12 +30,16 @@ async def copy_queue(
     tasks: Mapping[SourcePartition, SourceTasks],
     ranges: Mapping[SourcePartition, OffsetRange],
 ) -> CopiedGroup:
-    """Store the source's `tasks` as far as the copies' `ranges` reach. Raises KafkaError."""
+    """Store the source's `tasks` as far as the copies' `ranges` reach. Raises KafkaError.
+
+    A queue that has had workers here counts as a copy again only when the source finishes further tasks.
+    Equal states prove nothing: the workers may have moved here, and may have found no task yet.
+    """
     require_share_groups(context.image)
     await context.internal_topics.ensure(SHARE_GROUP_STATE)
     queue = await context.share_groups.states.read(group_id)
     due: dict[KnownTopic, dict[int, Finished]] = {}
-    own, counts, has_own = {}, [], False
+    own, counts, has_own, has_source_advanced = {}, [], False, False
     for key, source in tasks.items():
         here = _valid_tasks(context, queue, key)
         copied = copy_tasks(source, here, *ranges[key][:2], is_copy=queue.is_copy)
@@ -46,13 +50,14 @@ async def copy_queue(
             counts.append(repeated_tasks(source, here or Finished(ranges[key][0])))
             continue
         counts.append(copied.repeated)
+        has_source_advanced |= here is None or copied.finished != here.joined_with(Finished(ranges[key][0]))
         if copied.finished != here and (topic := context.groups.topics.get(key[0])):
             due.setdefault(topic, {})[key[1]] = copied.finished
     if not queue.has_workers:
         is_all_compared = all(
             key in tasks or _valid_tasks(context, queue, key) is None for key in queue.partitions
         )
-        is_copy = queue.is_copy or (is_all_compared and not has_own)
+        is_copy = queue.is_copy or (is_all_compared and has_source_advanced and not has_own)
         if due or is_copy != queue.is_copy:
             await context.share_groups.store_copy(group_id, queue.epoch, due, is_copy=is_copy)
     return CopiedGroup(queue.has_workers or has_own, own, _sum_if_known(counts))
