@@ -146,6 +146,9 @@ async def test_the_way_back_is_exactly_once_across_a_kill(new, cli, target, name
         ("abc", "--", 2, [(0, 0, 2)], True),
         ("a-c", "axb", 0, [(0, 0, 1)], False),
         ("abc", "-ab", 0, [], False),
+        ("abc", "-bcx", 0, [(0, 0, 3)], True),
+        ("abc", "ab-x", 0, [(0, 0, 2)], False),
+        ("abc", "---x", 3, [], False),
     ],
 )
 def test_announced_records_are_paired_with_stored_records(source, tail, log_start, runs, is_certain):

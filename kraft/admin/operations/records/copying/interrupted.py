@@ -57,14 +57,17 @@ def stored_part(announced: Sequence[int], source: Mapping[int, int], tail: Parti
     """
     runs: list[OffsetRun] = []
     compared: list[OffsetRun] | None = None  # the runs before the first pair that could not be compared
-    has_other_record, paired = False, 0
+    has_other_record, paired, is_compared = False, 0, True
     # Compaction leaves a partition's last record, so the offsets behind that record are markers.
     stop = max(tail.log_start, max(tail.contents, default=-1) + 1)
     for offset in range(tail.offsets.start, min(stop, tail.offsets.stop)):
         if paired == len(announced):
+            # A later record is another producer's. The removed records before it may have been so too.
+            has_other_record |= not is_compared and max(tail.contents, default=-1) >= offset
             break
         expected, found = source.get(announced[paired]), tail.contents.get(offset)
-        if expected is None or found is None:
+        is_compared = expected is not None and found is not None
+        if not is_compared:
             compared = list(runs) if compared is None else compared
         elif expected != found:
             has_other_record = True
