@@ -236,6 +236,7 @@ class LogScrubber(Part):
         self._report_damage(partition)
         self._retry_at[partition.key] = self._clock.monotonic() + RETRY_AFTER
         sources = dict(self._sources(partition))
+        segment = min(partition.log.integrity.damaged, default=-1)  # a repair takes the first damaged segment
         try:
             source = await self._repair_from(partition, sources)
         except RepairTooLarge as reason:
@@ -259,7 +260,7 @@ class LogScrubber(Part):
             return
         self._retry_at.pop(partition.key, None)
         self._refusals.pop(partition.key, None)
-        self._events.warning("log.repaired", **_name(partition), source=source)
+        self._events.warning("log.repaired", **_name(partition), segment=segment, source=source)
         self._on_repaired(partition)
 
     def _back_off(self, partition: LocalReplica) -> None:
