@@ -25,7 +25,7 @@ FOREVER: Final = float("inf")
 """The `next_deadline` of a shard without timers."""
 
 FIRST_EXPIRY_CHECK = 30.0
-"""Seconds from the loading of a shard to its first check for expired entries, at most.
+"""Seconds from the loading of a shard that has entries to its first check for expiry, at most.
 
 With a whole interval instead, a coordinator that moves more often than that would never expire anything.
 """

@@ -50,7 +50,9 @@ class Housekeeping:
     def loaded(self, now: float) -> None:
         """Schedule a check of all offsets: topics may have been deleted before this shard was loaded."""
         self._searching = list(self._offsets.groups())
-        self._expires_at = now + min(self._config.retention_check_interval_ms / 1000, FIRST_EXPIRY_CHECK)
+        interval = self._config.retention_check_interval_ms / 1000
+        has_groups = bool(self._searching or self._consumer.groups or self._classic.groups)
+        self._expires_at = now + (min(interval, FIRST_EXPIRY_CHECK) if has_groups else interval)
 
     def topics_deleted(self, topics: Iterable[str]) -> None:
         """Schedule the removal of these topics' offsets. Offsets of recreated topics stay."""

@@ -131,7 +131,8 @@ class TransactionShard:
                 if self._is_restored(transaction.producer):
                     left = 0.0  # nobody can end the transaction
                 self._timeouts.set(transaction.transactional_id, now + left)
-        self._expires_at = now + min(self._settings.expiration_interval, FIRST_EXPIRY_CHECK)
+        interval = self._settings.expiration_interval
+        self._expires_at = now + (min(interval, FIRST_EXPIRY_CHECK) if self._transactions else interval)
         self._inherited = self.undelivered()
 
     def _is_restored(self, producer: TransactionOwner) -> bool:
