@@ -88,6 +88,8 @@ class PartitionCopy:
         self._source_epoch = -1
         self._source_start = 0
         self._source_end: int | None = None
+        self._asked_end = -1
+        """The source's end that a command has found since the last fetch, as while the mirror is paused."""
         self._source_end_since = 0.0
         self._retry_at = 0.0
         self._failing_since = inf
@@ -197,7 +199,7 @@ class PartitionCopy:
     def _note_range(self, start: int, end: int, now: float) -> None:
         if end != self._source_end:
             self._source_end_since = now
-        self._source_start, self._source_end = start, end
+        self._source_start, self._source_end, self._asked_end = start, end, -1
 
     # -- responses --------------------------------------------------------------------------------
 
@@ -340,7 +342,11 @@ class PartitionCopy:
     def progress(self, now_ms: int, fresh_end: int | None = None) -> PartitionProgress:
         """The copy's state. `fresh_end` replaces the source's end of the last fetch."""
         replica = self.replica
-        source_end = self._source_end if fresh_end is None else fresh_end
+        source_end = fresh_end
+        if fresh_end is not None:
+            self._asked_end = fresh_end
+        elif self._source_end is not None:
+            source_end = max(self._source_end, self._asked_end)
         known_ms = max(self._complete_ms, -1 if self._last is None else self._last.max_timestamp)
         lag_ms = max(0, now_ms - known_ms) if known_ms >= 0 else None
         if source_end == replica.high_watermark and (self.is_compared or fresh_end is not None):

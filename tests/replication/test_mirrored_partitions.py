@@ -194,6 +194,15 @@ def test_a_copy_waits_for_its_followers_and_for_min_insync_replicas():
     assert bench.answer(batch(2, b"c"), end=3) is ProblemKind.UNWRITABLE
 
 
+def test_a_lag_that_a_command_has_found_stays_known_until_the_next_fetch():
+    bench = Mirrored()
+    bench.answer(batch(0, b"a"), end=1)
+    bench.copy.progress(WALL_MS, fresh_end=3)
+    assert bench.copy.progress(WALL_MS).source_end == 3
+    bench.answer(b"", end=2)
+    assert bench.copy.progress(WALL_MS).source_end == 2
+
+
 def test_a_restart_never_allocates_above_a_copied_producer():
     bench = Mirrored()
     bench.answer(batch(0, b"a", **PRODUCER | {"producer_id": 900}), end=1)
