@@ -264,7 +264,7 @@ async def test_the_doctors_advice_replaces_an_ending_authority_also_on_a_node_th
             return [each["advice"] for each in findings if each["rule"] == "certificate-expires"]
 
         (text,) = await advice()
-        _, *command = text.split("`")[1].replace("DATA", str(a.data)).split()
+        command = text.partition("`kraft ")[2].partition("`")[0].replace("DATA", str(a.data)).split()
         await kraft(*command, "--wait=0", "--yes")
 
         await until(a.log, lambda log: "next=none" in log)

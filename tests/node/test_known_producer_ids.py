@@ -18,8 +18,10 @@ from logstore.log import Log
 from tests.forked_nodes import forked_cluster
 
 NOW_MS = time.time_ns() // 1_000_000
-KNOWN = 5500
-"""A producer id from a block that the controllers no longer know."""
+AHEAD = 5500
+"""Leads from the first producer id into a block that the controllers no longer know."""
+TO_OTHER_CLUSTER = 10**12
+"""Leads to an id of another cluster, whose producer has outlived that cluster."""
 INVENTED = 2**63 - 1
 """An id that a client made up. No ids are left above it."""
 
@@ -38,17 +40,17 @@ async def test_an_id_that_a_log_knows_is_not_given_out_again(tmp_path: Path) -> 
     async with forked_cluster(plan) as nodes, ClusterClient(plan.bootstrap) as client:
         await nodes.start()
         await Admin(client).create_topic("t", partitions=1)
-        assert await new_producer_id(client) < KNOWN
+        first = await new_producer_id(client)
         await nodes.stop()
         # The previous release kept no checkpoint of the metadata.
         (data / METADATA_CHECKPOINT).unlink()
         log = Log.open(LocalStorage(), str(data / "t-0"), LogConfig(), now_ms=NOW_MS, clean=True)
-        for known in (KNOWN, INVENTED):
+        for known in (first + AHEAD, first + TO_OTHER_CLUSTER, INVENTED):
             batch = build_batch([(NOW_MS, None, b"v")], producer_id=known, producer_epoch=0, base_sequence=0)
             log.append_as_leader(batch, log.latest_epoch, NOW_MS)
         for part in log.files_to_sync():
             part.sync()
         log.close()
         await nodes.start()
-        assert await new_producer_id(client) > KNOWN
+        assert first + AHEAD < await new_producer_id(client) < first + TO_OTHER_CLUSTER
         await nodes.stop()
