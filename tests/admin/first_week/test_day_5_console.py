@@ -17,6 +17,7 @@ from tests.admin.console.browser.gestures import (
     preview,
     record_keys,
     rows,
+    tab,
 )
 
 pytestmark = pytest.mark.tools
@@ -37,7 +38,8 @@ async def test_25_see_whether_the_cluster_is_well(page):
 
 
 async def test_26_find_the_order_of_a_customer_by_its_key(orders, page):
-    await look_up(page, "Messages", orders)
+    await look_up(page, "Topics", orders)
+    await tab(page, "Messages").click()
     await fill(page, {"Key": "order-7"})
     await page.keyboard.press("Enter")
     await expect(record_keys(page)).to_have_text(["order-7"])
