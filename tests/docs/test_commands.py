@@ -118,7 +118,7 @@ def kraft(arguments: list[str], terminal: Terminal) -> int:
             return run_until("node.ready", *arguments, *own.split(), "--log-dirs=data")
         case ["recover", *_]:
             return run(["recover", *survivor_flags(Path.cwd()), *{"--execute"} & {*arguments}], terminal)
-        case ["chaos", "run", *flags] if "--soak" in flags:  # test_soak.py runs the shortest soak
+        case ["chaos", *flags] if {"--soak", "soak"} & {*flags}:  # other tests run the shortest soaks
             return run([*arguments, "--help"], terminal)
         case ["chaos", verb, *_]:
             command = [*KRAFT, *arguments, *SMALL_CHAOS[verb].split()]
