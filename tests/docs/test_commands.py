@@ -119,7 +119,8 @@ def kraft(arguments: list[str], terminal: Terminal) -> int:
         case ["recover", *_]:
             return run(["recover", *survivor_flags(Path.cwd()), *{"--execute"} & {*arguments}], terminal)
         case ["chaos", *flags] if {"--soak", "soak"} & {*flags}:  # other tests run the shortest soaks
-            return run([*arguments, "--help"], terminal)
+            command = [*KRAFT, *arguments, "--help"]
+            return subprocess.run(command, stdout=terminal.out, stderr=terminal.err, check=False).returncode
         case ["chaos", verb, *_]:
             command = [*KRAFT, *arguments, *SMALL_CHAOS[verb].split()]
             command += ONE_FAILOVER.split() if "--failovers" in arguments else []
