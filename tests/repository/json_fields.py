@@ -77,7 +77,7 @@ def _described(document: Schema) -> dict[str, list[str]]:
             parts = {f"{each['in']}.{each['name']}": each for each in route["parameters"]}
             for kind, body in route.get("requestBody", {}).get("content", {}).items():
                 parts["body" if kind == "application/json" else f"body as {kind}"] = body
-            routes[f"{method.upper()} {path}"] = parts | route["responses"]["200"]["content"]
+            routes[f"{method.upper()} {path}"] = parts | route["responses"].get("200", {}).get("content", {})
             failures += _part_fields(route["responses"]["default"]["content"], definitions)
     fields = {name: _part_fields(parts, definitions) for name, parts in routes.items()}
     return fields | {"failures": sorted(set(failures))}
