@@ -317,6 +317,8 @@ def test_random_events_of_a_group(
     make_groups: Any, monkeypatch: pytest.MonkeyPatch, step_cost: int, examples: int
 ) -> None:
     monkeypatch.setattr(work, "STEP_COST", step_cost)
+    # The model follows one life of the group. An empty group that expires would begin its epochs anew.
+    monkeypatch.setattr("coordinator.group.housekeeping.FIRST_EXPIRY_CHECK", float("inf"))
     monkeypatch.setattr(ConsumerGroupModel, "make_groups", staticmethod(make_groups), raising=False)
     run_state_machine_as_test(
         ConsumerGroupModel,
