@@ -375,13 +375,11 @@ class ClusterClient:
         except BaseException:
             connection.close()
             raise
-        is_known_cluster_alive = self._pool.has_answered_since(
-            asyncio.get_running_loop().time() - _SIGN_OF_LIFE
-        )
-        if is_other and (address not in self._seeds or is_known_cluster_alive):
-            connection.close()
-            raise DisconnectedError("the broker belongs to another cluster")
         if is_other:
+            recently = asyncio.get_running_loop().time() - _SIGN_OF_LIFE
+            if address not in self._seeds or self._pool.has_answered_since(recently):
+                connection.close()
+                raise DisconnectedError("the broker belongs to another cluster")
             self._forget_cluster()
         self._metadata_id = connection.metadata_id or self._metadata_id
 
