@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections import Counter, defaultdict, deque
+from collections import defaultdict, deque
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache
@@ -94,13 +94,13 @@ class RecordSender:
         self._turn_ends_ms = 0
         self._closed = False
         self._moving: asyncio.Task[None] | None = None
-        self._outdated_encodings: Counter[str] = Counter()
-        """For each addressed topic, how often the records that were encoded so far have become invalid."""
+        self._outdated_at: dict[str, int] = {}
+        """For each addressed topic, the cluster's `replacements` when its schema ids last became invalid."""
 
     def enter_new_cluster(self, topics_with_schema_ids: Collection[str]) -> None:
         """Fail the buffered records that the cluster which has replaced the former cluster cannot take."""
         outdated = {_addressed_topic(topic) for topic in topics_with_schema_ids}
-        self._outdated_encodings.update(outdated)
+        self._outdated_at |= dict.fromkeys(outdated, self._cluster.replacements)
         for topic, partition in self._outbox.waiting_partitions():
             if _addressed_topic(topic) in outdated:
                 self._outbox.fail(topic, partition, replaced(f"{topic}-{partition}"))
@@ -181,8 +181,7 @@ class RecordSender:
                 f"A record of {size} bytes for topic {topic!r} exceeds the client's limit of "
                 f"{self._max_size}. Send a smaller record, or raise max_request_size and buffer_memory."
             )
-        addressed = _addressed_topic(topic)
-        outdated_encodings = self._outdated_encodings[addressed]
+        encoded_at = self._cluster.replacements
         count = await self._lookup.partition_count(topic, partition, create=True)
         while self._outbox.is_full:
             try:
@@ -196,7 +195,8 @@ class RecordSender:
             count = await self._lookup.partition_count(topic, partition, create=True)
         if self._closed:
             raise ClientClosedError(CLOSED)
-        if self._outdated_encodings[addressed] != outdated_encodings:
+        is_replaced = self._cluster.replacements != encoded_at
+        if is_replaced and self._outdated_at.get(_addressed_topic(topic), 0) > encoded_at:
             raise explain(replaced(topic))
         if topic not in self._outbox.rotation:  # short-lived clients must not all start at partition 0
             self._outbox.rotation[topic] = wall_clock_ms() % count
