@@ -49,6 +49,8 @@ class Level(IntEnum):
     """The schema registry."""
     BUCKET = 11
     """Backups, restores and tiered topics."""
+    CHECKED_BACKUPS = 12
+    """Backups that check themselves, keep named points and forget on time."""
 
 
 NEWEST_LEVEL: Final = max(Level).value
@@ -65,6 +67,7 @@ FIRST_RELEASES: Final[Mapping[int, str]] = MappingProxyType(
         Level.MIRRORS: "0.8.0",
         Level.SCHEMAS: "0.9.0",
         Level.BUCKET: "0.10.0",
+        Level.CHECKED_BACKUPS: "0.11.0",
     }
 )
 """The first release of kraft-node for each level."""
