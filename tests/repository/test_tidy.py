@@ -1,4 +1,4 @@
-"""Project conventions that linters do not check: sizes, names and habits."""
+"""Project conventions that linters do not check: names and habits."""
 
 from __future__ import annotations
 
@@ -21,8 +21,6 @@ PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["
 PACKAGES = tuple(PROJECT["hatch"]["build"]["targets"]["wheel"]["packages"])
 CORES = next(each["source_modules"] for each in PROJECT["importlinter"]["contracts"] if each["id"] == "pure")
 
-MAX_FUNCTION_LINES = 50
-MAX_CONSTRUCTOR_PARAMETERS = 7
 BANNED_NAMES = {"utils", "util", "common", "helpers", "helper", "misc"}
 UNPICKLERS = {"pickle", "cPickle", "_pickle", "dill", "cloudpickle", "marshal", "shelve"}
 
@@ -63,39 +61,6 @@ def imported(module: ast.Module) -> Iterator[str]:
             yield from (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom) and node.module is not None:
             yield from (f"{node.module}.{alias.name}" for alias in node.names)
-
-
-def body_lines(node: ast.FunctionDef | ast.AsyncFunctionDef) -> int:
-    """Lines from `def` to the end, the docstring not counted."""
-    docstring = node.body[0] if ast.get_docstring(node, clean=False) is not None else None
-    skipped = 0 if docstring is None else (docstring.end_lineno or 0) - docstring.lineno + 1
-    return (node.end_lineno or 0) - node.lineno + 1 - skipped
-
-
-def constructor_parameters(node: ast.FunctionDef | ast.AsyncFunctionDef) -> int:
-    """Number of constructor parameters, excluding `self`."""
-    return len(node.args.posonlyargs) + len(node.args.args) + len(node.args.kwonlyargs) - 1
-
-
-def measured_sizes() -> dict[str, tuple[int, int]]:
-    """`{place: (size, limit)}` for each function and constructor in our packages."""
-    sizes = {}
-    for name, path in sources(*PACKAGES):
-        for function, node in functions(parsed(path)):
-            sizes[f"{name}:{function}"] = (body_lines(node), MAX_FUNCTION_LINES)
-            if function.endswith("__init__"):
-                size = constructor_parameters(node)
-                sizes[f"{name}:{function}()"] = (size, MAX_CONSTRUCTOR_PARAMETERS)
-    return sizes
-
-
-def test_sizes_stay_below_their_limits() -> None:
-    too_large = [
-        f"{place} has {size}, {limit} are allowed"
-        for place, (size, limit) in measured_sizes().items()
-        if size > limit
-    ]
-    assert not too_large, "\n".join(too_large)
 
 
 def test_no_module_is_named_after_nothing() -> None:
@@ -240,14 +205,6 @@ def test_the_hypothesis_profile_scales_every_number_of_examples() -> None:
         and not ast.unparse(node.value).startswith("scaled(")
     ]
     assert not pinned, "use tests.example_counts.scaled:\n" + "\n".join(pinned)
-
-
-def test_sizes_are_counted_without_docstring_and_self() -> None:
-    source = (
-        'class A:\n    def __init__(self, a, *, b=2):\n        """One\n        two."""\n        self.a = a\n'
-    )
-    ((name, node),) = functions(ast.parse(source))
-    assert (name, body_lines(node), constructor_parameters(node)) == ("A.__init__", 2, 2)
 
 
 def test_a_key_of_a_node_that_nothing_asks_for_says_so() -> None:

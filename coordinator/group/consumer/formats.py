@@ -312,7 +312,7 @@ def read_partitions(reader: FieldReader, since: dict[TopicIdPartition, int] | No
         topic_id = reader.uuid()
         numbers, epochs = read_entry()
         for number in numbers:
-            found.append((topic_id, number))  # noqa: PERF401 - faster for topics with few partitions
+            found.append((topic_id, number))  # faster for topics with few partitions
         if epochs and since is not None:
             for index, epoch in enumerate(epochs, -len(epochs)):
                 since[found[index]] = epoch

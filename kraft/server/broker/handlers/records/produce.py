@@ -334,7 +334,7 @@ class ProduceHandler:
         hints: list[LeaderHint] = []
         for result in results:
             if result.leader is not None:
-                hints.append(result.leader)  # noqa: PERF401 - a comprehension costs a call per response
+                hints.append(result.leader)  # a comprehension costs a call per response
         endpoints = endpoints_of_hints(self._context.metadata.image, listener, hints) if hints else ()
         return [encode_produce_response(version, correlation_id, results, 0, endpoints)]
 
