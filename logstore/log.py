@@ -59,6 +59,7 @@ from logstore.validation import (
     no_batch,
     writable,
 )
+from logstore.view import LogView
 
 __all__ = [
     "EMPTY_SLICE",
@@ -104,6 +105,8 @@ class Log:
         """The log's compaction."""
         self.integrity = Integrity(content, loaded.inherited)
         """The log's verification and corruption state."""
+        self.view = LogView(content, self.integrity)
+        """The log's inside, for readers that need more than `read`."""
         self.loads = loaded.files.loads
         """Runs any read of this log without waiting for the disk."""
         self.owed = content.owed
@@ -526,6 +529,10 @@ class Log:
         """See `RemoteLog.agreed_end`. Lost epochs are recalled first, or they would pass for a divergence."""
         self._content.recall_epochs(remote)
         return remote.agreed_end(self._content.epochs.entries, self._content.end_offset)
+
+    def recall_epochs(self, remote: RemoteLog) -> None:
+        """Take the epochs of the remote head from the bucket, if they were lost with their checkpoint."""
+        self._content.recall_epochs(remote)
 
     def offset_for_time(self, timestamp_ms: int, *, up_to: int) -> TimeSearch:
         """The first record below `up_to` with at least this timestamp; raises StorageError, KafkaError."""

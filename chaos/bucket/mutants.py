@@ -55,7 +55,7 @@ def _forget_the_head(resume: _Original, content: LogContent, *args: Any) -> None
 
 
 def _has_closed_segment(has_work: _Original, uploader: Uploader, replica: LocalReplica) -> bool:
-    active = replica.log.integrity.content.segments.active
+    active = replica.log.view.segments[-1]
     return has_work(uploader, replica) and replica.uploaded_end() < active.base_offset
 
 

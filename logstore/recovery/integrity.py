@@ -33,7 +33,7 @@ from logstore.recovery.removed_files import restore_file
 from logstore.recovery.salvage import find_anchored_batch
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.scan import MAX_VERIFIED_BATCHES, extend_run, scan_headers, scan_valid
-from logstore.segments.segment import Segment
+from logstore.segments.segment import Segment, SegmentView
 from logstore.segments.slices import LogSlice
 from logstore.steps import LogSteps
 
@@ -404,12 +404,16 @@ class Integrity:
 
     # Background verification.
 
-    def check_file(self, segment: Segment) -> bool:
+    def check_file(self, checked: SegmentView) -> bool:
         """Notice a file that is missing or short, without a read. Raises StorageError.
 
         Returns True for a newly missing file that is still open. `scrub` writes that file again.
         """
-        storage, file = self.content.segments.files.storage, segment.file
+        segments = self.content.segments
+        segment = segments.all[segments.holding(checked.base_offset)]
+        if segment is not checked:  # deleted or replaced meanwhile
+            return False
+        storage, file = segments.files.storage, segment.file
         stamp = storage.stamp(file.path)
         if stamp is None and (segment in self._removed or not storage.exists(self.content.directory)):
             return False

@@ -11,7 +11,7 @@ import contextlib
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple, Protocol, TypeVar
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, read_header
@@ -45,6 +45,32 @@ class Hole(NamedTuple):
 
     offset: int
     undecided_from: int
+
+
+class SegmentView(Protocol):
+    """The part of a `Segment` that readers outside the log may use."""
+
+    @property
+    def base_offset(self) -> int: ...
+
+    @property
+    def next_offset(self) -> int: ...
+
+    @property
+    def size(self) -> int: ...
+
+    @property
+    def written_ms(self) -> int: ...
+
+    @property
+    def file(self) -> SegmentFile: ...
+
+    @property
+    def aborted(self) -> AbortedTransactions: ...
+
+    def locate(self, offset: int) -> int: ...
+
+    def scan(self, position: int) -> Iterator[tuple[int, BatchHeader]]: ...
 
 
 class Segment:

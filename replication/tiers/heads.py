@@ -18,7 +18,6 @@ from kafkawire.errors import ErrorCode, KafkaError
 from logstore.epochs import EpochStart
 from logstore.log import Log
 from logstore.producers.producers import ProducerStates
-from logstore.producers.replay import load_producers, replay_range
 from logstore.producers.snapshots import encode_snapshot
 from logstore.remote.remote_log import RemoteLog
 from logstore.steps import LogSteps, guarded
@@ -46,16 +45,12 @@ def find_head(leader: LocalReplica, leader_epoch: int) -> LogSteps[Head]:
     """The head for a follower. Raises KafkaError, after which the follower fetches again; StorageError."""
     leader.check_epoch(leader_epoch)
     role, log = leader.leads(), leader.log
-    content, end = log.integrity.content, tail_start(log, leader.covered_end())
-    first = content.segments.all[content.segments.holding(end)]
-    replacements = content.replacements
+    view, end = log.view, tail_start(log, leader.covered_end())
+    first = view.segment_at(end)
+    replacements = view.replacements
 
     def check() -> None:
-        if (
-            leader.role is not role
-            or content.replacements != replacements
-            or content.segments.has_deleted(first)
-        ):
+        if leader.role is not role or view.replacements != replacements or view.has_deleted(first):
             raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE, "the leader's log has changed")
 
     end, producers = yield from guarded(_producers_near(log, end), check)
@@ -64,21 +59,17 @@ def find_head(leader: LocalReplica, leader_epoch: int) -> LogSteps[Head]:
         raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"a batch before offset {end} is damaged")
     if end <= log.start_offset or (end > log.local_start_offset and not log.config.offloads):
         raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE, "the follower has nothing to skip")
-    epochs = tuple(each for each in content.epochs.entries if each.start_offset < end)
-    return Head(
-        log.start_offset, end, epochs, content.compacted_to, content.purged_to, encode_snapshot(producers)
-    )
+    epochs = tuple(each for each in view.epochs if each.start_offset < end)
+    return Head(log.start_offset, end, epochs, view.compacted_to, view.purged_to, encode_snapshot(producers))
 
 
 def _producers_near(log: Log, end: int) -> LogSteps[tuple[int, ProducerStates]]:
     """An offset up to `end`, and the producers' state there."""
-    content = log.integrity.content
-    load = partial(load_producers, content.snapshots, content.segments.all, end)
+    view = log.view
+    load = partial(view.load_producers, end)
     start, states = yield from log.loads.in_steps(load)
-    may_end_early = start > max(log.start_offset, content.purged_to)
-    with closing(
-        replay_range(states, tuple(content.segments.all), start, end, content.producer_expiry)
-    ) as steps:
+    may_end_early = start > max(log.start_offset, view.purged_to)
+    with closing(view.replay_producers(states, start, end)) as steps:
         for count, step in enumerate(steps):
             if count >= MAX_REPLAY_STEPS and may_end_early and step is None:
                 return (yield from log.loads.in_steps(load))

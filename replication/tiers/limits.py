@@ -23,8 +23,7 @@ def covered_end(log: Log, high_watermark: int, *, is_mirrored: bool) -> int:
     if gap is not None and undecided is not None and undecided < gap.end:
         end = min(end, gap.start)  # with the damaged segment, the log would forget that transaction
     if is_mirrored and end == log.end_offset:
-        segments = log.integrity.content.segments
-        end = segments.all[segments.holding(end - 1)].base_offset
+        end = log.view.segment_at(end - 1).base_offset
     return end if end >= log.compaction.purged_to else 0  # a follower below the purges is copied anew
 
 

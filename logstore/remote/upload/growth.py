@@ -22,7 +22,6 @@ from logstore.epochs import NO_EPOCH
 from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import control_of, note_batch
 from logstore.producers.snapshots import encode_snapshot
-from logstore.recovery.integrity import Integrity
 from logstore.remote.remote_log import RemoteLog
 from logstore.remote.spans import Span
 from logstore.remote.upload.basis import (
@@ -37,9 +36,10 @@ from logstore.remote.upload.local_reads import confirm_gap, find_batches, read_r
 from logstore.remote.upload.merging import Merged, choose_merged, small_tail
 from logstore.remote.upload.packing import Packer
 from logstore.segments.aborted import AbortedTransactions
-from logstore.segments.segment import Segment
+from logstore.segments.segment import SegmentView
 from logstore.steps import LogSteps, in_thread
 from logstore.validation import comparable_checksum
+from logstore.view import LogView
 
 SEGMENT_BYTES: Final = 4 << 20
 """Limit of a remote segment, which one batch may exceed."""
@@ -65,24 +65,23 @@ class Growth:
     The log must keep its leader epoch between steps. After an error, only the earlier drafts are of use.
     """
 
-    def __init__(self, integrity: Integrity, remote: RemoteLog, producers: ProducerStates, end: int) -> None:
-        self._integrity = integrity
-        self._content = integrity.content
+    def __init__(self, view: LogView, remote: RemoteLog, producers: ProducerStates, end: int) -> None:
+        self._view = view
         self._producers = producers
-        self._epochs = epochs_after(self._content, remote)
+        self._epochs = epochs_after(self._view, remote)
         self._end = end
         self.remote = remote
 
     def draft(self) -> LogSteps[Draft]:
         """The present state, without the producers that the log has expired."""
-        known, producers, remote = self._content.producers, self._producers, self.remote
+        producers, remote = self._producers, self.remote
         producers.forget_replicated(remote.end_offset)
 
         def encode() -> bytes:
             kept = [
                 each
                 for each in producers
-                if each.transaction_start is not None or known.get(each.producer_id) is not None
+                if each.transaction_start is not None or self._view.knows_producer(each.producer_id)
             ]
             return encode_snapshot(kept) if kept else b""
 
@@ -95,16 +94,16 @@ class Growth:
 
         Raises StorageError, OvertakenError, and KafkaError for damage, which is reported to the log.
         """
-        content, offset = self._content, self.remote.end_offset
-        floor = content.segments.all[content.segments.holding(offset)].base_offset
+        view, offset = self._view, self.remote.end_offset
+        floor = view.segment_at(offset).base_offset
         tail = small_tail(self.remote.spans, max(floor, self.remote.start_offset))
         most_bytes = max(1, min(most_bytes, SEGMENT_BYTES - sum(each.size for each in tail)))
-        segment, found = yield from content.segments.files.loads.in_steps(
-            partial(find_batches, self._integrity, offset, most_bytes, self._end)
+        segment, found = yield from view.loads.in_steps(
+            partial(find_batches, self._view, offset, most_bytes, self._end)
         )
         self._note_cleanings()
         if not found.size:
-            yield from confirm_gap(self._integrity, offset, self._end)
+            yield from confirm_gap(self._view, offset, self._end)
             self.remote = with_gap(self.remote, self._end)
             return None
         merged = choose_merged(tail, segment, found.position, found.size)
@@ -120,9 +119,9 @@ class Growth:
             segment.file.report_damage()
             raise
         if batches.base_offset > offset:
-            yield from confirm_gap(self._integrity, offset, self._end)
+            yield from confirm_gap(self._view, offset, self._end)
         if batches.last_gap:  # only its successor shows that a batch's offset is too high
-            yield from confirm_gap(self._integrity, batches.last_gap.start, self._end)
+            yield from confirm_gap(self._view, batches.last_gap.start, self._end)
         extent, aborted = packer.add_segment(data, checksum, merged.aborted + batches.aborted.encode())
         ends = batches.base_offset, batches.last.next_offset
         span = Span(*ends, len(data), batches.max_timestamp, segment.written_ms, extent, aborted=aborted)
@@ -130,17 +129,17 @@ class Growth:
 
     def _note_cleanings(self) -> None:
         """Record what compaction has done to the batches that are read next."""
-        content, remote = self._content, self.remote
-        if has_missed_purges(content, remote):
+        view, remote = self._view, self.remote
+        if has_missed_purges(view, remote):
             raise OvertakenError
-        if content.compacted_to > remote.end_offset:
+        if view.compacted_to > remote.end_offset:
             self.remote = replace(
                 remote,
-                compacted_to=max(remote.compacted_to, content.compacted_to),
-                purged_to=max(remote.purged_to, content.purged_to),
+                compacted_to=max(remote.compacted_to, view.compacted_to),
+                purged_to=max(remote.purged_to, view.purged_to),
             )
 
-    def _verify(self, data: memoryview, size: int, segment: Segment) -> LogSteps[_Verified]:
+    def _verify(self, data: memoryview, size: int, segment: SegmentView) -> LogSteps[_Verified]:
         """Verify the `size` bytes of new batches, and apply the batches to the producers' state."""
         offset, limit = self.remote.end_offset, min(self._end, segment.next_offset)
         header = first = read_header(data)
@@ -154,7 +153,7 @@ class Growth:
             if not (is_in_order and check_crc(data, position, header)):
                 raise _damaged(offset)
             if self._epochs.epoch_at(next_offset - 1) not in (header.partition_leader_epoch, NO_EPOCH):
-                raise OvertakenError if offset < self._content.whole_start else _damaged(offset)
+                raise OvertakenError if offset < self._view.start_offset else _damaged(offset)
             if header.producer_id >= 0:
                 marker = control_of(data, position, header)
                 if ended := note_batch(self._producers, header, marker, base_offset, segment.written_ms):

@@ -11,49 +11,37 @@ from typing import Final
 
 from crc32c import crc32c
 
-from kafkawire.errors import KafkaError
-from logstore.content import LogContent
 from logstore.producers.producers import ProducerStates
-from logstore.producers.replay import load_producers, replay_range
-from logstore.recovery.integrity import Integrity
 from logstore.remote.upload.basis import OvertakenError
 from logstore.segments.loads import Load
-from logstore.segments.segment import Segment
+from logstore.segments.segment import SegmentView
 from logstore.segments.slices import LogSlice
 from logstore.steps import LogSteps, guarded
+from logstore.view import LogView
 
 _READ_AT_ONCE: Final = 128 << 10
 """Cached bytes that cost less than a thread."""
 
 
-def find_batches(integrity: Integrity, offset: int, most_bytes: int, end: int) -> tuple[Segment, LogSlice]:
+def find_batches(view: LogView, offset: int, most_bytes: int, end: int) -> tuple[SegmentView, LogSlice]:
     """The unverified batches from `offset` on, in one open segment. Call this within an attempt."""
-    segments = integrity.content.segments
-    if offset < segments.first_offset:
+    if offset < view.first_segment_offset:
         raise OvertakenError
-    try:
-        found = segments.read_closed(offset, most_bytes, end, True)
-    except KafkaError as error:
-        raise integrity.unreadable(offset) from error
-    number = segments.holding(offset)
-    while found.size and segments.all[number].file is not found.file:  # compaction may empty segments
-        number += 1
-    segments.all[number].file.open_at_hand()
-    return segments.all[number], found
+    return view.find_batches(offset, most_bytes, end)
 
 
-def confirm_gap(integrity: Integrity, offset: int, end: int) -> LogSteps[None]:
+def confirm_gap(view: LogView, offset: int, end: int) -> LogSteps[None]:
     """Check that compaction, and no damage, has removed `offset`."""
 
     def confirm() -> None:
-        if offset < integrity.content.start_offset:  # the log no longer cares for damage there
+        if offset < view.local_start_offset:  # the log no longer cares for damage there
             raise OvertakenError
-        integrity.confirm(find_batches(integrity, offset, 1, end)[1], offset)
+        view.confirm_gap(offset, end)
 
-    return integrity.content.segments.files.loads.in_steps(confirm)
+    return view.loads.in_steps(confirm)
 
 
-def read_range(segment: Segment, position: int, size: int) -> LogSteps[tuple[bytes, int]]:
+def read_range(segment: SegmentView, position: int, size: int) -> LogSteps[tuple[bytes, int]]:
     """Bytes of a segment as it is at the first step, and their CRC-32C. The file may be short."""
     read = partial(_with_checksum, segment.file.reader(), position, size)
     if size <= _READ_AT_ONCE and segment.file.is_cached(position, size):
@@ -70,21 +58,16 @@ def _with_checksum(read_at: Callable[[int, int], bytes], position: int, size: in
     return data, crc32c(data)
 
 
-def producers_at(content: LogContent, offset: int) -> LogSteps[ProducerStates]:
+def producers_at(view: LogView, offset: int) -> LogSteps[ProducerStates]:
     """The state after the batches that begin below `offset`. Damage makes the state `incomplete`."""
     if not offset:
         return ProducerStates()
-    segments = content.segments
-    start, states = yield from segments.files.loads.in_steps(
-        lambda: load_producers(content.snapshots, segments.all, offset)
-    )
-    replacements = content.replacements
+    start, states = yield from view.loads.in_steps(partial(view.load_producers, offset))
+    replacements = view.replacements
 
     def check() -> None:
-        if min(start, offset) < segments.first_offset or content.replacements != replacements:
+        if min(start, offset) < view.first_segment_offset or view.replacements != replacements:
             raise OvertakenError
 
-    yield from guarded(
-        replay_range(states, tuple(segments.all), start, offset, content.producer_expiry), check
-    )
+    yield from guarded(view.replay_producers(states, start, offset), check)
     return states

@@ -15,7 +15,7 @@ from crc32c import crc32c
 from logstore.remote.spans import Span
 from logstore.remote.upload.packing import LARGE_BYTES
 from logstore.segments.aborted import AbortedTransactions
-from logstore.segments.segment import Segment
+from logstore.segments.segment import SegmentView
 
 MAX_TAIL: Final = 16
 """Limit of the small segments that wait outside the index pages for a merge."""
@@ -51,7 +51,7 @@ def small_tail(spans: Sequence[Span], floor: int) -> list[Span]:
     return list(takewhile(is_small, reversed(spans[-MAX_TAIL:])))
 
 
-def choose_merged(tail: Sequence[Span], segment: Segment, position: int, size: int) -> Merged:
+def choose_merged(tail: Sequence[Span], segment: SegmentView, position: int, size: int) -> Merged:
     """The segments of a `small_tail` that merge with `size` new bytes at `position` of a local segment."""
     merged = Merged()
     for span in tail:
@@ -64,7 +64,7 @@ def choose_merged(tail: Sequence[Span], segment: Segment, position: int, size: i
     return merged
 
 
-def _aborted_within(span: Span, segment: Segment) -> bytes:
+def _aborted_within(span: Span, segment: SegmentView) -> bytes:
     index = AbortedTransactions()
     for transaction in segment.aborted.decided_from(span.base_offset):
         if transaction.last_offset >= span.next_offset:

@@ -34,7 +34,7 @@ from logstore.disk.storage import StorageError, StorageFullError
 from logstore.log import LogSlice
 from logstore.recovery.repair import Repair, RepairAborted, RepairTooLarge, prepare_repair, repairing
 from logstore.segments.loads import Load
-from logstore.segments.segment import Segment
+from logstore.segments.segment import SegmentView
 from logstore.steps import LogStep
 from replication.fetches.fetch_messages import ReplicaHealth
 from replication.partition import LocalReplica
@@ -108,7 +108,7 @@ class LogScrubber(Part):
         self._unverified: dict[LocalReplica, None] = {}
         """The logs that wait for the verification of their next segment, in their order."""
         self._has_unverified = asyncio.Event()
-        self._files: Iterator[tuple[LocalReplica, Segment]] = iter(())
+        self._files: Iterator[tuple[LocalReplica, SegmentView]] = iter(())
         """The rest of the round over all segment files."""
         self._surveyed = 0
         self._next_full_scrub = clock.monotonic() + settings.interval
@@ -148,15 +148,12 @@ class LogScrubber(Part):
         if len(due) < FILES_PER_POLL:
             self._files = self._all_files()
         for partition, segment in due:
-            integrity = partition.log.integrity
-            segments = integrity.content.segments
-            is_present = segments.all[segments.holding(segment.base_offset)] is segment
-            if is_present and self._is_usable(partition) and integrity.check_file(segment):
+            if self._is_usable(partition) and partition.log.integrity.check_file(segment):
                 self._events.warning("log.file_removed", **_name(partition), segment=segment.base_offset)
 
-    def _all_files(self) -> Iterator[tuple[LocalReplica, Segment]]:
+    def _all_files(self) -> Iterator[tuple[LocalReplica, SegmentView]]:
         for partition in self._replicas:
-            for segment in tuple(partition.log.integrity.content.segments.all):
+            for segment in partition.log.view.segments:
                 yield partition, segment
 
     async def _repair_in_rounds(self) -> None:
@@ -270,12 +267,10 @@ class LogScrubber(Part):
 
     def _report_damage(self, partition: LocalReplica) -> None:
         """Log each corrupt segment once."""
-        integrity = partition.log.integrity
-        segments = integrity.content.segments
-        for base_offset, offset in integrity.damaged.items():
+        for base_offset, offset in partition.log.integrity.damaged.items():
             if (partition.key, base_offset) not in self._reported:
                 self._reported.add((partition.key, base_offset))
-                end = segments.all[segments.holding(base_offset)].next_offset
+                end = partition.log.view.segment_at(base_offset).next_offset
                 self._events.error(
                     "log.damaged", **_name(partition), segment=base_offset, offset=offset, segment_end=end
                 )

@@ -69,7 +69,7 @@ class LogStarts(Part):
     def _follow_catalog(self, replica: LocalReplica) -> None:
         access = self._access
         if access.has_current_catalog and (remote := access.remote_log(replica.key)) is not None:
-            replica.log.integrity.content.recall_epochs(remote)
+            replica.log.recall_epochs(remote)
             adopt_start(replica, remote)
 
     async def _expire(self, replica: LocalReplica, spared: SparedRecords) -> None:

@@ -72,7 +72,7 @@ class LogUpload:
         damaged_at: int | None = None,
     ) -> None:
         self._round = shared
-        self._content = replica.log.integrity.content
+        self._view = replica.log.view
         self._previous = previous
         self._growth: Growth | None = None
         self.replica = replica
@@ -96,21 +96,21 @@ class LogUpload:
         return 0 if span is None else span.size
 
     async def _begin(self) -> Growth:
-        content, (_, start, end) = self._content, self.cut
-        remote = await self._read(trimmed(content, self._previous, start, await self._kept_end()))
+        view, (_, start, end) = self._view, self.cut
+        remote = await self._read(trimmed(view, self._previous, start, await self._kept_end()))
         with contextlib.suppress(DamagedObjectError, MissingObjectError):  # such a page expires as a whole
             remote = replace(remote, spans=await self._read(without_head(remote.spans, remote.start_offset)))
-        remote = bridged(content, remote, start)
+        remote = bridged(view, remote, start)
         if remote.end_offset > end:  # a later cut is in the catalog
             raise OvertakenError
         producers = await self._producers(remote)
         self._check()
-        return Growth(self.replica.log.integrity, remote, producers, end)
+        return Growth(self._view, remote, producers, end)
 
     async def _kept_end(self) -> int:
         self._check()
-        content, previous = self._content, self._previous
-        agreed = agreed_end(content, previous, self.cut.start_offset)
+        view, previous = self._view, self._previous
+        agreed = agreed_end(view, previous, self.cut.start_offset)
         trusted_end = previous.end_offset if self.damaged_at is None else self.damaged_at
         compared = min(agreed, trusted_end)
         try:
@@ -119,9 +119,9 @@ class LogUpload:
             if self.damaged_at is None:
                 raise
             checksum = None  # a repair must not need what is missing
-        compare = partial(has_other_history, content, compared, checksum)
+        compare = partial(has_other_history, view, compared, checksum)
         is_foreign = await self._run(self.replica.log.loads.in_steps(compare))
-        return kept_end(content, previous, agreed, 0 if is_foreign else trusted_end)
+        return kept_end(view, previous, agreed, 0 if is_foreign else trusted_end)
 
     async def _read(self, reading: Reading[T]) -> T:
         return await self._round.access.finish(reading, self.replica.key[0])
@@ -129,10 +129,10 @@ class LogUpload:
     async def _producers(self, remote: RemoteLog) -> ProducerStates:
         """The state at the end of `remote`. A new leader prefers its own log, which costs no request."""
         offset, extent = remote.end_offset, remote.producers
-        local = partial(producers_at, self._content, offset)
+        local = partial(producers_at, self._view, offset)
         if not remote.spans or offset != self._previous.end_offset or self.damaged_at is not None:
             states = await self._run(local())
-            states.forget_deleted_gap(max(remote.start_offset, self._content.segments.first_offset))
+            states.forget_deleted_gap(max(remote.start_offset, self._view.first_segment_offset))
             if states.incomplete:
                 raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"a batch before offset {offset} is damaged")
             return states

@@ -65,8 +65,8 @@ class Uploader:
         return (
             remote is None
             or replica.key in self._access.damaged
-            or not is_current(log.integrity.content, remote, log.start_offset, replica.high_watermark)
-            or needs_renewal(log.integrity.content, remote)
+            or not is_current(log.view, remote, log.start_offset, replica.high_watermark)
+            or needs_renewal(log.view, remote)
         )
 
     async def upload(
@@ -112,13 +112,13 @@ class Uploader:
     def _plan(self, shared: Round, replica: LocalReplica, cut: PartitionCut, committed: RemoteLog) -> _Work:
         if not leads_as_cut(replica, cut):
             return _Work(Uploaded(committed, is_complete=False))
-        content, damaged_at = replica.log.integrity.content, self._access.damaged.get(replica.key)
+        view, damaged_at = replica.log.view, self._access.damaged.get(replica.key)
         remote = self._uncommitted.get(replica.key, committed)
         if remote.start_offset > max(cut.start_offset, committed.start_offset):  # from a later cut
             remote = committed
-        is_complete = damaged_at is None and is_current(content, remote, cut.start_offset, cut.end_offset)
+        is_complete = damaged_at is None and is_current(view, remote, cut.start_offset, cut.end_offset)
         upload = None if is_complete else LogUpload(shared, replica, cut, remote, damaged_at)
-        if not needs_renewal(content, remote):
+        if not needs_renewal(view, remote):
             return _Work(Uploaded(replace(remote, renewal=None), is_complete), upload)
         # Even an empty renewal holds back the purges that would make a copy start again.
         renewal = remote.renewal if remote.renewal is not None and damaged_at is None else RemoteLog()
@@ -154,7 +154,7 @@ class Uploader:
 
     def _result(self, work: _Work) -> Uploaded:
         remote, is_complete = self._outcome(work.upload) or work.before
-        if work.renewal is not None and has_tiered_records(work.renewal.replica.log.integrity.content):
+        if work.renewal is not None and has_tiered_records(work.renewal.replica.log.view):
             return Uploaded(replace(remote, renewal=None), is_complete)  # the copy may lack these records
         renewed = self._outcome(work.renewal)
         if renewed is not None and renewed.is_complete:

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from kafkawire.errors import KafkaError
 from logstore.log import Log
-from logstore.segments.segment import Segment
+from logstore.segments.segment import SegmentView
 from replication.partition import LocalReplica
 
 
@@ -15,7 +15,7 @@ def can_be_repaired(replica: LocalReplica) -> bool:
 
     Raises KafkaError.
     """
-    return bool(replica.leads().followers) or replica.log.integrity.content.segments.files.has_failed_reads
+    return bool(replica.leads().followers) or replica.log.view.has_failed_reads
 
 
 def end_of_unreadable(log: Log, offset: int) -> int:
@@ -23,14 +23,13 @@ def end_of_unreadable(log: Log, offset: int) -> int:
 
     A damaged header may claim any range. Its claim counts only as far as the next header agrees.
     """
-    segments = log.integrity.content.segments
-    segment = segments.all[segments.holding(offset)]
+    segment = log.view.segment_at(offset)
     with suppress(KafkaError):
         return max(offset + 1, _proven_end(segment, offset))
     return offset + 1
 
 
-def _proven_end(segment: Segment, offset: int) -> int:
+def _proven_end(segment: SegmentView, offset: int) -> int:
     batches = segment.scan(segment.locate(offset))
     if (found := next(batches, None)) is None:
         lacks_end = segment.locate(segment.next_offset - 1) == segment.size
