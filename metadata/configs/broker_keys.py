@@ -43,6 +43,7 @@ from metadata.configs.types import (
     PositiveOrUnlimited,
     UpdateMode,
 )
+from metadata.levels import Level
 
 _BOOLEAN = ConfigType.BOOLEAN
 _SHORT, _INT, _LONG = ConfigType.SHORT, ConfigType.INT, ConfigType.LONG
@@ -184,6 +185,8 @@ LOG_MANAGER: Final = (
         "The entries of `log.dirs` that get no new replicas, or `*` for all.",
         scope=KeyScope.BROKER,
         update=UpdateMode.PER_BROKER,
+        since=Level.SELF_MANAGEMENT,
+        default_needs_level=False,
     ),
     broker_setting(
         "log.dir.failure.timeout.ms",

@@ -11,6 +11,7 @@ import msgspec
 from metadata.configs.node_keys import broker_setting
 from metadata.configs.store_urls import StoreUrl
 from metadata.configs.types import LONG_MAX, Between, ConfigType, ConfigValue, UpdateMode
+from metadata.levels import Level
 
 STORE_PREFIX: Final = "object.storage."
 STORE_URL: Final = "object.storage.url"
@@ -77,6 +78,7 @@ BUCKET: Final = (
         "Ours. The cluster's bucket and prefix: `s3://`, `gs://`, `az://` or `file://`. Turns backups on.",
         _Parsed(StoreUrl.parse),
         update=UpdateMode.CLUSTER_WIDE,
+        since=Level.BUCKET,
     ),
     broker_setting(
         STORE_ENDPOINT,
@@ -85,6 +87,7 @@ BUCKET: Final = (
         "Ours. The URL of the store's server, unless it is the cloud's own.",
         _Parsed(check_endpoint),
         update=UpdateMode.CLUSTER_WIDE,
+        since=Level.BUCKET,
     ),
     broker_setting(
         STORE_REGION,
@@ -93,6 +96,7 @@ BUCKET: Final = (
         "Ours. The region of an S3 bucket.",
         _Parsed(_check_word),
         update=UpdateMode.CLUSTER_WIDE,
+        since=Level.BUCKET,
     ),
     broker_setting(
         ACCESS_KEY,
@@ -101,6 +105,7 @@ BUCKET: Final = (
         "Ours. S3's access key id, or Azure's account name.",
         _Parsed(_check_word),
         update=UpdateMode.CLUSTER_WIDE,
+        since=Level.BUCKET,
     ),
     broker_setting(
         ACCESS_SECRET,
@@ -108,6 +113,7 @@ BUCKET: Final = (
         None,
         "Ours. S3's secret access key, Azure's account key, or the JSON key of a Google service account.",
         update=UpdateMode.CLUSTER_WIDE,
+        since=Level.BUCKET,
     ),
     # Options can name files and programs of a broker, so no client may set them.
     broker_setting(
@@ -124,6 +130,7 @@ BUCKET: Final = (
         "Ours. Encrypts users and other secrets in the bucket. Without the key, backups lack them.",
         _Parsed(_check_secrets_key),
         update=UpdateMode.CLUSTER_WIDE,
+        since=Level.BUCKET,
     ),
     broker_setting(
         BACKUP_INTERVAL,
@@ -132,6 +139,7 @@ BUCKET: Final = (
         "Ours. Time between restore points, while the cluster changes.",
         Between(100, LONG_MAX),
         update=UpdateMode.CLUSTER_WIDE,
+        since=Level.BUCKET,
     ),
     broker_setting(
         COPY_RATE,
@@ -140,6 +148,7 @@ BUCKET: Final = (
         "Limit of each broker's uploads of records to the bucket.",
         Between(1, LONG_MAX),
         update=UpdateMode.CLUSTER_WIDE,
+        since=Level.BUCKET,
     ),
     broker_setting(
         BACKUP_RETENTION,
@@ -148,6 +157,7 @@ BUCKET: Final = (
         "Ours. How far a restore can go back. The newest restore point always stays.",
         Between(0, LONG_MAX),
         update=UpdateMode.CLUSTER_WIDE,
+        since=Level.BUCKET,
     ),
 )
 

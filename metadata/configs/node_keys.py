@@ -24,6 +24,7 @@ from metadata.configs.types import (
     UpdateMode,
     Validator,
 )
+from metadata.levels import Level
 
 _BOOLEAN, _STRING, _LIST = ConfigType.BOOLEAN, ConfigType.STRING, ConfigType.LIST
 _INT, _LONG = ConfigType.INT, ConfigType.LONG
@@ -41,9 +42,10 @@ def broker_setting(
     *,
     update: UpdateMode = UpdateMode.READ_ONLY,
     scope: KeyScope = KeyScope.BROKER,
+    since: Level | None = None,
 ) -> ConfigKey:
     """Declare a config key, for brokers unless `scope` says otherwise."""
-    return ConfigKey(name, kind, default, doc, limits, scope, update)
+    return ConfigKey(name, kind, default, doc, limits, scope, update, since=since)
 
 
 def node_setting(

@@ -23,6 +23,7 @@ from metadata.configs.types import (
     UpdateMode,
     Validator,
 )
+from metadata.levels import Level
 
 _BOOLEAN, _STRING = ConfigType.BOOLEAN, ConfigType.STRING
 _SHORT, _INT = ConfigType.SHORT, ConfigType.INT
@@ -226,7 +227,9 @@ SHARE_GROUPS: Final = (
 def _of_group(
     name: str, kind: ConfigType, default: ConfigValue, doc: str, limits: Validator = _ANY, *node_keys: Synonym
 ) -> ConfigKey:
-    return ConfigKey(name, kind, default, doc, limits, KeyScope.GROUP, UpdateMode.PER_GROUP, node_keys)
+    return ConfigKey(
+        name, kind, default, doc, limits, KeyScope.GROUP, UpdateMode.PER_GROUP, node_keys, since=Level.QUEUES
+    )
 
 
 SHARE: Final = (
@@ -284,6 +287,7 @@ SHARE: Final = (
         f"Tunes internals of Kafka's group coordinator. {NO_EFFECT}",
         scope=KeyScope.GROUP,
         update=UpdateMode.PER_GROUP,
+        since=Level.QUEUES,
         hides_default=True,
     ),
 )

@@ -17,6 +17,7 @@ from metadata.configs.types import (
     Synonym,
     ThrottledReplicas,
 )
+from metadata.levels import Level
 
 _BOOLEAN, _STRING, _INT, _LONG = ConfigType.BOOLEAN, ConfigType.STRING, ConfigType.INT, ConfigType.LONG
 _LONGEST_JAVA_ARRAY: Final = INT_MAX - 8
@@ -67,6 +68,7 @@ RETENTION: Final = (
         False,
         "Keeps records beyond `retention.ms` until each share group of the topic has finished them. A topic "
         "without a share group keeps all records. `retention.bytes` still applies. Not in Kafka.",
+        since=Level.KEPT_TASKS,
     ),
     ConfigKey(
         "file.delete.delay.ms",
@@ -297,6 +299,8 @@ TIERING: Final = (
         _BOOLEAN,
         False,
         "Lets uploaded records leave the disks, and serves them from the bucket. Needs `object.storage.url`.",
+        since=Level.BUCKET,
+        default_needs_level=False,
     ),
     ConfigKey(
         "local.retention.ms",

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple, Protocol, TypeAlias, assert_never
 import msgspec
 
 from kafkawire.errors import ErrorCode, KafkaError
+from metadata.levels import Level
 
 ConfigValue: TypeAlias = bool | int | float | str | tuple[str, ...] | None
 """A typed value. None stands for an unset key without a default."""
@@ -264,6 +265,15 @@ class ConfigKey(msgspec.Struct, frozen=True):
     synonyms: tuple[Synonym, ...] = ()
     hides_default: bool = False
     """Clients see the key only while it is set."""
+    since: Level | None = None
+    """The `cluster.version` from which every node obeys the key. Below that level, nobody can set the key.
+
+    In a cluster of mixed releases, an old broker would ignore a new key of retention, and delete the records
+    that the key protects. So each new key that can change at run time needs a level. A key that only a node's
+    own file can set needs none, since the node that reads the file knows the key.
+    """
+    default_needs_level: bool = True
+    """False for a key of Kafka that releases before `since` accepted, as long as it had its default."""
 
     @property
     def sensitive(self) -> bool:
@@ -278,6 +288,13 @@ class ConfigKey(msgspec.Struct, frozen=True):
     @property
     def read_only(self) -> bool:
         return self.update is UpdateMode.READ_ONLY
+
+
+def needed_level(key: ConfigKey, text: str) -> Level | None:
+    """The level that a cluster must have before `key` may get the valid value `text`."""
+    if not key.default_needs_level and parse_value(key, text) == key.default:
+        return None
+    return key.since
 
 
 def parse_value(key: ConfigKey, text: str) -> ConfigValue:

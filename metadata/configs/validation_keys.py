@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
 from metadata.configs.types import ConfigKey, ConfigType, ConfigValue, OneOf
+from metadata.levels import Level
 
 _PACKAGE: Final = "io.confluent.kafka.serializers.subject."
 _SUBJECTS: Final = {
@@ -26,6 +27,7 @@ VALIDATION: Final = tuple(
             ConfigType.BOOLEAN,
             False,
             f"Refuses a record unless its {field} is null, or has a schema id of the topic's subject.",
+            since=Level.SCHEMAS,
         ),
         ConfigKey(
             _STRATEGY.format(field),
@@ -33,6 +35,7 @@ VALIDATION: Final = tuple(
             next(iter(_SUBJECTS)),
             f"Names the subject for `{_SWITCH.format(field)}`.",
             OneOf(tuple(_SUBJECTS)),
+            since=Level.SCHEMAS,
         ),
     )
 )

@@ -8,7 +8,7 @@ from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.broker_keys import CORDONED_LOG_DIRS
-from metadata.configs.bucket_keys import BUCKET, STORE_URL
+from metadata.configs.bucket_keys import STORE_URL
 from metadata.configs.client_metrics_keys import CLIENT_METRICS_KEYS
 from metadata.configs.foreign_keys import find_broker_key, plugin_key
 from metadata.configs.keys import (
@@ -30,9 +30,7 @@ from metadata.configs.keys import (
 )
 from metadata.configs.network_keys import parse_address_limits
 from metadata.configs.sponsors import SPONSOR_KEY, note_sponsor
-from metadata.configs.topic_keys import KEEPS_UNFINISHED_TASKS, REMOTE_STORAGE
-from metadata.configs.types import INT_MAX
-from metadata.configs.validation_keys import VALIDATION
+from metadata.configs.types import INT_MAX, needed_level
 from metadata.controller.bucket.urls import check_move
 from metadata.controller.commands.all_commands import (
     AlterConfigOp,
@@ -175,9 +173,9 @@ def _alter(
             )
     elif target.type is ConfigResourceType.GROUP:
         validate_group_configs(after, view.config.static)
-        for name in after:
-            if not name.startswith("consumer."):
-                _require_level(view, Level.QUEUES, name)
+        _check_levels(view, GROUP_KEYS, after)
+    elif target.type is ConfigResourceType.CLIENT_METRICS:
+        _check_levels(view, CLIENT_METRICS_KEYS, after)
     elif target.name == CLUSTER_DEFAULT and MIN_ISR in before.keys() - after.keys():
         raise KafkaError(
             ErrorCode.INVALID_CONFIG,
@@ -185,8 +183,12 @@ def _alter(
         )
     if target.type is ConfigResourceType.BROKER:
         _check_reachable(view, target, after)
-        _check_cordons(view, target, after)
-        _check_bucket(view, before, after)
+        _check_cordons(target, after)
+        # An old controller may have stored a new key as a plugin's key. That must not block other changes.
+        changed = {name: text for name, text in after.items() if text != before.get(name)}
+        _check_levels(view, BROKER_KEYS, changed)
+        if STORE_URL in changed:
+            check_move(view.image, changed[STORE_URL])
     names = [alteration.name for alteration in resource.ops]
     if command.replace:
         names += [name for name in before if name not in after]
@@ -200,45 +202,34 @@ def _alter(
     ]
 
 
-def _check_bucket(view: View, before: Mapping[str, str], after: Mapping[str, str]) -> None:
-    changed = [key.name for key in BUCKET if after.get(key.name) not in {None, before.get(key.name)}]
-    for name in changed:
-        _require_level(view, Level.BUCKET, name)
-    if STORE_URL in changed:
-        check_move(view.image, after[STORE_URL])
-
-
-def _check_cordons(view: View, target: ConfigResource, values: Mapping[str, str]) -> None:
+def _check_cordons(target: ConfigResource, values: Mapping[str, str]) -> None:
     """The broker has checked the paths, which only the broker knows (KIP-1066)."""
-    if not values.get(CORDONED_LOG_DIRS, "").strip():
-        return
-    if not target.name:
+    if values.get(CORDONED_LOG_DIRS, "").strip() and not target.name:
         raise KafkaError(
             ErrorCode.INVALID_REQUEST, "Log directories are cordoned per broker. Name a broker id."
         )
-    _require_level(view, Level.SELF_MANAGEMENT, CORDONED_LOG_DIRS)
 
 
 def check_topic_configs(view: View, topic: str, overrides: Mapping[str, str]) -> None:
     """Raise KafkaError(INVALID_CONFIG) for a wrong override, or for a key that some node may not obey."""
     validate_topic_configs(overrides)
-    if KEEPS_UNFINISHED_TASKS in overrides:
-        _require_level(view, Level.KEPT_TASKS, KEEPS_UNFINISHED_TASKS)
-    for key in VALIDATION:
-        if key.name in overrides:
-            _require_level(view, Level.SCHEMAS, key.name)
+    _check_levels(view, TOPIC_KEYS, overrides)
     if is_tiered(overrides):
-        _require_level(view, Level.BUCKET, REMOTE_STORAGE)
         check_tiered(view, topic, overrides)
     else:
         check_untiered(view, topic, overrides)
 
 
-def _require_level(view: View, level: Level, name: str) -> None:
-    try:
-        require(view.image, level, name)
-    except KafkaError as error:
-        raise KafkaError(ErrorCode.INVALID_CONFIG, error.message) from None
+def _check_levels(view: View, keys: Mapping[str, ConfigKey], values: Mapping[str, str]) -> None:
+    """Raise KafkaError(INVALID_CONFIG) for a value that some node may not obey; see `ConfigKey.since`."""
+    for name, text in values.items():
+        level = needed_level(keys[name], text) if name in keys else None
+        if level is None:
+            continue
+        try:
+            require(view.image, level, name)
+        except KafkaError as error:
+            raise KafkaError(ErrorCode.INVALID_CONFIG, error.message) from None
 
 
 def _check_reachable(view: View, target: ConfigResource, values: Mapping[str, str]) -> None:
