@@ -1,4 +1,4 @@
-"""Finds the cause in an error of obstore. Its text is never passed on: URLs and bodies have secrets."""
+"""Finds the cause of an obstore error. The error's text is never shown, since it may contain secrets."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from metadata.configs.bucket_keys import ACCESS_KEY, ACCESS_SECRET, STORE_ENDPOI
 
 _CREDENTIALS: Final = f"{ACCESS_KEY} and {ACCESS_SECRET}"
 _NO_BUCKET: Final = "NoSuchBucket|ContainerNotFound"
+_WRONG_DIGEST: Final = "BadDigest|InvalidDigest|SHA256Mismatch|ChecksumMismatch"
 
 _REFUSALS: Final = (
     (_NO_BUCKET, "the bucket does not exist. Create it, or correct the URL"),
@@ -54,12 +55,16 @@ class CloudFailure(NamedTuple):
 
     @property
     def is_missing_object(self) -> bool:
-        is_other = re.search(_NO_BUCKET, self.code) or _TOKEN_REQUEST.search(self.text)
-        return self.status == 404 and not is_other
+        lacks_something_else = re.search(_NO_BUCKET, self.code) or _TOKEN_REQUEST.search(self.text)
+        return self.status == 404 and not lacks_something_else
 
     @property
     def is_past_end(self) -> bool:
         return self.status == 416
+
+    @property
+    def is_wrong_digest(self) -> bool:
+        return bool(re.search(_WRONG_DIGEST, self.code))
 
     def cause(self, endpoint: str) -> str:
         """The cause, with the remedy if there is one."""

@@ -43,6 +43,8 @@ class CloudOptions(NamedTuple):
     store: dict[str, str]
     client: dict[str, str]
     endpoint: str
+    sends_digest: bool = False
+    """Whether each put carries a digest, so that the store refuses bytes that have changed on their way."""
 
 
 def cloud_options(scheme: str, settings: Mapping[str, str], environment: Mapping[str, str]) -> CloudOptions:
@@ -60,8 +62,23 @@ def cloud_options(scheme: str, settings: Mapping[str, str], environment: Mapping
         check_endpoint(endpoint)
         store[names[STORE_ENDPOINT]] = endpoint
         client.setdefault("allow_http", str(endpoint.startswith("http://")).lower())
-    if scheme == "s3":
-        store.setdefault("unsigned_payload", "true")  # SHA-256 would cost more than the rest of a backup
-        if endpoint:
-            store["aws_endpoint_url_s3"] = endpoint  # or the variable of this name would override the key
-    return CloudOptions(store, client, endpoint)
+    if scheme != "s3":
+        return CloudOptions(store, client, endpoint)
+    if endpoint:
+        store["aws_endpoint_url_s3"] = endpoint  # or the variable of this name would override the key
+    return CloudOptions(store, client, endpoint, _choose_s3_digests(store))
+
+
+def _choose_s3_digests(store: dict[str, str]) -> bool:
+    """Let each put carry its SHA-256, unless the options say otherwise. Returns whether a digest is sent.
+
+    The digest travels twice. A bucket with Object Lock demands the checksum header, and a server that ignores
+    this header still checks the signed payload. An empty `checksum_algorithm` leaves the header out.
+    """
+    algorithm = store.pop("aws_checksum_algorithm", store.pop("checksum_algorithm", "sha256"))
+    if algorithm:
+        store["checksum_algorithm"] = algorithm
+    unsigned = store["unsigned_payload"] = store.pop(
+        "aws_unsigned_payload", store.get("unsigned_payload", "false")
+    )
+    return bool(algorithm) or unsigned == "false"

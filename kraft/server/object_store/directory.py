@@ -28,6 +28,7 @@ ABANDONED_AFTER: Final = 86_400
 """Seconds after which a deletion also removes the file of a put that has not ended."""
 
 _UNFINISHED: Final = ".unfinished"
+_COMPARED_BYTES: Final = 1 << 20
 
 
 class DirectoryStore:
@@ -38,7 +39,7 @@ class DirectoryStore:
         self._root = directory
         self._threads = asyncio.Semaphore(MAX_THREADS)
         self._made: set[str] = set()
-        """If one of these folders vanishes along with the markers, the volume is no longer mounted."""
+        """The folders that this store has created or found."""
 
     async def put(self, name: str, data: Buffer) -> None:
         """See `ObjectStore`."""
@@ -88,6 +89,7 @@ class DirectoryStore:
                 file.write(data)
                 file.flush()
                 os.fsync(descriptor)
+            _confirm(draft, data)
             self._make(folder)
             os.rename(draft, path)
         except OSError:
@@ -97,8 +99,15 @@ class DirectoryStore:
         _sync(folder)
 
     def _make(self, folder: str) -> None:
-        if folder in self._made and (os.path.isdir(folder) or not os.path.isdir(f"{self._root}/{OWNERS}")):
-            return
+        """Create a folder and its parents, unless the volume has been unmounted.
+
+        An unmounted volume leaves an empty mount point, in which objects would fill the wrong disk. So a
+        folder that has vanished is created again only while the markers are still there.
+        """
+        if folder in self._made:
+            is_unmounted = not os.path.isdir(f"{self._root}/{OWNERS}")
+            if is_unmounted or os.path.isdir(folder):
+                return
         if folder != self._root:
             self._make(os.path.dirname(folder))
         with contextlib.suppress(FileExistsError):
@@ -145,6 +154,17 @@ class DirectoryStore:
 
     def _check_mounted(self) -> None:
         os.stat(self._root if self._made else os.path.dirname(self._root))
+
+
+def _confirm(path: str, data: Buffer) -> None:
+    """Read a synced file back from its volume, and raise OSError unless the file has these bytes."""
+    expected = memoryview(data)
+    with open(path, "rb") as file:
+        if hasattr(os, "posix_fadvise"):  # or the page cache would answer in place of the volume
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        for position in range(0, len(expected) + 1, _COMPARED_BYTES):
+            if file.read(_COMPARED_BYTES) != bytes(expected[position : position + _COMPARED_BYTES]):
+                raise OSError(errno.EIO, "the volume returns other bytes than were written")
 
 
 def _sync(folder: str) -> None:

@@ -22,7 +22,7 @@ class ObjectStore(Protocol):
     url: str
 
     async def put(self, name: str, data: Buffer) -> None:
-        """Store an object durably. After a failure the object may exist, now or later."""
+        """Store an object durably, and confirm its bytes. A failed put may take effect, now or later."""
 
     async def get(self, name: str, position: int = 0, size: int | None = None) -> Buffer:
         """An object or a range, which is short or empty past the object's end. Raises MissingObjectError."""

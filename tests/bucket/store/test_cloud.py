@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import os
 import ssl
 import subprocess
@@ -98,7 +99,7 @@ async def test_a_silent_server_meets_both_timeouts(proxy, monkeypatch):
     assert "does not respond in time" in await failure_of((await store_at(proxy.endpoint)).get("data/a"))
 
 
-async def test_a_private_authority_must_be_named_and_the_payload_is_not_hashed(tmp_path, monkeypatch):
+async def test_a_private_authority_must_be_named_and_the_payload_is_signed(tmp_path, monkeypatch):
     authority, context, seen = trustme.CA(), ssl.create_default_context(ssl.Purpose.CLIENT_AUTH), []
     authority.issue_cert("127.0.0.1").configure_cert(context)
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
@@ -113,7 +114,7 @@ async def test_a_private_authority_must_be_named_and_the_payload_is_not_hashed(t
         assert "is not trusted" in await failure_of((await store_at(endpoint)).put("data/a", b"x"))
         monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))
         await (await store_at(endpoint)).put("data/a", b"x")
-    assert seen == [("/logs/certificate-redirect/data/a", "UNSIGNED-PAYLOAD", b"x")]
+    assert seen == [("/logs/certificate-redirect/data/a", hashlib.sha256(b"x").hexdigest(), b"x")]
 
 
 @pytest.mark.parametrize(
