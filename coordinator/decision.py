@@ -24,12 +24,6 @@ RECORD_OVERHEAD: Final = 32
 FOREVER: Final = float("inf")
 """The `next_deadline` of a shard without timers."""
 
-FIRST_EXPIRY_CHECK = 30.0
-"""Seconds from the loading of a shard that has entries to its first check for expiry, at most.
-
-With a whole interval instead, a coordinator that moves more often than that would never expire anything.
-"""
-
 
 class LogRecord(msgspec.Struct, frozen=True):
     """One record of the coordinator's partition, as written by a core or as replayed.

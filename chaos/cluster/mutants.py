@@ -227,6 +227,7 @@ def _expire_without_time(self: ProducerStates, expiry: ProducerExpiry) -> int:
     for state in self:
         if state.batches:
             state.active_ms = max(state.batches[-1].timestamp, 0)
+            self._changed.add(state.producer_id)
     return _expire(self, expiry)
 
 

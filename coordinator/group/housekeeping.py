@@ -1,13 +1,17 @@
 """Removes expired offsets, offsets of deleted topics, and unused groups.
 
 The work goes in small steps. The shard serves clients in between, so each step reads the group again.
+
+A check for expiry leaves out the *idle* groups: those without members, of which no offset is due. Most groups
+of an old cluster are idle. An idle group is checked again when its next offset is due, or when a client has
+used the group. So a check costs as much as the groups that are in use or expire.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
-from coordinator.decision import FIRST_EXPIRY_CHECK, ShardDecision
+from coordinator.decision import ShardDecision
 from coordinator.group.classic.group import ClassicGroup, Empty, Stable
 from coordinator.group.classic.groups import ClassicGroups
 from coordinator.group.config import GroupConfig
@@ -16,6 +20,7 @@ from coordinator.group.formats import OffsetKey, encode_group_key
 from coordinator.group.offsets import Offsets
 from coordinator.group.outcome import Effects
 from coordinator.group.parts import first_part, tombstone_size
+from logstore.timers import FIRST_EXPIRY_CHECK, Timers
 
 HousekeepingStep = ShardDecision[None] | None
 """A decision, or None for a check that found nothing."""
@@ -40,7 +45,11 @@ class Housekeeping:
         self._last_tombstoned: OffsetKey | None = None
         self._expires_at = 0.0
         self._expiring: list[str] = []
-        """The groups left in the current expiry scan."""
+        """The groups left in the current check for expiry."""
+        self._used: dict[str, None] = {}
+        """The groups that are not known to be idle, in a fixed order. The next check looks at all of them."""
+        self._idle: Timers[str] = Timers()
+        """The time (ms since the epoch) at which the next offset of each idle group expires."""
         self._deleted: dict[str, int] = {}
         """Names of topics that were deleted since the search below began; see `Offsets.gone`."""
         self._searched: Mapping[str, int] | None = None
@@ -51,8 +60,12 @@ class Housekeeping:
         """Schedule a check of all offsets: topics may have been deleted before this shard was loaded."""
         self._searching = list(self._offsets.groups())
         interval = self._config.retention_check_interval_ms / 1000
-        has_groups = bool(self._searching or self._consumer.groups or self._classic.groups)
-        self._expires_at = now + (min(interval, FIRST_EXPIRY_CHECK) if has_groups else interval)
+        self._used = dict.fromkeys((*self._searching, *self._consumer.groups, *self._classic.groups))
+        self._expires_at = now + (min(interval, FIRST_EXPIRY_CHECK) if self._used else interval)
+
+    def note_use(self, group_id: str) -> None:
+        """Note that a group may be new, or may have other members or offsets than at its last check."""
+        self._used[group_id] = None
 
     def topics_deleted(self, topics: Iterable[str]) -> None:
         """Schedule the removal of these topics' offsets. Offsets of recreated topics stay."""
@@ -73,8 +86,8 @@ class Housekeeping:
                 yield self._search(self._searching[-1])
         if now >= self._expires_at:
             self._expires_at = now + self._config.retention_check_interval_ms / 1000
-            every = (*self._offsets.groups(), *self._consumer.groups, *self._classic.groups)
-            self._expiring = list(dict.fromkeys(every))
+            self._used.update(dict.fromkeys(self._idle.due(now_ms)))
+            self._expiring = list(self._used)
             self._last_tombstoned = None
         while self._expiring:
             yield self._expire(self._expiring[-1], now_ms)
@@ -117,11 +130,32 @@ class Housekeeping:
         if keys and (more or is_empty):
             return self._tombstones(keys)  # the group is checked again
         self._expiring.pop()
-        if keys or not is_empty or self._offsets.has(group_id):
-            return self._tombstones(keys)
-        out = Effects()
-        self.delete(group_id, out)
-        return out.decision(None)
+        has_offsets = self._offsets.has(group_id)
+        if is_empty and not has_offsets:
+            out = Effects()
+            self.delete(group_id, out)
+            return out.decision(None)
+        if is_empty:
+            self._note_idle(group_id)
+        elif not self._consumer.has(group_id) and group_id not in self._classic.groups:
+            self._used.pop(group_id, None)
+            self._idle.drop(group_id)
+        return self._tombstones(keys)
+
+    def _note_idle(self, group_id: str) -> None:
+        """Leave an empty group out of the checks until its next offset is due.
+
+        An offset that is due but stays, as in an open transaction, brings the group into the next check.
+        """
+        del self._used[group_id]
+        self._idle.put(group_id, self._offsets.next_expiry_ms(group_id, self._empty_since_ms(group_id)))
+
+    def _empty_since_ms(self, group_id: str) -> int | None:
+        """The time at which an empty group lost its last member; None if it never had a member."""
+        if self._consumer.has(group_id):
+            return self._consumer.empty_since_ms(group_id)
+        group = self._classic.groups[group_id]
+        return group.since_ms if group.protocol_type is not None and group.since_ms >= 0 else None
 
     def _expired(self, group_id: str, now_ms: int) -> Iterable[OffsetKey]:
         if self._consumer.has(group_id):
@@ -137,7 +171,7 @@ class Housekeeping:
         counted from the last leave or a later commit.
         """
         if isinstance(group.state, Empty):
-            since = group.since_ms if group.protocol_type is not None and group.since_ms >= 0 else None
+            since = self._empty_since_ms(group.group_id)
             return self._offsets.expired(group.group_id, now_ms, lambda _: False, since)
         if isinstance(group.state, Stable) and group.uses_consumer_protocol and group.topics is not None:
             return self._offsets.expired(group.group_id, now_ms, group.uses_topic, None)

@@ -275,17 +275,19 @@ class Offsets:
             if in_use(topic):
                 continue
             for partition, committed in partitions.items():
-                if (
-                    self._is_expired(committed, now_ms, since_ms)
-                    and (group_id, topic, partition) not in unstable
-                ):
+                is_due = now_ms >= self._expiry_ms(committed, since_ms)
+                if is_due and (group_id, topic, partition) not in unstable:
                     yield OffsetKey(group_id, topic, partition)
 
-    def _is_expired(self, committed: CommittedOffset, now_ms: int, since_ms: int | None) -> bool:
+    def next_expiry_ms(self, group_id: str, since_ms: int | None) -> int:
+        """The time at which the first offset of an empty group is due; 0 if all its offsets are pending."""
+        return min((self._expiry_ms(committed, since_ms) for _, committed in self.of(group_id)), default=0)
+
+    def _expiry_ms(self, committed: CommittedOffset, since_ms: int | None) -> int:
         if committed.expires_ms != NO_EXPIRY:
-            return now_ms >= committed.expires_ms
+            return committed.expires_ms
         begin = committed.committed_ms if since_ms is None else max(committed.committed_ms, since_ms)
-        return now_ms - begin >= self._config.offsets_retention_ms
+        return begin + self._config.offsets_retention_ms
 
     @staticmethod
     def forget(keys: Iterable[OffsetKey], out: Effects) -> None:

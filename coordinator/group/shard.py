@@ -126,6 +126,7 @@ class GroupShard:
         key = decode_key(record.key)
         if isinstance(key, OffsetKey):
             self.offsets.replay(key, record)
+            self._housekeeping.note_use(key.group_id)
             if record.value is not None and not record.transactional:
                 self._ensure(key.group_id)
         elif isinstance(key, GroupKey):
@@ -153,6 +154,7 @@ class GroupShard:
     def replay_marker(self, marker: TransactionMarker) -> None:
         """See `Shard`."""
         for group_id in self.offsets.replay_marker(marker):
+            self._housekeeping.note_use(group_id)
             self._ensure(group_id)
 
     def loaded(self, now: float, now_ms: int) -> None:
@@ -208,9 +210,11 @@ class GroupShard:
             known = None if group is None else group.rejoining(command)
             size = member_bytes(command.client_id, command.instance_id, command.protocols)
             self._check_growth(size, 0 if known is None else known.memory(), 1)
-        if self.consumer.has(command.group_id):
-            return self.migration.join(command, now, now_ms)
-        return self.classic.join(command, now, now_ms)
+        groups = self.migration if self.consumer.has(command.group_id) else self.classic
+        decision = groups.join(command, now, now_ms)
+        if decision.records or self._is_consumers(command.group_id):
+            self._housekeeping.note_use(command.group_id)
+        return decision
 
     def sync(self, command: SyncGroup, now: float, now_ms: int) -> ShardDecision[SyncReply]:
         """See `ClassicGroups.sync`."""
@@ -242,7 +246,10 @@ class GroupShard:
     ) -> ShardDecision[ConsumerHeartbeatReply]:
         """See `Migration.heartbeat`."""
         self._refuse_share(command.group_id)
-        return self.migration.heartbeat(command, now, now_ms)
+        decision = self.migration.heartbeat(command, now, now_ms)
+        if decision.records:
+            self._housekeeping.note_use(command.group_id)
+        return decision
 
     def consumer_heartbeat_unwritten(
         self, command: ConsumerHeartbeat, now: float, now_ms: int

@@ -16,7 +16,6 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from coordinator.decision import (
-    FIRST_EXPIRY_CHECK,
     FOREVER,
     NO_PRODUCER_ID,
     LogRecord,
@@ -54,6 +53,7 @@ from coordinator.transaction.states import (
 )
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType
+from logstore.timers import FIRST_EXPIRY_CHECK, Timers
 
 ENDING_SIZE: Final = 32
 """Bytes reserved for the growth of a transaction's record at its end.
@@ -84,8 +84,10 @@ class TransactionShard:
         self._inherited: list[Decided] = []
         self._written: tuple[bytes, TransactionMetadata] | None = None
         """The value of the last decided record and its meaning, so that `replay` need not decode it."""
-        self._expiring: list[str] = []
-        """The ids left in the current expiry scan."""
+        self._last_changes: Timers[str] = Timers()
+        """The `updated_ms` of each id, so that a check for expiry looks only at the ids that are old."""
+        self._is_expiring = False
+        """Whether a check for expiry has begun, and has not reached its end."""
 
     # -- the log ----------------------------------------------------------------------------------
 
@@ -102,11 +104,13 @@ class TransactionShard:
             self._prepared.pop(transactional_id, None)
             self._transactions.pop(transactional_id, None)
             self._bumps.pop(transactional_id, None)
+            self._last_changes.drop(transactional_id)
             return
         self._put(decode_value(transactional_id, record.value))
 
     def _put(self, transaction: TransactionMetadata) -> None:
         self._transactions[transaction.transactional_id] = transaction
+        self._last_changes.put(transaction.transactional_id, transaction.updated_ms)
         if isinstance(transaction.state, Prepared):
             self._prepared[transaction.transactional_id] = transaction
         else:
@@ -160,7 +164,9 @@ class TransactionShard:
 
     def next_deadline(self) -> float:
         """See `Shard`."""
-        return -FOREVER if self._inherited or self._expiring else min(self._timeouts.next(), self._expires_at)
+        if self._inherited or self._is_expiring:
+            return -FOREVER
+        return min(self._timeouts.next(), self._expires_at)
 
     def tick(self, now: float, now_ms: int) -> Iterator[ShardDecision[Any] | None]:
         """Abort timed-out transactions under the next epoch, and expire unused ids.
@@ -176,13 +182,15 @@ class TransactionShard:
                 yield self._abort_late(transaction, now_ms)
         if now >= self._expires_at:
             self._expires_at = now + self._settings.expiration_interval
-            self._expiring = list(self._transactions)
-        while self._expiring:
-            yield self._expire(self._expiring.pop(), now_ms)
+            self._is_expiring = True
+        if self._is_expiring:
+            for transactional_id in self._last_changes.due(now_ms - self._settings.expiration_ms):
+                yield self._expire(transactional_id, now_ms)
+            self._is_expiring = False
 
     def postpone_expiry(self, now: float) -> None:
         """See `ExpiringShard`."""
-        self._expiring = []
+        self._is_expiring = False
         if now >= self._expires_at:
             self._expires_at = now + self._settings.expiration_interval
 
@@ -190,12 +198,9 @@ class TransactionShard:
         """See `Shard`. A timed-out transaction is still aborted, as in Kafka."""
 
     def _expire(self, transactional_id: str, now_ms: int) -> ShardDecision[None] | None:
-        transaction = self._transactions.get(transactional_id)
-        if (
-            transaction is None
-            or transaction.updated_ms > now_ms - self._settings.expiration_ms
-            or not isinstance(transaction.state, NotBegun | CompleteCommit | CompleteAbort)
-        ):
+        """Remove an old id, unless the id has a transaction."""
+        self._last_changes.put(transactional_id, now_ms)  # in case the id stays, or its tombstone is refused
+        if not isinstance(self._transactions[transactional_id].state, Idle):
             return None
         return ShardDecision((LogRecord(encode_key(transactional_id), None),), None)
 

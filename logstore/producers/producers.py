@@ -16,6 +16,7 @@ from kafkawire.records import BatchHeader, ControlRecord, ControlType
 from logstore.producers.expiry import SPARED_PRODUCERS, ProducerExpiry
 from logstore.producers.verification import Verifications
 from logstore.segments.aborted import AbortedTransaction
+from logstore.timers import Timers
 
 REMEMBERED_BATCHES = 5
 """Batches per producer whose retries are recognised; as many as a client may have in flight."""
@@ -116,7 +117,7 @@ class ReplayGap(NamedTuple):
 class ProducerStates:
     """All producers of one partition by id, and the transactions that hold back the last stable offset."""
 
-    __slots__ = ("_finished", "_open", "_spared", "_states", "gap", "verifications")
+    __slots__ = ("_changed", "_dates", "_finished", "_open", "_spared", "_states", "gap", "verifications")
 
     def __init__(self, states: Iterable[ProducerState] = ()) -> None:
         self._states = {state.producer_id: state for state in states}
@@ -130,6 +131,10 @@ class ProducerStates:
         self._finished: list[FinishedTransaction] = []
         self._spared: dict[int, int] = {}
         """The last offset of each producer that outlives its timestamp, by id. The oldest comes first."""
+        self._changed = set(self._states)
+        """The producers whose date or transaction has changed since the last `expire`."""
+        self._dates: Timers[int] = Timers()
+        """The `active_ms` of each producer without an open transaction, as of the last `expire`."""
         self.verifications = Verifications()
         self.gap: ReplayGap | None = None
 
@@ -239,6 +244,7 @@ class ProducerStates:
         state.batches.append(tuple.__new__(RememberedBatch, batch))
         state.last_timestamp = timestamp
         state.active_ms = now_ms if now_ms > timestamp else timestamp  # noqa: FURB136 - a call costs
+        self._changed.add(producer_id)
         if state.transaction_start is None and header.is_transactional:
             state.transaction_start = first_offset
             self._open[first_offset] = producer_id
@@ -251,6 +257,8 @@ class ProducerStates:
         if producer_id == RESET_PRODUCER_ID:
             # The leader has aborted each transaction with records. An older replica may know deleted ones.
             self._states, self._open, self._spared = {}, {}, {}
+            self._changed, self._dates = set(), Timers()
+        self._changed.add(producer_id)
         state = self._states.get(producer_id)
         if state is None:
             state = self._states[producer_id] = ProducerState(producer_id, header.producer_epoch)
@@ -291,9 +299,16 @@ class ProducerStates:
         if has_written_since or timestamp is None or state.transaction_start is not None:
             return
         if expiry.has_passed(timestamp) or expiry.is_far_ahead(timestamp):
-            del self._states[producer_id]
+            self._forget(producer_id)
         else:
             state.active_ms = timestamp
+            self._changed.add(producer_id)
+
+    def _forget(self, producer_id: int) -> None:
+        del self._states[producer_id]
+        self._spared.pop(producer_id, None)
+        self._changed.discard(producer_id)
+        self._dates.drop(producer_id)
 
     def remember_earlier(self, batches: Iterable[BatchHeader]) -> None:
         """Complete each producer's last five batches from earlier headers, given in offset order.
@@ -344,7 +359,9 @@ class ProducerStates:
             start for start, owner in self._open.items() if max(start, self._states[owner].last_offset) < end
         ]
         for start in ended:
-            self._states[self._open.pop(start)].transaction_start = None
+            producer_id = self._open.pop(start)
+            self._states[producer_id].transaction_start = None
+            self._changed.add(producer_id)
         return bool(ended)
 
     def first_undecided(self) -> int | None:
@@ -381,19 +398,22 @@ class ProducerStates:
         """Expire the idle producers that have no open transaction, and return their number.
 
         A producer without a date, or with a date in the far future, counts from the first call that finds it.
+        The call looks only at the producers that have written since the last call, and at those that expire.
         """
         now_ms, expiration_ms = expiry.now_ms, expiry.expiration_ms
         self.verifications.expire(now_ms, expiration_ms)
-        expired = []
-        for state in self._states.values():
-            date_ms = state.active_ms
-            if date_ms < 0 or (date_ms > now_ms and expiry.is_far_ahead(date_ms)):
+        changed, self._changed = self._changed, set()
+        for producer_id in changed:
+            state = self._states[producer_id]
+            if state.active_ms < 0 or expiry.is_far_ahead(state.active_ms):
                 state.active_ms = now_ms
-            elif now_ms - date_ms >= expiration_ms and state.transaction_start is None:
-                expired.append(state.producer_id)
+            if state.transaction_start is None:
+                self._dates.put(producer_id, state.active_ms)
+            else:
+                self._dates.drop(producer_id)
+        expired = list(self._dates.due(now_ms - expiration_ms))
         for producer_id in expired:
-            del self._states[producer_id]
-            self._spared.pop(producer_id, None)
+            self._forget(producer_id)
         return len(expired)
 
 

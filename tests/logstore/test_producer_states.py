@@ -19,6 +19,8 @@ from kafkawire.records import (
 )
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log, LogAppendInfo, Origin
+from logstore.producers.expiry import ProducerExpiry
+from logstore.producers.producers import ProducerState, ProducerStates
 from logstore.steps import run
 
 OpenLog = Callable[..., Log]
@@ -361,3 +363,21 @@ def test_every_replica_names_the_timestamp_of_a_producers_last_batch(
         log = open_log()
     (state,) = log.producers
     assert log.last_timestamp_of(state) == NOW_MS - 700
+
+
+def test_a_check_for_expiry_costs_no_more_with_more_idle_producers() -> None:
+    class Counted(ProducerState):
+        looks = 0
+
+        def __getattribute__(self, name: str) -> Any:
+            Counted.looks += 1
+            return super().__getattribute__(name)
+
+    states = [Counted(producer_id, 0) for producer_id in range(1000)]
+    for state in states:
+        state.active_ms = NOW_MS + state.producer_id
+    producers = ProducerStates(states)
+    assert producers.expire(ProducerExpiry(NOW_MS + 1000, 5000)) == 0
+    Counted.looks = 0
+    assert producers.expire(ProducerExpiry(NOW_MS + 5001, 5000)) == 2
+    assert Counted.looks < 10

@@ -36,9 +36,9 @@ from coordinator.group.events import (
 )
 from coordinator.group.formats import encode_group, encode_group_key
 from coordinator.group.outcome import Effects
-from coordinator.group.timers import Timers
 from kafkawire.errors import ErrorCode
 from logstore.invariants import violated
+from logstore.timers import Timers
 
 SHORTEST_WAIT: Final = 1.0
 """Minimum seconds between checks of a group that no member rejoins."""

@@ -28,9 +28,9 @@ from coordinator.group.consumer.members import PartitionSet
 from coordinator.group.consumer.records import TargetChange
 from coordinator.group.events import GroupAssigned
 from coordinator.group.outcome import Effects
-from coordinator.group.timers import Timers
 from coordinator.group.topics import KnownTopics
 from coordinator.work import Work, in_steps
+from logstore.timers import Timers
 
 DELAY: Final = 0.25
 """Seconds from a group's request to its round. Members that join meanwhile share one assignment."""

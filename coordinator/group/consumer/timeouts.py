@@ -7,7 +7,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from coordinator.group.consumer.members import CurrentAssignment, MemberState
-from coordinator.group.timers import Timers
+from logstore.timers import Timers
 
 
 class Wait(StrEnum):

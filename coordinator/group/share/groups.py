@@ -21,10 +21,10 @@ from coordinator.group.share.commands import (
 )
 from coordinator.group.share.group import MIRRORED_HASH, Current, ShareGroup, StoredTopics
 from coordinator.group.share.heartbeats import Beat, check_epoch, check_heartbeat, updated
-from coordinator.group.timers import Timers
 from coordinator.group.topics import KnownTopic, KnownTopics
 from kafkawire.apis import CLAIMER_PREFIX
 from kafkawire.errors import ErrorCode, KafkaError
+from logstore.timers import Timers
 from metadata.configs.share_settings import ShareSettings
 
 MAX_GROUPS: Final = 20_000

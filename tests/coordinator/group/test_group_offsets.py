@@ -416,3 +416,18 @@ def test_a_deleted_group_does_not_come_back_with_a_transaction(groups: Any) -> N
     assert groups.committed() == -1
     groups.reload()
     assert groups.describe().state == "Dead"
+
+
+def test_a_check_for_expiry_passes_over_idle_groups_until_they_are_due(groups: Any) -> None:
+    for number in range(50):
+        groups.commit(group_id=f"idle{number}")
+    groups.pass_time(601, step=100)
+    groups.clock.advance(DAY)
+    groups.commit(group_id="idle0", offset=2)
+    assert len(list(groups.shard.tick(groups.clock.now, groups.clock.now_ms))) == 1
+    groups.clock.advance(RETENTION - DAY)
+    groups.tick()
+    assert list(groups.shard.classic.groups) == ["idle0"]
+    groups.clock.advance(DAY)
+    groups.tick()
+    assert groups.shard.classic.groups == {}

@@ -562,3 +562,13 @@ def test_a_restore_fences_the_producers_of_the_origin(desk):
     ):
         with refusal(ErrorCode.PRODUCER_FENCED):
             request()
+
+
+def test_a_check_for_expiry_takes_a_step_only_for_each_id_that_is_old() -> None:
+    desk = Desk()
+    for number in range(50):
+        desk.take(desk.shard.init_producer(InitProducer(f"id{number}", 60_000, None, number), desk.now_ms))
+        desk.advance(0.001)
+    week_ms = 7 * 24 * HOUR
+    assert list(desk.shard.tick(desk.now + 7200, NOW_MS + week_ms - 1)) == []
+    assert len(list(desk.shard.tick(desk.now + 14_400, NOW_MS + week_ms + 1))) == 2

@@ -28,6 +28,7 @@ from kraft.server.stepping.spread import spread
 from logstore.disk.storage import StorageError
 from logstore.segments.deletion import ExpiredFile
 from logstore.segments.loads import Load
+from logstore.timers import FIRST_EXPIRY_CHECK
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
@@ -41,8 +42,6 @@ FREEING_SHARE = 0.05
 """The share of time that those rounds may take."""
 SEGMENTS_AT_ONCE = 8
 """Segments that retention deletes in one step. Each takes 0.6 ms, or more on a busy disk."""
-FIRST_EXPIRY_CHECK = 30.0
-"""Seconds from a restart to the first checks for expiry, as Kafka's `log.initial.task.delay.ms`."""
 
 OWED_BEFORE_REMOVAL = 3
 """The changes for which a removal may have to wait: an earlier change, a roll, and the removal's record."""

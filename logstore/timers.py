@@ -1,4 +1,7 @@
-"""Deadlines that are usually postponed before they expire, such as session timeouts."""
+"""Deadlines that are usually postponed before they expire, such as session timeouts and expiries.
+
+A check for expiry costs as much as the deadlines that are due, however many others there are.
+"""
 
 from __future__ import annotations
 
@@ -9,12 +12,18 @@ from typing import Generic, TypeVar
 
 K = TypeVar("K", bound=Hashable)
 
+FIRST_EXPIRY_CHECK = 30.0
+"""The most seconds from the loading of logs or of a coordinator's shard to the first check for expiry.
+
+With a whole interval instead, a broker that restarts more often than that would never expire anything.
+"""
+
 _SLACK = 64
 _CORRECTED_AHEAD = 64
 
 
 class Timers(Generic[K]):
-    """Deadlines (monotonic seconds) by key.
+    """Deadlines by key, in the unit of time that the owner chooses.
 
     Postponing only updates a dictionary; the heap is corrected when the old time arrives. `earliest` may
     therefore be early, never late.
