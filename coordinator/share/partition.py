@@ -14,7 +14,7 @@ A new leader knows no locks. So it holds back the records that its predecessor m
 most `CLAIM_GRACE`. A member *claims* such a lock by an acknowledgement that names the delivery count. The
 stored count is one less, unless that delivery has ended.
 
-The error of a record that awaits its dead letter is only in memory. No change depends on that error.
+The write that makes a record await its dead letter also stores the record's error, for a later leader.
 
 Kafka's `SharePartition` limits the span from the start offset. This class limits the unfinished records, so
 that one long task does not stall the partition.
@@ -127,6 +127,8 @@ class SharePartition:
         """Unwritten ranges that had no record to deliver."""
         self._write: _Write | None = None
         self._grace_end = inf
+        self._inherited_errors = dict(stored.errors)
+        """The errors that earlier leaders have stored, by offset."""
         for batch in stored.batches:
             self._load(batch, now)
 
@@ -481,7 +483,8 @@ class SharePartition:
         for run in self._runs.overlapping(first, self.end):
             if run.phase is Phase.ARCHIVING:
                 for offset in range(max(first, run.first), run.end):
-                    yield DeadRecord(offset, run.count, run.ending is Ending.REJECTED, run.error)
+                    error = run.error or self._inherited_errors.get(offset, "")
+                    yield DeadRecord(offset, run.count, run.ending is Ending.REJECTED, error)
 
     def archive(self, offset: int, *, has_dead_letter: bool) -> None:
         """Finish one of `dead_records`."""
@@ -489,6 +492,7 @@ class SharePartition:
         if not runs or runs[0].phase is not Phase.ARCHIVING:
             violated("only a record that awaits a dead letter is archived", key=self.key, offset=offset)
         self.awaiting_dead_letter -= 1
+        self._inherited_errors.pop(offset, None)
         self._change(runs[0], Ending.DEAD_LETTERED if has_dead_letter else Ending.DROPPED)
 
     # -- writes -----------------------------------------------------------------------------------
@@ -509,7 +513,10 @@ class SharePartition:
         changes = [(max(first, start), end, ACKNOWLEDGED, 0) for first, end in write.passed if end > start]
         changes += [(run.first, run.end, run.stored, run.count) for run in write.runs if run.end > start]
         finished = min(self.end - start - unfinished, MAX_SPAN)
-        return StateWrite(self.key, *self._epochs, start, finished, _merged(changes))
+        errors = {
+            offset: run.error for run in write.runs if run.error for offset in range(run.first, run.end)
+        }
+        return StateWrite(self.key, *self._epochs, start, finished, _merged(changes), errors)
 
     def write_succeeded(self, now: float) -> None:
         """Let the written changes take effect."""

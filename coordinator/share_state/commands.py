@@ -15,13 +15,18 @@ from kafkawire.errors import ErrorCode
 
 
 class PackedState(NamedTuple):
-    """A `StoredState`, or a change of it, with packed batches (see `batches`)."""
+    """A `StoredState`, or a change of it, with packed batches and errors (see `batches`, `dead_errors`)."""
 
     state_epoch: int
     leader_epoch: int
     start_offset: int
     complete: int
     batches: bytes
+    errors: bytes = b""
+
+    def for_peer(self) -> tuple[object, ...]:
+        """The fields for another broker. Brokers before 0.11.0 know no errors, and never get any."""
+        return tuple(self) if self.errors else self[:-1]
 
 
 class WriteState(msgspec.Struct, frozen=True):
@@ -110,7 +115,7 @@ def encode_command(shard: int, command: StateCommand) -> tuple[int, int, bytes, 
     """The command for another broker."""
     match command:
         case WriteState(name, change):
-            return 0, shard, name, tuple(change)
+            return 0, shard, name, change.for_peer()
         case ReadState(name, leader_epoch):
             return 1, shard, name, leader_epoch
         case ReadSummary(name):
@@ -153,6 +158,8 @@ def decode_command(value: Any) -> tuple[int, StateCommand | None]:
 
 def encode_outcome(outcome: Outcome) -> object:
     """The outcome for another broker."""
+    if isinstance(outcome, PackedState):
+        return outcome.for_peer()
     return int(outcome) if isinstance(outcome, ErrorCode) else outcome
 
 

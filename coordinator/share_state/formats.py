@@ -11,6 +11,7 @@
 
 Both values may have our own tag 100: the log epoch int32, unless it is the leader epoch. The leader epoch
 fences earlier leaders. The *log epoch* is that of the leader to whose log the offsets belong.
+From `cluster.version` 12 on, they may also have our tag 101: compact bytes with errors (see `dead_errors`).
 
 A share partition's *name* is its key without the version. Batches stay packed (see `batches`). Source:
 Kafka's `ShareSnapshotValue.json` and `ShareUpdateValue.json`.
@@ -41,6 +42,7 @@ _COUNT_TAG: Final = b"\x01\x00\x04"
 """Bytes before the delivery complete count: the number of tagged fields, the tag, the size."""
 _LOG_EPOCH: Final = 100
 _LOG_EPOCH_TAG: Final = bytes((_LOG_EPOCH, _INT32.size))
+_ERRORS: Final = 101
 _UNREADABLE: Final = (IndexError, struct.error, KafkaError)
 
 
@@ -56,6 +58,7 @@ class Snapshot(NamedTuple):
     batches: bytes
     complete: int
     log_epoch: int
+    errors: bytes = b""
 
 
 class Update(NamedTuple):
@@ -67,6 +70,7 @@ class Update(NamedTuple):
     batches: bytes
     complete: int
     log_epoch: int
+    errors: bytes = b""
 
 
 def name_of(key: ShareKey) -> bytes:
@@ -103,6 +107,9 @@ def _tail(value: Snapshot | Update) -> bytes:
     tags = b"\x00" if value.complete == UNSET else _COUNT_TAG + _INT32.pack(value.complete)
     if value.log_epoch != value.leader_epoch:
         tags = bytes((tags[0] + 1,)) + tags[1:] + _LOG_EPOCH_TAG + _INT32.pack(value.log_epoch)
+    if value.errors:
+        field = unsigned(len(value.errors) + 1) + value.errors
+        tags = bytes((tags[0] + 1,)) + tags[1:] + unsigned(_ERRORS) + unsigned(len(field)) + field
     return unsigned(len(value.batches) // BATCH_SIZE + 1) + value.batches + tags
 
 
@@ -126,17 +133,19 @@ def decode_update(value: bytes) -> Update:
     return Update(snapshot_epoch, leader_epoch, start_offset, *tail)
 
 
-def _read_tail(value: bytes, position: int, leader_epoch: int) -> tuple[bytes, int, int]:
-    """The batches, the delivery complete count, and the log epoch."""
+def _read_tail(value: bytes, position: int, leader_epoch: int) -> tuple[bytes, int, int, bytes]:
+    """The batches, the delivery complete count, the log epoch, and the errors."""
     count, begin = read_unsigned(value, position)
     end = begin + (count - 1) * BATCH_SIZE
     if value[0] or value[1] or not begin <= end < len(value):
         raise IndexError("an unknown version, or a wrong number of batches")
     if value.startswith(_COUNT_TAG, end):
-        return value[begin:end], _INT32.unpack_from(value, end + len(_COUNT_TAG))[0], leader_epoch
+        return value[begin:end], _INT32.unpack_from(value, end + len(_COUNT_TAG))[0], leader_epoch, b""
     tags = FieldReader(memoryview(value), compact=True, position=end).tags()
     complete = tags[0].int32() if 0 in tags else UNSET
-    return value[begin:end], complete, tags[_LOG_EPOCH].int32() if _LOG_EPOCH in tags else leader_epoch
+    log_epoch = tags[_LOG_EPOCH].int32() if _LOG_EPOCH in tags else leader_epoch
+    errors = tags[_ERRORS].nullable_bytes() if _ERRORS in tags else None
+    return value[begin:end], complete, log_epoch, bytes(errors or b"")
 
 
 def _corrupt(error: Exception) -> KafkaError:

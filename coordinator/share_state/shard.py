@@ -19,6 +19,7 @@ import msgspec
 from coordinator.decision import FOREVER, LogRecord, ShardDecision, TransactionMarker
 from coordinator.share_state.batches import has_archiving, merge, pack, unpack
 from coordinator.share_state.commands import Archiving, PackedState, StoredStart
+from coordinator.share_state.dead_errors import pack_errors, unpack_errors
 from coordinator.share_state.formats import (
     SNAPSHOT_KEY,
     UPDATE_KEY,
@@ -34,7 +35,7 @@ from coordinator.share_state.values import ARCHIVING, AVAILABLE, UNSET
 from kafkawire.errors import ErrorCode, KafkaError
 
 UPDATED_BYTES: Final = 65_536
-"""Bytes of batches in updates after which a snapshot is written, however few the updates are."""
+"""Bytes of batches and errors in updates after which a snapshot is written, however few the updates are."""
 _EPOCHS: Final = 2**31
 
 
@@ -59,6 +60,7 @@ class _Share:
         "snapshot",
         "start_offset",
         "updated",
+        "updated_errors",
         "updates",
     )
 
@@ -74,11 +76,20 @@ class _Share:
         self.updates = 0
         self.updated = bytearray()
         """The batches of the updates. Merging waits for a read or a snapshot, when most are obsolete."""
+        self.updated_errors = bytearray()
 
     def batches(self, start_offset: int, more: bytes = b"") -> bytes:
         if not self.updated and not more and start_offset == self.snapshot.start_offset:
             return self.snapshot.batches
         return pack(merge(unpack(self.snapshot.batches + self.updated + more), start_offset))
+
+    def errors(self, batches: bytes, more: bytes = b"") -> bytes:
+        """The errors of the records that, by these merged batches, still await their dead letters."""
+        known = unpack_errors(self.snapshot.errors + self.updated_errors + more)
+        if not known:
+            return b""
+        waiting = (range(first, last + 1) for first, last, state, _ in unpack(batches) if state == ARCHIVING)
+        return pack_errors({offset: known[offset] for span in waiting for offset in span if offset in known})
 
 
 class ShareStateShard:
@@ -112,7 +123,7 @@ class ShareStateShard:
         self, name: bytes, change: PackedState, now: float, now_ms: int
     ) -> ShardDecision[PackedState | None]:
         """Store a change. Raises KafkaError: FENCED_LEADER_EPOCH, FENCED_STATE_EPOCH."""
-        state_epoch, leader_epoch, start_offset, complete, batches = change
+        state_epoch, leader_epoch, start_offset, complete, batches, errors = change
         share = self._find_for_leader(name, leader_epoch)
         if state_epoch != share.snapshot.state_epoch:
             raise KafkaError(ErrorCode.FENCED_STATE_EPOCH)
@@ -120,7 +131,7 @@ class ShareStateShard:
             start_offset, complete = share.start_offset, share.complete
         elif start_offset == share.start_offset:
             complete = max(complete, share.complete)
-        change = PackedState(state_epoch, leader_epoch, start_offset, complete, batches)
+        change = PackedState(state_epoch, leader_epoch, start_offset, complete, batches, errors)
         return self._decision(self._record(name, share, change, leader_epoch, now_ms), None, now)
 
     def read(
@@ -131,8 +142,11 @@ class ShareStateShard:
         The reply has the log epoch as its leader epoch, however often the read is repeated.
         """
         share = self._find_for_leader(name, leader_epoch)
-        state_epoch, _, start_offset, complete, _ = self.summary(name)
-        state = PackedState(state_epoch, share.log_epoch, start_offset, complete, share.batches(start_offset))
+        state_epoch, start_offset, complete = share.snapshot.state_epoch, share.start_offset, share.complete
+        batches = share.batches(start_offset)
+        state = PackedState(
+            state_epoch, share.log_epoch, start_offset, complete, batches, share.errors(batches)
+        )
         if leader_epoch == share.leader_epoch:
             return ShardDecision((), state)
         change = PackedState(state_epoch, leader_epoch, start_offset, complete, b"")
@@ -244,11 +258,12 @@ class ShareStateShard:
     def _record(
         self, name: bytes, share: _Share, change: PackedState, log_epoch: int, now_ms: int
     ) -> LogRecord:
-        if share.updates >= self._config.updates_per_snapshot or len(share.updated) > UPDATED_BYTES:
+        updated_bytes = len(share.updated) + len(share.updated_errors)
+        if share.updates >= self._config.updates_per_snapshot or updated_bytes > UPDATED_BYTES:
             return _snapshot(name, share, change, log_epoch, now_ms)
-        _, leader_epoch, start_offset, complete, batches = change
+        _, leader_epoch, start_offset, complete, batches, errors = change
         update = Update(
-            share.snapshot.snapshot_epoch, leader_epoch, start_offset, batches, complete, log_epoch
+            share.snapshot.snapshot_epoch, leader_epoch, start_offset, batches, complete, log_epoch, errors
         )
         return LogRecord(UPDATE_KEY + name, encode_update(update))
 
@@ -270,10 +285,12 @@ class ShareStateShard:
             share = self._shares.get(name)
             if share is not None and value is not None:
                 update = decode_update(value)
-                _, share.leader_epoch, share.start_offset, batches, share.complete, share.log_epoch = update
-                share.updated += batches
+                share.leader_epoch, share.log_epoch = update.leader_epoch, update.log_epoch
+                share.start_offset, share.complete = update.start_offset, update.complete
+                share.updated += update.batches
+                share.updated_errors += update.errors
                 share.updates += 1
-                if has_archiving(batches):
+                if has_archiving(update.batches):
                     self._archiving[name] = None
         elif kind == SNAPSHOT_KEY:
             self._archiving.pop(name, None)
@@ -334,7 +351,8 @@ class ShareStateShard:
 
 
 def _snapshot(name: bytes, share: _Share, change: PackedState, log_epoch: int, now_ms: int) -> LogRecord:
-    state_epoch, leader_epoch, start_offset, complete, batches = change
+    state_epoch, leader_epoch, start_offset, complete, batches, errors = change
+    merged = share.batches(start_offset, batches)
     snapshot = Snapshot(
         (share.snapshot.snapshot_epoch + 1) % _EPOCHS,
         state_epoch,
@@ -342,8 +360,9 @@ def _snapshot(name: bytes, share: _Share, change: PackedState, log_epoch: int, n
         start_offset,
         share.snapshot.created_ms,
         now_ms,
-        share.batches(start_offset, batches),
+        merged,
         complete,
         log_epoch,
+        share.errors(merged, errors),
     )
     return LogRecord(SNAPSHOT_KEY + name, encode_snapshot(snapshot))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 from uuid import UUID
 
@@ -34,7 +34,8 @@ class StoredState(msgspec.Struct, frozen=True):
 
     `batches` ascend from `start_offset` without overlap. Offsets between batches were never written.
     `delivery_complete_count` counts the finished records from `start_offset` on. After a leader's read,
-    `leader_epoch` is the epoch to whose log the offsets belong.
+    `leader_epoch` is the epoch to whose log the offsets belong. `errors` has the known errors of the records
+    that await their dead letters, by offset.
     """
 
     state_epoch: int
@@ -42,6 +43,7 @@ class StoredState(msgspec.Struct, frozen=True):
     start_offset: int
     delivery_complete_count: int
     batches: Sequence[StateBatch]
+    errors: Mapping[int, str] = {}
 
 
 class StateWrite(msgspec.Struct, frozen=True, gc=False):
@@ -53,3 +55,4 @@ class StateWrite(msgspec.Struct, frozen=True, gc=False):
     start_offset: int
     delivery_complete_count: int
     batches: Sequence[StateBatch]
+    errors: Mapping[int, str] = {}

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from coordinator.decision import FOREVER, LogRecord
 from coordinator.share_state import batches
 from coordinator.share_state.batches import merge, pack, unpack
+from coordinator.share_state.dead_errors import MAX_PACKED_BYTES, pack_errors, unpack_errors
 from coordinator.share_state.formats import key_of, name_of, placement_key
 from coordinator.share_state.shard import ShareStateConfig, ShareStateShard
 from coordinator.share_state.values import ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, UNSET, ShareKey
@@ -57,12 +58,13 @@ class Coordinator:
         self.apply(self.shard.reset(name, start, *self.time))
 
     def read(self, name, leader_epoch=0):
-        *front, packed = self.apply(self.shard.read(name, leader_epoch, *self.time))
+        *front, packed, errors = self.apply(self.shard.read(name, leader_epoch, *self.time))
+        self.errors = unpack_errors(errors)
         return (*front, unpack(packed))
 
-    def write(self, name, start, written=(), complete=0, leader_epoch=0, state_epoch=None):
+    def write(self, name, start, written=(), complete=0, leader_epoch=0, state_epoch=None, errors=None):
         state_epoch = self.shard.summary(name)[0] if state_epoch is None else state_epoch
-        change = state_epoch, leader_epoch, start, complete, pack(written)
+        change = state_epoch, leader_epoch, start, complete, pack(written), pack_errors(errors or {})
         self.apply(self.shard.write(name, change, *self.time))
 
 
@@ -289,3 +291,25 @@ def test_a_shard_knows_the_oldest_record_that_awaits_a_dead_letter(updates):
     assert coordinator.shard.find_archiving() == [(A, 7)]
     coordinator.write(A, 8)
     assert coordinator.shard.find_archiving() == []
+
+
+@pytest.mark.parametrize("updates_per_snapshot", [0, 500])
+def test_an_error_is_stored_for_as_long_as_its_record_awaits_a_dead_letter(updates_per_snapshot):
+    node = Coordinator(updates_per_snapshot=updates_per_snapshot)
+    node.reset(A, 0)
+    node.write(A, 0, [(3, 4, ARCHIVING, 1)], errors={3: "KeyError: 'ü'\n  line 7", 4: "old"})
+    node.write(A, 0, [(4, 5, ARCHIVING, 1)], errors={4: "new"})
+    node.reload()
+    node.read(A, leader_epoch=1)
+    assert node.errors == {3: "KeyError: 'ü'\n  line 7", 4: "new"}
+    node.write(A, 0, [(3, 3, ACKNOWLEDGED, 1)], leader_epoch=1)
+    node.read(A, leader_epoch=1)
+    assert node.errors == {4: "new"}
+
+
+def test_too_many_errors_lose_their_tracebacks_and_then_the_newest_go():
+    long_traceback = dict.fromkeys(range(100), "Error\n" + "t" * 3000)
+    assert unpack_errors(pack_errors(long_traceback)) == dict.fromkeys(range(100), "Error")
+    packed = pack_errors(dict.fromkeys(range(1000), "e" * 1000))
+    assert len(packed) <= MAX_PACKED_BYTES
+    assert list(unpack_errors(packed)) == list(range(MAX_PACKED_BYTES // 1010))

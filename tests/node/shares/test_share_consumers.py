@@ -15,9 +15,10 @@ from confluent_kafka import AcknowledgeType, Producer, ShareConsumer
 from msgspec.structs import replace
 
 from chaos.harness.nemeses.directories import put_back, take_away
-from coordinator.share.acknowledgements import ACCEPT, REJECT
+from coordinator.share.acknowledgements import ACCEPT
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
+from kafkawire.task_errors import ERROR_HEADER
 from kraft.launch.local_cluster import HOST, LocalCluster, plan_cluster
 from tests.applied_metadata import applied_everywhere
 from tests.forked_nodes import forked_cluster
@@ -155,7 +156,7 @@ def test_a_follower_spares_a_dead_record_and_writes_its_dead_letter_without_any_
         queue.admin = eventually(coordinator)
         member = Member(wires[3], queue.start_at(0))
         member.acquire()
-        eventually(lambda: not member.acknowledge((0, 0, REJECT)))
+        eventually(lambda: not member.reject(0, 0, "KeyError: 7"))
         await_retention(wires[2], 2, "after-the-rejection")
         configure(wires[3], queue.topic, TOPIC, retention_ms="1")
         await_retention(wires[2], 2, "after-the-key")
@@ -163,6 +164,7 @@ def test_a_follower_spares_a_dead_record_and_writes_its_dead_letter_without_any_
         create_topic(wires[2], "dlq.a", [2], errors_deadletterqueue_group_enable="true")
         dead_letters = eventually(lambda: Wire.records_of(wires[2].fetch_one("dlq.a", 0, max_wait_ms=100)))
         assert dead_letters[0].value == b"rejected"
+        assert dict(dead_letters[0].headers)[ERROR_HEADER] == b"KeyError: 7"
 
 
 def test_a_failed_directory_ends_a_waiting_fetch_and_loses_no_task(tmp_path: Path) -> None:

@@ -34,6 +34,7 @@ from coordinator.share_state.commands import (
     decode_outcome,
     encode_command,
 )
+from coordinator.share_state.dead_errors import pack_errors, unpack_errors
 from coordinator.share_state.formats import key_of, name_of, placement_key
 from coordinator.share_state.values import UNSET, ShareKey, StateWrite, StoredState
 from kafkawire.errors import ErrorCode, KafkaError
@@ -49,6 +50,7 @@ from kraft.server.stepping.backoff import Backoff
 from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.server.transport.errors import PeerError
 from metadata.image import SHARE_GROUP_STATE
+from metadata.levels import Level, allows
 
 RETRY_TIMEOUT: Final = 10.0
 """Seconds for which a leader's read or write is repeated."""
@@ -102,6 +104,8 @@ class StatePersister:
 
     def write(self, change: StateWrite, done: Callable[[Outcome], None]) -> None:
         """Store a change. `done` is called in a later pass: with an error, or with None after the commit."""
+        if change.errors and not allows(self._context.metadata.image, Level.CHECKED_BACKUPS):
+            change = msgspec.structs.replace(change, errors={})
         self._send(_PendingCommand(_write_command(change), self._monotonic() + RETRY_TIMEOUT, done))
 
     def _send(self, pending: _PendingCommand) -> None:
@@ -254,6 +258,7 @@ def _write_command(change: StateWrite) -> WriteState:
         change.start_offset,
         change.delivery_complete_count,
         pack(change.batches),
+        pack_errors(change.errors) if change.errors else b"",
     )
     return WriteState(name_of(change.key), packed)
 
@@ -273,7 +278,9 @@ _cached_place = lru_cache(16_384)(_place)
 
 def _state_of(outcome: Outcome) -> StoredState | ErrorCode:
     if isinstance(outcome, PackedState):
-        state_epoch, leader_epoch, start_offset, complete, batches = outcome
-        return StoredState(state_epoch, leader_epoch, start_offset, complete, unpack(batches))
+        state_epoch, leader_epoch, start_offset, complete, batches, errors = outcome
+        return StoredState(
+            state_epoch, leader_epoch, start_offset, complete, unpack(batches), unpack_errors(errors)
+        )
     assert isinstance(outcome, ErrorCode)
     return outcome
